@@ -21,10 +21,20 @@ pub enum Error {
     /// The table or a snapshot file has contents that no correct program writes.
     #[error("the data is damaged: {0}")]
     Damaged(&'static str),
+    /// The table cannot be read, although the disk works.
+    #[error("the files are damaged: {0}")]
+    Corrupt(String),
     #[error("the data has format {0}, which only a newer version can read")]
     Format(u32),
     #[error(transparent)]
     Io(#[from] std::io::Error),
+}
+
+impl Error {
+    /// Whether only an intact copy of the table can cure this error.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Error::Damaged(_) | Error::Corrupt(_))
+    }
 }
 
 impl From<Refusal> for Error {
@@ -47,5 +57,22 @@ fn text(refusal: Refusal) -> &'static str {
         Refusal::KeyNotFound => "key not found",
         Refusal::LeaseNotFound => "requested lease not found",
         Refusal::LeaseExists => "lease already exists",
+        Refusal::PermissionDenied => "permission denied",
+        Refusal::UserEmpty => "user name is empty",
+        Refusal::InvalidToken => "invalid auth token",
+        Refusal::OldToken => "revision of auth store is old",
+        Refusal::UserNotFound => "user name not found",
+        Refusal::UserExists => "user name already exists",
+        Refusal::RoleEmpty => "role name is empty",
+        Refusal::RoleNotFound => "role name not found",
+        Refusal::RoleExists => "role name already exists",
+        Refusal::RoleNotGranted => "role is not granted to the user",
+        Refusal::PermissionNotGiven => "permission not given",
+        Refusal::PermissionNotGranted => "permission is not granted to the role",
+        Refusal::NoRootUser => "root user does not exist",
+        Refusal::NoRootRole => "root user does not have root role",
+        Refusal::InvalidManagement => "invalid auth management",
+        Refusal::AccountsFull => "the users and roles would exceed their limit of 8 MiB",
+        Refusal::MemberNotFound => "member not found",
     }
 }

@@ -35,6 +35,26 @@ impl KeyRange {
         matches!(self, KeyRange::Between(first, end) if first >= end)
     }
 
+    /// Whether each key of this range is in one of `others`. As in etcd, an empty range needs its first key.
+    pub(crate) fn is_covered_by(&self, others: impl Iterator<Item = KeyRange> + Clone) -> bool {
+        let (KeyRange::One(first) | KeyRange::From(first) | KeyRange::Between(first, _)) = self;
+        let mut next = first.clone();
+        loop {
+            let Some(other) = others.clone().find(|other| other.contains(&next)) else {
+                return false;
+            };
+            next = match other {
+                _ if matches!(self, KeyRange::One(_)) => return true,
+                KeyRange::From(_) => return true,
+                KeyRange::One(key) => [&key[..], &[0]].concat().into(),
+                KeyRange::Between(_, end) => end,
+            };
+            if !self.contains(&next) {
+                return true;
+            }
+        }
+    }
+
     /// A prefix of every key in the range.
     pub(crate) fn stem(&self) -> Bytes {
         match self {

@@ -9,14 +9,19 @@
 //! | `l`, lease | the `Lease` |
 //! | `a`, lease, key | nothing: the key is attached to the lease |
 //! | `m`, member | the `Member` |
+//! | `p` | the `Accounts` |
+//! | `w`, member, type | the `AlarmMember` that an operator has raised |
 //!
 //! Keys that begin with a byte below `a` are free for the table's owner.
 
 use crate::{Error, Result, Revision};
 use bytes::Buf;
 
-/// The version of this layout.
+/// The version of a table that release 0.4 can use.
 pub(crate) const FORMAT: u32 = 1;
+
+/// The version after the first command that release 0.4 lacks. That release would ignore the accounts.
+pub(crate) const FORMAT_WITH_ACCOUNTS: u32 = 2;
 
 pub(crate) const SUMMARY: &[u8] = b"s";
 pub(crate) const CHANGE: u8 = b'c';
@@ -25,6 +30,8 @@ const REPLACED: u8 = b'u';
 pub(crate) const LEASE: u8 = b'l';
 const ATTACHED: u8 = b'a';
 pub(crate) const MEMBER: u8 = b'm';
+pub(crate) const ACCOUNTS: &[u8] = b"p";
+pub(crate) const ALARM: u8 = b'w';
 
 /// The place of a change in the history. One revision has a step for each key that it changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,6 +132,19 @@ pub(crate) fn attached(lease: i64, key: &[u8]) -> Vec<u8> {
 
 pub(crate) fn member(id: u64) -> Vec<u8> {
     [&[MEMBER][..], &id.to_be_bytes()].concat()
+}
+
+pub(crate) fn alarm(member: u64, kind: i32) -> Vec<u8> {
+    [&[ALARM][..], &member.to_be_bytes(), &kind.to_be_bytes()].concat()
+}
+
+/// Whether an entry stands for a key that exists now, or for its attachment to a lease.
+pub fn is_present(key: &[u8], value: &[u8]) -> bool {
+    match key.first() {
+        // Damage is reported when the entry is used.
+        Some(&LATEST) => Version::decode(value).map_or(true, |it| it.is_live()),
+        first => first == Some(&ATTACHED),
+    }
 }
 
 /// The first key after all that begin with `prefix`, whose first byte is one of the letters above.

@@ -7,12 +7,15 @@
 //! | [`View`] | reads the present and the past, on the member that was asked |
 //! | [`txn`] | validates transactions, and builds their responses |
 //! | [`watch`] | moves each watcher's cursor through the history |
+//! | [`access`] | decides what a client may do, by the [`Accounts`](log::Accounts) |
 //! | [`Deadlines`] | times the leases |
 //! | [`snapshot`] | reads and writes etcd's snapshot files |
 //!
 //! A compaction has two steps. The command `Compact` only refuses *new* reads and watches below its revision. `Sweep`
 //! deletes the history later, in slices. Running watchers and unfinished responses can read until then.
 
+pub mod access;
+mod accounts;
 pub mod bolt;
 mod deadlines;
 mod error;
@@ -29,14 +32,17 @@ mod writer;
 pub use deadlines::Deadlines;
 pub use error::{Error, Result};
 pub use keys::{KEY_BYTES_MAX, KeyRange};
-pub use range::Listing;
+pub use layout::is_present;
+pub use range::{Listing, validate as validate_range};
 pub use table::{MemoryTable, Table, TableMut, Visitor};
-pub use view::{Slice, View};
+pub use view::{Change, Slice, View};
 pub use writer::Writer;
 
 /// The messages of etcd's API.
 pub mod etcdserverpb {
     include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
+
+    pub use range_request::{SortOrder, SortTarget};
 }
 
 /// The messages of the log and the table.

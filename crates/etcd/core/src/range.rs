@@ -5,7 +5,7 @@ use crate::pb::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::{Error, KeyRange, Result, Revision, View, header};
 use bytes::Bytes;
 
-pub(crate) fn validate(request: &RangeRequest) -> Result<()> {
+pub fn validate(request: &RangeRequest) -> Result<()> {
     if request.key.is_empty() {
         return Err(Error::Invalid("key is not provided"));
     }
@@ -146,16 +146,22 @@ pub struct Listing {
 }
 
 impl Listing {
-    pub fn new(view: &View<'_>, mut request: RangeRequest) -> Result<Self> {
-        validate(&request)?;
-        if !is_sorted_by_key(&request) {
+    /// Checks the rules that do not depend on the state.
+    pub fn validate(request: &RangeRequest) -> Result<()> {
+        validate(request)?;
+        if !is_sorted_by_key(request) && request.sort_order() != SortOrder::None {
             let why = "RangeStream does not support custom sort orders";
             return Err(Error::Unsupported(why));
         }
-        if has_filters(&request) {
+        if has_filters(request) {
             let why = "RangeStream does not support revision filters";
             return Err(Error::Unsupported(why));
         }
+        Ok(())
+    }
+
+    pub fn new(view: &View<'_>, mut request: RangeRequest) -> Result<Self> {
+        Listing::validate(&request)?;
         if request.revision <= 0 {
             request.revision = view.summary.revision;
         }
@@ -175,6 +181,14 @@ impl Listing {
     /// Reads about `bytes_max` of keys and values. Only the last chunk has a header, a count and `more`.
     pub fn next_chunk(&mut self, view: &View<'_>, bytes_max: usize) -> Result<RangeResponse> {
         let request = &self.request;
+        // etcd sorts each chunk by a target that has no order. Only a single chunk gives the answer of `Range`.
+        if !is_sorted_by_key(request) {
+            let all = view.range_before(request, view.now())?;
+            return Ok(RangeResponse {
+                header: header(self.header_revision),
+                ..all
+            });
+        }
         let wanted = match request.count_only {
             true => 0,
             false => limit(request) - self.sent,

@@ -1,10 +1,11 @@
 //! etcd's snapshot files, which are also this server's backups. So data can move in both directions with its history.
 //!
 //! A snapshot is a [`bolt`] file. The bucket `key` is the history: it maps a revision, `_`, a step, and `t` for a
-//! deletion to a `KeyValue`. The bucket `lease` has the leases, and `meta` has the compacted revision.
+//! deletion to a `KeyValue`. The bucket `lease` has the leases, and `meta` has the compacted revision. The buckets
+//! `auth`, `authUsers` and `authRoles` have the accounts.
 
 use crate::layout::{self, Position};
-use crate::log::Summary;
+use crate::log::{Accounts, Role, Summary, User};
 use crate::pb::KeyValue;
 use crate::view::Change;
 use crate::{Error, KEY_BYTES_MAX, Result, Revision, TableMut, View, Writer, bolt};
@@ -20,6 +21,8 @@ const COUNTER_MAX: i64 = 1 << 62;
 
 const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
+const AUTH_ENABLED: &[u8] = b"authEnabled";
+const AUTH_REVISION: &[u8] = b"authRevision";
 
 #[derive(Message)]
 struct StoredLease {
@@ -68,7 +71,7 @@ fn decode_position(mut bytes: &[u8]) -> Result<(Position, bool)> {
     Err(Error::Damaged("a revision is malformed"))
 }
 
-/// Writes the history and the leases. etcd's snapshots end with a SHA-256 of these bytes, which the caller appends.
+/// Writes the history, the leases and the accounts. etcd's snapshots end with a SHA-256 of these bytes, which the caller appends.
 pub fn write<F: Write + Seek>(view: &View<'_>, file: F) -> Result<F> {
     let mut file = bolt::Writer::new(file)?;
     view.scan_prefix(&[layout::CHANGE], &mut |position, kv| {
@@ -96,11 +99,62 @@ pub fn write<F: Write + Seek>(view: &View<'_>, file: F) -> Result<F> {
             file.put(name, &encode_position(Position { revision, step: 0 }))?;
         }
     }
+    file.put(b"storageVersion", b"3.7.0")?;
     file.end_bucket("meta")?;
+    write_accounts(view.accounts()?, &mut file)?;
     for empty in ["alarm", "cluster", "members", "members_removed"] {
         file.end_bucket(empty)?;
     }
     file.finish()
+}
+
+/// The secret is left out, so a backup cannot be used to forge tokens.
+fn write_accounts<F: Write + Seek>(accounts: Accounts, file: &mut bolt::Writer<F>) -> Result<()> {
+    file.put(AUTH_ENABLED, &[accounts.is_enabled.into()])?;
+    file.put(AUTH_REVISION, &accounts.revision().to_be_bytes())?;
+    file.end_bucket("auth")?;
+    for (name, mut user) in accounts.users {
+        (user.added_at, user.password_at) = (0, 0);
+        file.put(name.as_bytes(), &user.encode_to_vec())?;
+    }
+    file.end_bucket("authUsers")?;
+    for (name, role) in accounts.roles {
+        file.put(name.as_bytes(), &role.encode_to_vec())?;
+    }
+    file.end_bucket("authRoles")
+}
+
+fn read_accounts(file: &mut bolt::Reader<impl Read + Seek>) -> Result<Accounts> {
+    let mut accounts = Accounts::default();
+    file.each("auth", &mut |name, value| {
+        match (
+            name,
+            value,
+            <[u8; 8]>::try_from(value).map(i64::from_be_bytes),
+        ) {
+            (AUTH_ENABLED, [flag @ (0 | 1)], _) => accounts.is_enabled = *flag == 1,
+            (AUTH_REVISION, _, Ok(revision @ 1..COUNTER_MAX)) => {
+                accounts.changes = revision as u64 - 1
+            }
+            (AUTH_ENABLED | AUTH_REVISION, ..) => {
+                return Err(Error::Damaged("the state of authentication is malformed"));
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    file.each("authUsers", &mut |_, user| {
+        let mut user = User::decode(Bytes::copy_from_slice(user))?;
+        user.roles.sort();
+        accounts.users.insert(user.name.clone(), user);
+        Ok(())
+    })?;
+    file.each("authRoles", &mut |_, role| {
+        let role = Role::decode(Bytes::copy_from_slice(role))?;
+        accounts.roles.insert(role.name.clone(), role);
+        Ok(())
+    })?;
+    Ok(accounts)
 }
 
 /// The contents of an imported snapshot.
@@ -108,8 +162,8 @@ pub fn write<F: Write + Seek>(view: &View<'_>, file: F) -> Result<F> {
 pub struct Imported {
     pub summary: Summary,
     pub leases: u64,
-    /// The users and roles of the snapshot, which were left out.
-    pub accounts: u64,
+    pub users: usize,
+    pub roles: usize,
 }
 
 /// Fills an empty table. With a `bump`, the revision is raised by that much and compacted, so that clients which have seen
@@ -119,7 +173,7 @@ pub fn read(file: impl Read + Seek, table: &mut dyn TableMut, bump: u32) -> Resu
     if !file.has("key") {
         return Err(Error::Damaged("it has no bucket of keys"));
     }
-    let (mut leases, mut accounts) = (0, 0);
+    let mut leases = 0;
     file.each("lease", &mut |_, lease| {
         let StoredLease { id, ttl } = StoredLease::decode(lease)?;
         if id == 0 || !(0..=TTL_MAX).contains(&ttl) {
@@ -146,11 +200,10 @@ pub fn read(file: impl Read + Seek, table: &mut dyn TableMut, bump: u32) -> Resu
         }
         Ok(())
     })?;
-    for bucket in ["authUsers", "authRoles"] {
-        file.each(bucket, &mut |_, _| {
-            accounts += 1;
-            Ok(())
-        })?;
+    let accounts = read_accounts(&mut file)?;
+    let (users, roles) = (accounts.users.len(), accounts.roles.len());
+    if accounts != Accounts::default() {
+        writer.set_accounts(accounts);
     }
     let revision = last.revision.max(compacted) + i64::from(bump);
     writer.summary.revision = revision;
@@ -158,7 +211,8 @@ pub fn read(file: impl Read + Seek, table: &mut dyn TableMut, bump: u32) -> Resu
     Ok(Imported {
         summary: writer.finish(),
         leases,
-        accounts,
+        users,
+        roles,
     })
 }
 

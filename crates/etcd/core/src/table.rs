@@ -1,6 +1,6 @@
 //! The ordered table that holds all state: an LSM tree in the server, and a map in tests.
 
-use crate::Result;
+use crate::{Result, is_present};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
@@ -13,6 +13,11 @@ pub trait Table {
 
     /// Visits the keys from `first` up to, but not including, `end`, in order. `first` is less than `end`.
     fn scan(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()>;
+
+    /// Like [`Table::scan`], but may leave out entries that are not [present](crate::is_present).
+    fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+        self.scan(first, end, visit)
+    }
 }
 
 /// A table whose reads see its earlier writes.
@@ -42,6 +47,14 @@ impl Table for MemoryTable {
             }
         }
         Ok(())
+    }
+
+    /// Leaves out all that it may, so that the model notices a caller that needs more.
+    fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+        self.scan(first, end, &mut |key, value| match is_present(key, value) {
+            true => visit(key, value),
+            false => Ok(true),
+        })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Reads of the table: keys at any position, the history, leases and members.
 
 use crate::layout::{self, Position, Version};
-use crate::log::{Lease, Refusal, Summary};
-use crate::pb::{KeyValue, Member};
+use crate::log::{Accounts, Lease, Refusal, Summary};
+use crate::pb::{AlarmMember, KeyValue, Member};
 use crate::{Error, KeyRange, Result, Revision, Table, Visitor};
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -22,13 +22,14 @@ pub struct Slice {
 }
 
 /// A put or a deletion in the history.
-pub(crate) struct Change {
+#[derive(Clone, Debug)]
+pub struct Change {
     pub(crate) position: Position,
     pub(crate) kv: KeyValue,
 }
 
 impl Change {
-    pub(crate) fn is_deletion(&self) -> bool {
+    pub fn is_deletion(&self) -> bool {
         self.kv.version == 0
     }
 }
@@ -44,9 +45,19 @@ impl<'a> View<'a> {
         let stored = table.get(layout::SUMMARY)?;
         let summary = stored.map_or(Ok(empty), Summary::decode)?;
         match summary.format {
-            layout::FORMAT => Ok(View { table, summary }),
+            layout::FORMAT | layout::FORMAT_WITH_ACCOUNTS => Ok(View { table, summary }),
             other => Err(Error::Format(other)),
         }
+    }
+
+    /// Like [`View::open`], for a caller that has kept the table's summary.
+    pub fn with_summary(table: &'a dyn Table, summary: Summary) -> Self {
+        View { table, summary }
+    }
+
+    /// Whether the table has had a command that release 0.4 lacks.
+    pub fn needs_later_release(&self) -> bool {
+        self.summary.format != layout::FORMAT
     }
 
     /// Checks that a new read at `revision` is allowed.
@@ -114,9 +125,54 @@ impl<'a> View<'a> {
             KeyRange::From(first) => (first, layout::end_of(&[layout::LATEST])),
             KeyRange::Between(first, end) => (first, layout::latest(end)),
         };
-        (self.table).scan(&layout::latest(first), &end, &mut |key, latest| {
-            visit(&key[1..], Version::decode(latest)?)
-        })
+        let visit: Visitor<'_> = &mut |key, latest| visit(&key[1..], Version::decode(latest)?);
+        match position >= self.now() {
+            true => self.table.scan_present(&layout::latest(first), &end, visit),
+            false => self.table.scan(&layout::latest(first), &end, visit),
+        }
+    }
+
+    /// A revision from `first` on, before which no key of `range` has changed. This reads no values, and gives up after
+    /// `keys_max` keys.
+    pub(crate) fn quiet_until(
+        &self,
+        range: &KeyRange,
+        first: Revision,
+        keys_max: u32,
+    ) -> Result<Revision> {
+        let (start, end) = match range {
+            KeyRange::One(key) => (key, layout::latest(&[&key[..], &[0]].concat())),
+            KeyRange::From(start) => (start, layout::end_of(&[layout::LATEST])),
+            KeyRange::Between(start, end) => (start, layout::latest(end)),
+        };
+        let (since, mut until, mut keys) = (Position::after(first - 1), self.now(), 0);
+        (self.table).scan(&layout::latest(start), &end, &mut |key, latest| {
+            keys += 1;
+            let latest = Version::decode(latest)?.position;
+            if keys > keys_max {
+                until = since;
+            } else if latest >= since {
+                until = until.min(self.first_change(&key[1..], since, latest)?);
+            }
+            Ok(until.revision > first)
+        })?;
+        Ok(until.revision.max(first))
+    }
+
+    /// The first change of `key` from `since` on. `latest` is its last one.
+    fn first_change(&self, key: &[u8], since: Position, latest: Position) -> Result<Position> {
+        let (mut first, start) = (latest, layout::replaced(key, since));
+        let end = layout::replaced(key, Position::after(latest.revision));
+        self.table.scan(&start, &end, &mut |row, replaced| {
+            // The change that has created the key has no such row, but the next one names it.
+            let replaced = Version::decode(replaced)?.position;
+            first = match replaced >= since {
+                true => replaced,
+                false => Position::decode(&row[start.len() - 12..])?,
+            };
+            Ok(false)
+        })?;
+        Ok(first)
     }
 
     /// The version of `key` just before `position`, which is the one that the next change has replaced.
@@ -203,8 +259,34 @@ impl<'a> View<'a> {
 
     /// The keys that are attached to a lease, in order.
     pub fn keys_of(&self, lease: i64) -> Result<Vec<Bytes>> {
-        self.collect(&layout::attached(lease, &[]), |key, _| {
-            Ok(Bytes::copy_from_slice(key))
+        let (prefix, mut keys) = (layout::attached(lease, &[]), Vec::new());
+        (self.table).scan_present(&prefix, &layout::end_of(&prefix), &mut |key, _| {
+            keys.push(Bytes::copy_from_slice(&key[prefix.len()..]));
+            Ok(true)
+        })?;
+        Ok(keys)
+    }
+
+    pub fn accounts(&self) -> Result<Accounts> {
+        let stored = self.table.get(layout::ACCOUNTS)?;
+        Ok(stored.map_or(Ok(Accounts::default()), Accounts::decode)?)
+    }
+
+    /// The alarms that operators have raised.
+    pub fn alarms(&self) -> Result<Vec<AlarmMember>> {
+        self.collect(&[layout::ALARM], |_, alarm| Ok(AlarmMember::decode(alarm)?))
+    }
+
+    /// Passes all entries of the table to `digest`. Equal commands lead to equal bytes.
+    pub fn digest(&self, digest: &mut dyn FnMut(&[u8])) -> Result<()> {
+        // A table has no summary before its first batch.
+        digest(&self.summary.encode_to_vec());
+        self.table.scan(b"a", b"{", &mut |key, value| {
+            for part in [key, value].into_iter().filter(|_| key != layout::SUMMARY) {
+                digest(&(part.len() as u32).to_be_bytes());
+                digest(part);
+            }
+            Ok(true)
         })
     }
 

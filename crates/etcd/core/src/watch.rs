@@ -4,9 +4,13 @@
 //! A watcher has its own cursor while it is *behind*: after a start in the past, or after its stream was full. Both kinds
 //! of cursor are moved by the same function. A progress notification is the position of the shared cursor, so it cannot
 //! overtake an event.
+//!
+//! A watcher ends when its client loses the right to read its range, before it gets any later event.
 
 mod index;
 
+use crate::access::{Access, cancel_reason};
+use crate::log::{Accounts, Caller};
 use crate::pb::watch_request::Request;
 use crate::pb::{Event, EventType, WatchCreateRequest, WatchResponse};
 use crate::view::Change;
@@ -36,6 +40,9 @@ pub trait Outbox {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Watcher {
     range: KeyRange,
+    caller: Caller,
+    /// The revision of the accounts that has allowed the watcher; 0 if authentication was off.
+    allowed_at: u64,
     omitted: Vec<i32>,
     /// The first revision whose events are wanted.
     first: Revision,
@@ -83,11 +90,15 @@ pub struct Watches {
     sent: Revision,
     watchers: BTreeMap<Address, Watcher>,
     index: Index,
-    /// The watchers that are behind, in the order in which they are served.
+    /// The watchers that are behind. Of those with equal cursors, the first is served.
     behind: VecDeque<Address>,
     next_ids: BTreeMap<StreamId, i64>,
     /// The streams that have requested progress, with the revision at that time.
     progress_requests: BTreeMap<StreamId, Revision>,
+    /// The revision of the accounts for which all watchers were checked; 0 while authentication is off.
+    checked_at: u64,
+    /// The watcher whose own read of the history has failed.
+    stuck: Option<Address>,
 }
 
 impl Watches {
@@ -102,6 +113,8 @@ impl Watches {
             behind: VecDeque::new(),
             next_ids: BTreeMap::new(),
             progress_requests: BTreeMap::new(),
+            checked_at: 0,
+            stuck: None,
         }
     }
 
@@ -113,13 +126,14 @@ impl Watches {
     pub fn request(
         &mut self,
         view: &View<'_>,
+        access: Access<'_>,
         stream: StreamId,
         request: Request,
         out: &mut dyn Outbox,
     ) {
         let revision = view.summary.revision;
         match request {
-            Request::Create(create) => self.create(view, stream, create, out),
+            Request::Create(create) => self.create(view, access, stream, create, out),
             Request::Cancel(cancel) => {
                 if self.remove((stream, cancel.watch_id)) {
                     let mut canceled = response(cancel.watch_id, revision);
@@ -136,6 +150,7 @@ impl Watches {
     fn create(
         &mut self,
         view: &View<'_>,
+        access: Access<'_>,
         stream: StreamId,
         mut request: WatchCreateRequest,
         out: &mut dyn Outbox,
@@ -145,10 +160,12 @@ impl Watches {
             request.key = Bytes::from_static(&[0]);
         }
         let range = KeyRange::new(&request.key, &request.range_end);
+        let refusal = access.read(&range).err().map(cancel_reason);
         let id = match request.watch_id {
             _ if request.start_revision < 0 => {
                 Err("etcdserver: mvcc: required revision has been compacted")
             }
+            _ if let Some(refusal) = &refusal => Err(refusal.as_str()),
             _ if range.is_empty() => Err("mvcc: watcher range is empty"),
             0 => Ok(self.free_id(stream)),
             id if self.watchers.contains_key(&(stream, id)) => {
@@ -175,13 +192,20 @@ impl Watches {
         if self.watchers.is_empty() {
             self.sent = revision;
         }
+        // This only saves work, so after an error the watcher reads the history itself.
+        let cursor = match first <= self.sent {
+            true => (view.quiet_until(&range, first, self.slice.changes_max)).unwrap_or(first),
+            false => first,
+        };
         let watcher = Watcher {
             range,
+            caller: access.caller.clone(),
+            allowed_at: access.accounts.revision() * u64::from(access.accounts.is_enabled),
             omitted: request.filters,
             first,
             progress_min,
             previous_after: if request.prev_kv { compacted } else { i64::MAX },
-            cursor: (first <= self.sent).then_some(first),
+            cursor: (cursor <= self.sent).then_some(cursor),
             wants_fragments: request.fragment,
             wants_progress: request.progress_notify,
             is_quiet: true,
@@ -221,6 +245,45 @@ impl Watches {
         out.send(address.0, canceled);
     }
 
+    fn cancel(&mut self, address: Address, cancel_reason: String, out: &mut dyn Outbox) {
+        self.remove(address);
+        let canceled = WatchResponse {
+            canceled: true,
+            cancel_reason,
+            ..response(address.1, self.sent)
+        };
+        out.send(address.0, canceled);
+    }
+
+    /// Cancels the watchers whose clients may no longer read their range.
+    fn check_rights(&mut self, accounts: &Accounts, out: &mut dyn Outbox) {
+        let revision = accounts.revision() * u64::from(accounts.is_enabled);
+        if std::mem::replace(&mut self.checked_at, revision) == revision {
+            return;
+        }
+        let refused = self.watchers.iter().filter_map(|(address, it)| {
+            let checked = accounts
+                .access(&it.caller)
+                .keep_reading(&it.range, it.allowed_at);
+            Some((*address, checked.err()?))
+        });
+        for (address, refusal) in refused.collect::<Vec<_>>() {
+            self.cancel(address, cancel_reason(refusal), out);
+        }
+    }
+
+    /// Cancels the watchers that need the part of the history at which [`Watches::advance`] has failed.
+    pub fn cancel_stuck(&mut self, reason: &str, out: &mut dyn Outbox) {
+        let current = self.watchers.iter().filter(|(_, it)| it.cursor.is_none());
+        let stuck = match self.stuck.take() {
+            Some(address) => vec![address],
+            None => current.map(|(address, _)| *address).collect(),
+        };
+        for address in stuck {
+            self.cancel(address, reason.to_owned(), out);
+        }
+    }
+
     fn of_stream(&self, stream: StreamId) -> impl Iterator<Item = (&Address, &Watcher)> + Clone {
         self.watchers.range((stream, i64::MIN)..=(stream, i64::MAX))
     }
@@ -248,12 +311,45 @@ impl Watches {
 
     /// Moves the shared cursor, and some of the others, by one slice of the history. Returns whether another call with
     /// the same view has more to do. Otherwise, call it when the view has changed or a stream is no longer full.
-    pub fn advance(&mut self, view: &View<'_>, out: &mut dyn Outbox) -> Result<bool> {
+    pub fn advance(
+        &mut self,
+        view: &View<'_>,
+        accounts: &Accounts,
+        out: &mut dyn Outbox,
+    ) -> Result<bool> {
+        self.check_rights(accounts, out);
         self.advance_shared(view, out)?;
-        self.advance_behind(view, out)?;
+        // The lowest cursor collects the others on its way. The highest one must not wait for that.
+        self.advance_behind(view, |cursor| cursor, out)?;
+        self.advance_behind(view, |cursor| -cursor, out)?;
         self.answer_progress_requests(view, out);
+        Ok(self.has_more(view, out))
+    }
+
+    /// Like [`Watches::advance`], but takes the `changes` of the latest commands instead of reading the history. It serves
+    /// only watchers that were up to date before them.
+    pub fn publish(
+        &mut self,
+        view: &View<'_>,
+        accounts: &Accounts,
+        changes: &[Change],
+        out: &mut dyn Outbox,
+    ) -> Result<bool> {
+        self.check_rights(accounts, out);
+        let follows = (changes.first()).is_some_and(|it| it.position.revision == self.sent + 1);
+        let bytes = || changes.iter().map(|it| it.kv.encoded_len()).sum::<usize>();
+        let fits = changes.len() <= self.slice.changes_max as usize
+            && bytes() <= self.slice.bytes_max as usize;
+        if follows && fits && view.summary.swept <= self.sent {
+            self.sent = self.deliver(view, changes, view.summary.revision, None, out)?;
+        }
+        self.answer_progress_requests(view, out);
+        Ok(self.has_more(view, out))
+    }
+
+    fn has_more(&self, view: &View<'_>, out: &dyn Outbox) -> bool {
         let can_catch_up = self.behind.iter().any(|(stream, _)| !out.is_full(*stream));
-        Ok(self.sent < view.summary.revision || can_catch_up)
+        self.sent < view.summary.revision || can_catch_up
     }
 
     fn advance_shared(&mut self, view: &View<'_>, out: &mut dyn Outbox) -> Result<()> {
@@ -276,22 +372,30 @@ impl Watches {
         Ok(())
     }
 
-    /// Reads one slice for the first watcher that is behind and has room, and for all others that need the same slice.
-    fn advance_behind(&mut self, view: &View<'_>, out: &mut dyn Outbox) -> Result<()> {
+    /// Reads one slice for the watcher with the lowest `rank` that is behind and has room, and for all others that need the
+    /// same slice.
+    fn advance_behind(
+        &mut self,
+        view: &View<'_>,
+        rank: fn(Revision) -> Revision,
+        out: &mut dyn Outbox,
+    ) -> Result<()> {
         let has_room = |(stream, _): &&Address| !out.is_full(*stream);
         let cursor = |address: &Address| Some((*address, self.watchers[address].cursor?));
-        let mut ready = self.behind.iter().filter(has_room).filter_map(cursor);
-        let Some((address, first)) = ready.next() else {
+        let ready = self.behind.iter().filter(has_room).filter_map(cursor);
+        let Some((address, first)) = ready.clone().min_by_key(|(_, cursor)| rank(*cursor)) else {
             return Ok(());
         };
         if first < view.summary.swept {
             self.cancel_as_compacted(view, address, out);
             return Ok(());
         }
+        self.stuck = Some(address);
         let (changes, covered) = view.changes(first, self.sent, self.slice)?;
         let others = ready.filter(|(_, cursor)| (first..=covered).contains(cursor));
         let group: BTreeSet<_> = others.map(|(other, _)| other).chain([address]).collect();
         let covered = self.deliver(view, &changes, covered, Some(&group), out)?;
+        self.stuck = None;
 
         self.behind.retain(|address| !group.contains(address));
         let cursor = (covered < self.sent).then_some(covered + 1);

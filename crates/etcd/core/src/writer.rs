@@ -2,31 +2,53 @@
 
 use crate::layout::{self, Position, Version};
 use crate::log::command::Kind;
-use crate::log::{Lease, Outcome, Refusal, Summary, Sweep};
+use crate::log::{Accounts, Caller, Lease, Outcome, Refusal, Renew, Summary, Sweep};
+use crate::pb::alarm_request::Action;
 use crate::pb::request_op::Request;
-use crate::pb::{KeyValue, PutRequest, TxnRequest};
+use crate::pb::{AlarmMember, AlarmRequest, KeyValue, Member, PutRequest, TxnRequest};
 use crate::txn::Plan;
 use crate::view::Change;
 use crate::{Error, KeyRange, Result, Revision, Slice, TableMut, View};
 use bytes::Bytes;
 use prost::Message;
+use std::sync::Arc;
 
 /// Applies a batch of commands. The table is complete only after [`Writer::finish`].
 pub struct Writer<'a> {
     pub(crate) table: &'a mut dyn TableMut,
     pub(crate) summary: Summary,
+    accounts: Arc<Accounts>,
     /// The number of changes that the present command has made.
     steps: u32,
+    /// The changes that the commands have appended to the history.
+    changes: Vec<Change>,
 }
 
 impl<'a> Writer<'a> {
     pub fn open(table: &'a mut dyn TableMut) -> Result<Self> {
-        let summary = View::open(table)?.summary;
-        Ok(Writer {
+        let view = View::open(table)?;
+        let (summary, accounts) = (view.summary, view.accounts()?);
+        Ok(Writer::resume(table, summary, Arc::new(accounts)))
+    }
+
+    /// Like [`Writer::open`], for a caller that has kept these parts of the table.
+    pub fn resume(table: &'a mut dyn TableMut, summary: Summary, accounts: Arc<Accounts>) -> Self {
+        Writer {
             table,
             summary,
+            accounts,
             steps: 0,
-        })
+            changes: Vec::new(),
+        }
+    }
+
+    pub fn accounts(&self) -> &Arc<Accounts> {
+        &self.accounts
+    }
+
+    /// The changes since the last call, for [`Watches::publish`](crate::watch::Watches::publish).
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        std::mem::take(&mut self.changes)
     }
 
     pub fn finish(self) -> Summary {
@@ -42,10 +64,15 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A refusal is part of the outcome. An error means that the table has failed.
+    /// Applies a command of the server itself, which needs no rights.
     pub fn apply(&mut self, command: &Kind) -> Result<Outcome> {
+        self.apply_for(None, command)
+    }
+
+    /// A refusal is part of the outcome. An error means that the table has failed.
+    pub fn apply_for(&mut self, caller: Option<&Caller>, command: &Kind) -> Result<Outcome> {
         let mut outcome = Outcome::default();
-        match self.run(command, &mut outcome) {
+        match self.run(caller, command, &mut outcome) {
             Err(Error::Refused(refusal)) => outcome.set_refusal(refusal),
             other => other?,
         }
@@ -56,7 +83,17 @@ impl<'a> Writer<'a> {
     }
 
     /// Each command makes all its checks before its first write.
-    fn run(&mut self, command: &Kind, outcome: &mut Outcome) -> Result<()> {
+    fn run(
+        &mut self,
+        caller: Option<&Caller>,
+        command: &Kind,
+        outcome: &mut Outcome,
+    ) -> Result<()> {
+        if let Some(caller) = caller {
+            self.accounts
+                .access(caller)
+                .command(&self.view(), command)?;
+        }
         match command {
             Kind::Txn(txn) => self.txn(txn, outcome)?,
             Kind::Compact(revision) => self.compact(*revision)?,
@@ -65,15 +102,7 @@ impl<'a> Writer<'a> {
                 Some(_) => return Err(Refusal::LeaseExists.into()),
                 None => self.start_lease(grant.id, grant.ttl),
             },
-            Kind::Renew(renew) => {
-                for id in &renew.ids {
-                    let lease = self.view().lease(*id)?;
-                    if let Some(lease) = lease {
-                        self.start_lease(*id, lease.ttl);
-                    }
-                    outcome.ttls.push(lease.map_or(0, |lease| lease.ttl));
-                }
-            }
+            Kind::Renew(renew) => self.renew(caller, renew, outcome)?,
             Kind::Revoke(id) => self.revoke(*id)?,
             Kind::Expire(expire) => {
                 let lease = self.view().lease(expire.id)?;
@@ -85,6 +114,77 @@ impl<'a> Writer<'a> {
                 (self.table).put(layout::member(member.id), &member.encode_to_vec());
             }
             Kind::Unpublish(id) => self.table.remove(layout::member(*id)),
+            Kind::Accounts(change) => self.set_accounts(self.accounts.changed(change)?),
+            Kind::Update(member) => self.update(member)?,
+            Kind::Alarm(alarm) => self.alarm(alarm),
+        }
+        Ok(())
+    }
+
+    /// The renewals of many clients share a command, so each has its own refusal.
+    fn renew(
+        &mut self,
+        caller: Option<&Caller>,
+        renew: &Renew,
+        outcome: &mut Outcome,
+    ) -> Result<()> {
+        for (at, id) in renew.ids.iter().enumerate() {
+            let access = (renew.callers.get(at).or(caller)).map(|it| self.accounts.access(it));
+            let lease = match access.map_or(Ok(()), |it| it.control_lease(&self.view(), *id)) {
+                Err(Error::Refused(refusal)) => {
+                    outcome.refusals.resize(at, Refusal::None.into());
+                    outcome.push_refusals(refusal);
+                    None
+                }
+                checked => checked.and_then(|()| self.view().lease(*id))?,
+            };
+            if let Some(lease) = lease {
+                self.start_lease(*id, lease.ttl);
+            }
+            outcome.ttls.push(lease.map_or(0, |lease| lease.ttl));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_accounts(&mut self, accounts: Accounts) {
+        (self.table).put(layout::ACCOUNTS.to_vec(), &accounts.encode_to_vec());
+        self.accounts = Arc::new(accounts);
+        self.summary.format = layout::FORMAT_WITH_ACCOUNTS;
+    }
+
+    fn update(&mut self, new: &Member) -> Result<()> {
+        let stored = self.table.get(&layout::member(new.id))?;
+        let mut member = Member::decode(stored.ok_or(Refusal::MemberNotFound)?)?;
+        if !new.name.is_empty() {
+            (member.name, member.client_urls) = (new.name.clone(), new.client_urls.clone());
+        }
+        if !new.peer_urls.is_empty() {
+            (member.peer_urls, member.is_moved) = (new.peer_urls.clone(), true);
+        }
+        (self.table).put(layout::member(member.id), &member.encode_to_vec());
+        self.summary.format = layout::FORMAT_WITH_ACCOUNTS;
+        Ok(())
+    }
+
+    fn alarm(&mut self, request: &AlarmRequest) {
+        let (member_id, alarm) = (request.member_id, request.alarm().into());
+        let key = layout::alarm(member_id, alarm);
+        match request.action() {
+            Action::Activate => {
+                (self.table).put(key, &AlarmMember { member_id, alarm }.encode_to_vec())
+            }
+            Action::Deactivate | Action::Get => self.table.remove(key),
+        }
+        self.summary.format = layout::FORMAT_WITH_ACCOUNTS;
+    }
+
+    /// Deletes the members and their alarms, for a new cluster that begins with this table.
+    pub fn forget_members(&mut self) -> Result<()> {
+        for member in self.view().members()? {
+            self.table.remove(layout::member(member.id));
+        }
+        for alarm in self.view().alarms()? {
+            (self.table).remove(layout::alarm(alarm.member_id, alarm.alarm));
         }
         Ok(())
     }
@@ -131,8 +231,7 @@ impl<'a> Writer<'a> {
                 _ => put.lease,
             },
         };
-        self.record(&Change { position, kv }, latest);
-        self.steps += 1;
+        self.append(Change { position, kv }, latest);
         Ok(())
     }
 
@@ -151,10 +250,15 @@ impl<'a> Writer<'a> {
                 mod_revision: position.revision,
                 ..KeyValue::default()
             };
-            self.record(&Change { position, kv }, Some(latest));
-            self.steps += 1;
+            self.append(Change { position, kv }, Some(latest));
         }
         Ok(count)
+    }
+
+    fn append(&mut self, change: Change, latest: Option<Version>) {
+        self.record(&change, latest);
+        self.changes.push(change);
+        self.steps += 1;
     }
 
     /// Appends `change` to the history. `latest` is the last change of its key so far.

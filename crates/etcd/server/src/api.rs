@@ -1,58 +1,117 @@
-//! The routes of each port.
+//! The services, and the choice among them for each port.
 
 mod auth;
-pub(crate) mod cluster;
+mod cluster;
+mod concurrency;
+mod gateway;
+mod grpc;
+mod health;
 mod http;
 mod kv;
 mod lease;
 mod maintenance;
-pub(crate) mod watch;
+mod watch;
+
+pub(crate) use grpc::{Grpc, Metered};
 
 use crate::server::{Reply, Server};
+use axum::Router;
+use axum::http::{Request, Response, header};
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use services::auth_server::AuthServer;
-use services::cluster_server::ClusterServer;
-use services::kv_server::KvServer;
-use services::lease_server::LeaseServer;
-use services::maintenance_server::MaintenanceServer;
-use services::watch_server::WatchServer;
-use tonic::Response;
+use prost_reflect::{DescriptorPool, MethodDescriptor};
+use std::convert::Infallible;
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tonic::codegen::Service;
 use tonic::service::Routes;
 
 #[allow(unreachable_pub)]
-mod services {
+pub(crate) mod services {
     tonic::include_proto!("etcdserverpb");
+    tonic::include_proto!("v3lockpb");
+    tonic::include_proto!("v3electionpb");
 }
 
 /// The result of a call.
-type Answer<T> = Reply<Response<T>>;
+type Answer<T> = Reply<tonic::Response<T>>;
 
 /// The responses of a streaming call.
 type Responses<T> = BoxStream<'static, Reply<T>>;
 
-/// Requests may exceed `--max-request-bytes` by this much, so that they get etcd's error and not that of gRPC.
-const REQUEST_SLACK_BYTES: usize = 4 << 20;
+static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    let bytes = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors"));
+    DescriptorPool::decode(&bytes[..]).expect("the build has checked the descriptors")
+});
 
-/// The routes of the client URLs.
-pub(crate) fn routes(server: &Server) -> Routes {
-    let bytes_max = server.config.request_bytes_max + REQUEST_SLACK_BYTES;
-    let (_, health) = tonic_health::server::health_reporter();
-    monitoring(server)
-        .add_service(KvServer::new(server.clone()).max_decoding_message_size(bytes_max))
-        .add_service(WatchServer::new(server.clone()))
-        .add_service(LeaseServer::new(server.clone()))
-        .add_service(ClusterServer::new(server.clone()))
-        .add_service(MaintenanceServer::new(server.clone()))
-        .add_service(AuthServer::new(server.clone()))
-        .add_service(health)
+/// All methods of etcd's API.
+pub(crate) fn methods() -> impl Iterator<Item = MethodDescriptor> {
+    (DESCRIPTORS.services()).flat_map(|service| service.methods().collect::<Vec<_>>())
 }
 
-/// The routes of the metrics URLs.
-pub(crate) fn monitoring(server: &Server) -> Routes {
-    http::router(server.clone()).into()
+pub(crate) fn path_of(method: &MethodDescriptor) -> String {
+    format!("/{}/{}", method.parent_service().full_name(), method.name())
 }
 
-/// Joining members ask for the list of members here, and followers forward calls to the leader.
-pub(crate) fn for_peers(server: &Server) -> Routes {
-    Routes::new(ClusterServer::new(server.clone())).add_service(LeaseServer::new(server.clone()))
+/// Whether the client prefers an error to waiting while there is no leader.
+fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
+    (request.metadata().get("hasleader")).is_some_and(|value| value == "true")
+}
+
+/// The services of one kind of port.
+#[derive(Clone)]
+pub(crate) struct Port {
+    grpc: Option<Grpc>,
+    http: Router,
+}
+
+impl Port {
+    /// The ports for the client URLs, the HTTP URLs and the metrics URLs. As in etcd, HTTP URLs take HTTP from the client URLs.
+    pub(crate) fn all(server: &Server) -> [Port; 3] {
+        let grpc = Grpc::for_clients(server);
+        let with_gateway = http::router(server, server.config.has_gateway.then_some(&grpc));
+        let clients = match server.config.listen_http.is_empty() {
+            true => with_gateway.clone(),
+            false => Router::new(),
+        };
+        [
+            (Some(grpc), clients),
+            (None, with_gateway),
+            (None, http::router(server, None)),
+        ]
+        .map(|(grpc, http)| Port { grpc, http })
+    }
+}
+
+impl Service<Request<Body>> for Port {
+    type Response = Response<Metered>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let kind = request.headers().get(header::CONTENT_TYPE);
+        let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        match &self.grpc {
+            Some(grpc) if is_grpc => grpc.call(request),
+            None if is_grpc => grpc::refuse(grpc::not_here(request.uri().path())),
+            _ => {
+                let response = self.http.call(request);
+                Box::pin(async { Ok(response.await?.map(|body| Metered::plain(Body::new(body)))) })
+            }
+        }
+    }
+}
+
+/// The routes of the peer port. A promoted learner must open that port before it can have a server.
+pub(crate) fn for_peers(grpc: Arc<OnceLock<Grpc>>) -> Routes {
+    let call = move |request: axum::extract::Request| match grpc.get() {
+        Some(grpc) => grpc.call(request.map(Body::new)),
+        None => grpc::refuse(tonic::Status::unavailable("the member is starting")),
+    };
+    Router::new().fallback(call).into()
 }

@@ -1,10 +1,12 @@
 //! Background work. Most of it is the leader's; a former leader that still does some of it causes no harm.
 
 use crate::config::Retention;
+use crate::disk::Disk;
 use crate::identity::member_id;
 use crate::server::{Reply, Server};
 use futures_util::future::join_all;
 use quorate::MembersChange;
+use quorate::stored::StoredReplica;
 use quorate_etcd_core::Revision;
 use quorate_etcd_core::log::command::Kind;
 use std::collections::VecDeque;
@@ -23,11 +25,18 @@ const EXPIRIES_MAX: usize = 64;
 const WASTE_BYTES: f64 = (128 << 20) as f64;
 
 pub(crate) async fn run(server: &Server) {
+    let Some(replica) = server.role.voter() else {
+        return manage_space(server).await;
+    };
     let work = |_term| async move {
-        tokio::join!(expire_leases(server), sweep(server), add_members(server));
+        tokio::join!(
+            expire_leases(server),
+            sweep(server),
+            add_members(server, replica)
+        );
     };
     tokio::join!(
-        server.replica.while_leader(work),
+        replica.while_leader(work),
         compact(server),
         manage_space(server)
     );
@@ -54,10 +63,10 @@ async fn manage_space(server: &Server) {
             (true, false) => tracing::info!("puts are accepted again"),
             _ => {}
         }
-        let files = server.database_bytes().await.unwrap_or_default() as f64;
+        let files = server.database_bytes() as f64;
         if files > 1.5 * overhead * used + WASTE_BYTES {
             report("defragment", server.defragment().await);
-            let files = server.database_bytes().await.unwrap_or_default() as f64;
+            let files = server.database_bytes() as f64;
             overhead = (files / (server.summary().size_bytes as f64 + WASTE_BYTES / 2.0)).max(1.0);
         }
     }
@@ -116,20 +125,21 @@ async fn compact(server: &Server) {
     }
 }
 
-/// Gives a vote to each node that asks for one and that `etcdctl member add` has announced, once it has the data.
-async fn add_members(server: &Server) {
+/// Gives a vote to each node that asks for one, once it has the data. It must be announced, or a learner that was promoted.
+async fn add_members(server: &Server, replica: &StoredReplica<Disk>) {
     loop {
         sleep(POLL).await;
-        for joiner in server.replica.node().joiners() {
-            let id = member_id(joiner.member);
-            let members = server.read(false, |view| view.members()).await;
-            let mut members = members.iter().flatten();
-            if !members.any(|member| member.id == id && member.name.is_empty()) {
+        for joiner in replica.node().joiners() {
+            let (id, members) = (member_id(joiner.member), server.state().members);
+            if !members
+                .iter()
+                .any(|it| it.id == id && (it.name.is_empty() || it.is_learner))
+            {
                 continue;
             }
             let mut change = MembersChange::default();
             change.add.push(joiner);
-            if let Err(error) = server.replica.as_leader().change_members(&change).await {
+            if let Err(error) = replica.as_leader().change_members(&change).await {
                 tracing::warn!(%error, "cannot add member {id:x} now");
                 sleep(server.config.election_timeout).await;
             }

@@ -1,9 +1,11 @@
 //! The server's settings, validated.
 
-use crate::Fatal;
+use crate::auth::Tokens;
+use crate::discovery::Discovery;
 use crate::flags::Flags;
+use crate::{Fatal, tls};
 use quorate::Tuning;
-use quorate::node::{KeyPair, PeerTls, Tls};
+use quorate::node::{PeerTls, Tls};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
@@ -16,44 +18,50 @@ const TICK_MS: u32 = 10;
 /// A command of the log can have just under 8 MiB.
 const REQUEST_BYTES_MAX: usize = 7 << 20;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Url {
     pub(crate) is_https: bool,
-    /// `host:port`
+    pub(crate) is_unix: bool,
+    /// `host:port`, or the path of a Unix socket.
     pub(crate) address: String,
+    text: String,
+}
+
+impl Url {
+    /// Whether both name one port, perhaps with different schemes.
+    pub(crate) fn is_same_port(&self, other: &Url) -> bool {
+        let normal = |url: &Url| (url.is_unix, url.address.replace("localhost:", "127.0.0.1:"));
+        normal(self) == normal(other)
+    }
 }
 
 impl FromStr for Url {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const FORM: &str = "a URL must have the form http://HOST:PORT or https://HOST:PORT";
+        const FORM: &str = "a URL must have the form http://HOST:PORT or https://HOST:PORT, or for clients unix://PATH";
         let (scheme, address) = text.trim().split_once("://").ok_or(FORM)?;
-        let (host, port) = address.rsplit_once(':').ok_or(FORM)?;
-        if !matches!(scheme, "http" | "https") || host.is_empty() || port.parse::<u16>().is_err() {
-            return Err(FORM);
-        }
-        // Clients of etcd expect `localhost` to be the IPv4 address.
-        let host = if host == "localhost" {
-            "127.0.0.1"
-        } else {
-            host
+        let has_port =
+            |(host, port): &(&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
+        let address = match (scheme, address.rsplit_once(':').filter(has_port)) {
+            ("unix" | "unixs", _) if !address.is_empty() => address.to_owned(),
+            // Clients of etcd expect `localhost` to be the IPv4 address. With TLS, the name must match a certificate.
+            ("http", Some(("localhost", port))) => format!("127.0.0.1:{port}"),
+            ("http" | "https", Some(_)) => address.to_owned(),
+            _ => return Err(FORM),
         };
         Ok(Url {
-            is_https: scheme == "https",
-            address: match scheme {
-                // The name must match a certificate.
-                "https" => address.to_owned(),
-                _ => format!("{host}:{port}"),
-            },
+            is_https: scheme.ends_with('s'),
+            is_unix: scheme.starts_with("unix"),
+            address,
+            text: text.trim().to_owned(),
         })
     }
 }
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_https { "https" } else { "http" };
-        write!(f, "{scheme}://{}", self.address)
+        f.write_str(&self.text)
     }
 }
 
@@ -71,9 +79,24 @@ pub(crate) struct Config {
     pub(crate) listen_clients: Vec<Url>,
     pub(crate) advertise_clients: Vec<Url>,
     pub(crate) listen_metrics: Vec<Url>,
-    pub(crate) listen_peers: Url,
-    pub(crate) advertise_peers: Url,
+    pub(crate) listen_http: Vec<Url>,
+    /// This list and the next are not empty. Members dial the first URL.
+    pub(crate) listen_peers: Vec<Url>,
+    pub(crate) advertise_peers: Vec<Url>,
     pub(crate) initial_cluster: BTreeMap<String, Url>,
+    pub(crate) discovery: Option<Discovery>,
+    pub(crate) is_strict: bool,
+    pub(crate) keeps_alarms: bool,
+    pub(crate) learners_max: usize,
+    pub(crate) has_gateway: bool,
+    pub(crate) origins: Vec<String>,
+    pub(crate) hosts: Vec<String>,
+    pub(crate) streams_max: Option<u32>,
+    pub(crate) tokens: Tokens,
+    pub(crate) bcrypt_cost: u32,
+    /// Whether the common name of a client's certificate is a user's name.
+    pub(crate) names_clients: bool,
+    pub(crate) forces_new_cluster: bool,
     pub(crate) joins: bool,
     pub(crate) token: String,
     pub(crate) client_tls: Option<Tls>,
@@ -99,25 +122,50 @@ impl Config {
             return Err(flags.invalid("listen-client-urls", "it must not be empty"));
         }
         let listen_metrics = urls(flags, "listen-metrics-urls")?;
-        let listen_peers = peer_url(flags, "listen-peer-urls")?;
+        let listen_http = urls(flags, "listen-client-http-urls")?;
+        let listen_peers = peer_urls(flags, "listen-peer-urls")?;
         let advertise_peers = match flags.optional("initial-advertise-peer-urls") {
-            Some(_) => peer_url(flags, "initial-advertise-peer-urls")?,
+            Some(_) => peer_urls(flags, "initial-advertise-peer-urls")?,
             None => listen_peers.clone(),
         };
         let initial_cluster = match flags.optional("initial-cluster") {
             Some(list) => members(list).map_err(|why| flags.invalid("initial-cluster", why))?,
-            None => [(name.to_owned(), advertise_peers.clone())].into(),
+            None => [(name.to_owned(), advertise_peers[0].clone())].into(),
         };
-        let differs = |url: &Url| url.is_https != listen_peers.is_https;
-        if initial_cluster.values().any(differs) || differs(&advertise_peers) {
+        let mut of_peers = initial_cluster
+            .values()
+            .chain(&advertise_peers)
+            .chain(&listen_peers);
+        if of_peers.any(|url| url.is_https != listen_peers[0].is_https) {
             return Err("either all peer URLs must use https, or none".into());
         }
-        let needs_tls = (listen_clients.iter().chain(&listen_metrics)).any(|url| url.is_https);
-        let tuning = tuning(flags)?;
-        let data = flags.optional("data-dir").map(PathBuf::from);
+        let has_cert = flags.optional("cert-file").is_some() || flags.is_on("auto-tls")?;
+        if !has_cert && listen_metrics.iter().any(|url| url.is_https) {
+            let why = "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url";
+            return Err(why.into());
+        }
+        let has_ca =
+            flags.is_on("client-cert-auth")? || flags.optional("trusted-ca-file").is_some();
+        for url in listen_clients
+            .iter()
+            .chain(&listen_http)
+            .filter(|url| has_ca && !url.is_https)
+        {
+            tracing::warn!("clients of {url} need no certificate, because it is not an https URL");
+        }
+        let (tuning, discovery) = (tuning(flags)?, Discovery::new(flags)?);
+        let data = flags
+            .optional("data-dir")
+            .map_or_else(|| format!("{name}.etcd").into(), PathBuf::from);
+        let is_alone = initial_cluster.len() == 1 && discovery.is_none();
+        let token_ttl = Duration::from_secs(
+            flags
+                .number::<u32>("auth-token-ttl")
+                .map(|it| if it == 0 { 300 } else { it })?
+                .into(),
+        );
         Ok(Config {
             name: name.to_owned(),
-            data: data.unwrap_or_else(|| format!("{name}.etcd").into()),
             advertise_clients: match urls(flags, "advertise-client-urls")? {
                 none if none.is_empty() => listen_clients.clone(),
                 urls => urls,
@@ -128,8 +176,23 @@ impl Config {
                 _ => return Err(flags.invalid("initial-cluster-state", "use new or existing")),
             },
             token: flags.get("initial-cluster-token").to_owned(),
-            client_tls: client_tls(flags, needs_tls, &listen_clients)?,
-            peer_tls: peer_tls(flags, listen_peers.is_https)?,
+            keeps_alarms: flags.is_on("keep-alarms")?,
+            is_strict: flags.is_on("strict-reconfig-check")?,
+            learners_max: flags
+                .optional("max-learners")
+                .map_or(Ok(usize::MAX), |_| flags.number("max-learners"))?,
+            has_gateway: flags.is_on("enable-grpc-gateway")?,
+            origins: flags.list("cors"),
+            hosts: flags.list("host-whitelist"),
+            streams_max: Some(flags.number("max-concurrent-streams")?).filter(|most| *most > 0),
+            tokens: Tokens::new(flags.get("auth-token"), token_ttl)
+                .map_err(|why| flags.invalid("auth-token", why))?,
+            // As in etcd, a cost that bcrypt does not have is replaced.
+            bcrypt_cost: Some(flags.number("bcrypt-cost")?)
+                .filter(|it| (4..=31).contains(it))
+                .unwrap_or(10),
+            names_clients: flags.is_on("client-cert-auth")?,
+            forces_new_cluster: flags.is_on("force-new-cluster")?,
             retention: retention(flags)?,
             quota_bytes: match flags.number::<i64>("quota-backend-bytes")? {
                 0 => 2 << 30,
@@ -149,7 +212,17 @@ impl Config {
                 interval => interval.max(Duration::from_millis(100)),
             },
             election_timeout: Duration::from_millis(flags.number("election-timeout")?),
+            // These come last, because they may write certificates.
+            client_tls: tls::for_clients(
+                flags,
+                &[&listen_clients[..], &listen_http, &listen_metrics].concat(),
+                &data,
+            )?,
+            peer_tls: tls::for_peers(flags, &advertise_peers, &data, is_alone)?,
+            data,
             tuning,
+            discovery,
+            listen_http,
             listen_clients,
             listen_metrics,
             listen_peers,
@@ -175,20 +248,29 @@ fn urls(flags: &Flags, name: &str) -> Result<Vec<Url>, Fatal> {
     urls.map_err(|why| flags.invalid(name, why))
 }
 
-fn peer_url(flags: &Flags, name: &str) -> Result<Url, Fatal> {
-    match &urls(flags, name)?[..] {
-        [url] => Ok(url.clone()),
-        _ => Err(flags.invalid(name, "a member has exactly one peer URL")),
+const PEER_FORM: &str = "a peer URL must have the form http://HOST:PORT or https://HOST:PORT";
+
+fn peer_urls(flags: &Flags, name: &str) -> Result<Vec<Url>, Fatal> {
+    let urls = urls(flags, name)?;
+    match urls.is_empty() || urls.iter().any(|url| url.is_unix) {
+        true => Err(flags.invalid(name, PEER_FORM)),
+        false => Ok(urls),
     }
 }
 
-fn members(list: &str) -> Result<BTreeMap<String, Url>, &'static str> {
+/// Returns the first URL of each member.
+pub(crate) fn members(list: &str) -> Result<BTreeMap<String, Url>, &'static str> {
     let mut members = BTreeMap::new();
     for member in list.split(',').filter(|member| !member.is_empty()) {
         let (name, url) = member.split_once('=').ok_or("use NAME=URL,NAME=URL")?;
         // `etcdctl member add` lists members that have not started yet without a name.
-        if !name.is_empty() && (members.insert(name.trim().to_owned(), url.parse()?)).is_some() {
-            return Err("a member has exactly one peer URL");
+        if !name.is_empty() {
+            let url = url
+                .parse::<Url>()
+                .ok()
+                .filter(|url| !url.is_unix)
+                .ok_or(PEER_FORM)?;
+            members.entry(name.trim().to_owned()).or_insert(url);
         }
     }
     Ok(members)
@@ -230,45 +312,4 @@ fn tuning(flags: &Flags) -> Result<Tuning, Fatal> {
         election_ticks: election_ticks..=2 * election_ticks,
         ..Tuning::default()
     })
-}
-
-fn file(flags: &Flags, name: &str) -> Result<PathBuf, Fatal> {
-    let missing = || format!("TLS needs --{name}");
-    Ok(flags.optional(name).ok_or_else(missing)?.into())
-}
-
-fn client_tls(flags: &Flags, is_needed: bool, urls: &[Url]) -> Result<Option<Tls>, Fatal> {
-    if !matches!(flags.get("tls-min-version"), "TLS1.2" | "") {
-        return Err(flags.invalid("tls-min-version", "only TLS1.2 is supported"));
-    }
-    let has_ca = flags.is_on("client-cert-auth")? || flags.optional("trusted-ca-file").is_some();
-    for url in urls.iter().filter(|url| has_ca && !url.is_https) {
-        tracing::warn!("clients of {url} need no certificate, because it is not an https URL");
-    }
-    if !is_needed {
-        return Ok(None);
-    }
-    let (cert, key) = (file(flags, "cert-file")?, file(flags, "key-file")?);
-    let ca = has_ca.then(|| file(flags, "trusted-ca-file")).transpose()?;
-    Ok(Some(Tls::of_web_server(KeyPair { cert, key }, ca)?))
-}
-
-fn peer_tls(flags: &Flags, is_needed: bool) -> Result<Option<PeerTls>, Fatal> {
-    let is_expected =
-        flags.is_on("peer-client-cert-auth")? || flags.optional("peer-cert-file").is_some();
-    if !is_needed {
-        if is_expected {
-            tracing::warn!("members use no certificates, because the peer URL is not https");
-        }
-        return Ok(None);
-    }
-    let (cert, key) = (
-        file(flags, "peer-cert-file")?,
-        file(flags, "peer-key-file")?,
-    );
-    let ca = file(flags, "peer-trusted-ca-file")?;
-    Ok(Some(PeerTls {
-        tls: Tls::of_member(ca, KeyPair { cert, key })?,
-        names: BTreeMap::new(),
-    }))
 }

@@ -1,22 +1,25 @@
 //! The [`Store`] that the library replicates: it applies batches with the core's [`Writer`], and exports and imports images.
 
+mod gaps;
 mod lookups;
+mod shared;
 mod tree;
 
+pub(crate) use shared::{Shared, State};
 pub use tree::Reader;
 
 use bytes::{Buf, Bytes, BytesMut};
-use parking_lot::Mutex;
 use prost::Message;
-use quorate::stored::{Batch, Store, StoreError};
+use quorate::stored::{Batch, Checksum, Damaged, Store, StoreError};
 use quorate::{Malformed, Wire};
-use quorate_etcd_core::log::{Command, Outcome, Summary};
-use quorate_etcd_core::{Deadlines, Table, TableMut, View, Writer};
+use quorate_etcd_core::log::command::Kind;
+use quorate_etcd_core::log::{Command, Outcome};
+use quorate_etcd_core::{Deadlines, Error, Table, TableMut, View, Writer};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tree::{Transaction, Tree};
 
 /// The tree. A replacement is built in `PARTIAL`, and takes effect when it is renamed to `NEXT`.
@@ -48,25 +51,17 @@ impl<T: Message + Default> Wire for Proto<T> {
     }
 }
 
-/// The parts of the state that other threads need without a read.
-pub(crate) struct Shared {
-    pub(crate) summary: Mutex<Summary>,
-    pub(crate) deadlines: Mutex<Deadlines>,
-    started: Instant,
-    /// The time for which this member has known no leader.
-    pub(crate) outages: Mutex<Duration>,
-}
-
-impl Shared {
-    /// The clock of the deadlines. It stands still during outages, because clients cannot renew their leases then.
-    pub(crate) fn now(&self) -> Duration {
-        self.started.elapsed().saturating_sub(*self.outages.lock())
+/// Marks damage, so that the library replaces the store instead of stopping.
+fn for_library(error: Error) -> StoreError {
+    match error.is_damage() {
+        true => Damaged::new(error).into(),
+        false => error.into(),
     }
 }
 
 pub struct Disk {
     dir: PathBuf,
-    /// `None` only while it is replaced.
+    /// `None` while it is replaced, and if it is too damaged to be opened.
     tree: Option<Tree>,
     pub(crate) shared: Arc<Shared>,
 }
@@ -77,18 +72,16 @@ impl Disk {
         if dir.join(PARTIAL).exists() && !Disk::exists(dir) {
             return Err("a restore was interrupted: run it again".into());
         }
-        let shared = Shared {
-            summary: Mutex::default(),
-            deadlines: Mutex::default(),
-            started: Instant::now(),
-            outages: Mutex::default(),
-        };
         let mut disk = Disk {
             dir: dir.to_owned(),
             tree: None,
-            shared: Arc::new(shared),
+            shared: Arc::default(),
         };
-        disk.reopen()?;
+        match disk.reopen() {
+            // The first use of the store reports the damage, and the library then fetches an image.
+            Err(error) if error.is_damage() => disk.shared.note_damage(&error),
+            opened => opened?,
+        }
         Ok(disk)
     }
 
@@ -97,23 +90,47 @@ impl Disk {
     }
 
     /// Completes or discards a replacement of the tree, and opens the tree.
-    fn reopen(&mut self) -> Result<(), StoreError> {
-        self.tree = None;
+    fn reopen(&mut self) -> Result<(), Error> {
+        (self.tree, *self.shared.latest.lock()) = (None, None);
         remove_if_present(&self.dir.join(PARTIAL))?;
         if self.dir.join(NEXT).exists() {
             remove_if_present(&self.dir.join(STORE))?;
             fs::rename(self.dir.join(NEXT), self.dir.join(STORE))?;
             File::open(&self.dir)?.sync_all()?;
         }
-        let reader = (self.tree.insert(Tree::open(&self.dir.join(STORE))?)).reader();
+        let tree = Tree::open(&self.dir.join(STORE))?;
+        let reader = tree.reader();
         let view = View::open(&reader)?;
         *self.shared.deadlines.lock() = Deadlines::new(&view, self.shared.now())?;
-        *self.shared.summary.lock() = view.summary;
+        let state = State {
+            summary: view.summary,
+            accounts: Arc::new(view.accounts()?),
+            members: view.members()?.into(),
+            alarms: view.alarms()?.into(),
+            needs_later_release: view.needs_later_release(),
+        };
+        self.shared.replace(reader, state);
+        self.tree = Some(tree);
         Ok(())
     }
 
     fn tree(&self) -> Result<&Tree, StoreError> {
-        Ok(self.tree.as_ref().ok_or("an import has failed")?)
+        self.tree
+            .as_ref()
+            .ok_or_else(|| match self.shared.damage() {
+                Some(why) => Damaged::new(why).into(),
+                None => "an import has failed".into(),
+            })
+    }
+
+    fn latest(&self) -> Result<(Reader, State), StoreError> {
+        self.tree()?;
+        Ok(self
+            .shared
+            .latest
+            .lock()
+            .clone()
+            .ok_or("the store is closed")?)
     }
 
     /// Creates a store in `dir` with the contents that `fill` writes. `origin` identifies them.
@@ -123,12 +140,12 @@ impl Disk {
         fill: impl FnOnce(&mut Transaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let mut entries = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name());
-        if entries.any(|name| name != PARTIAL && name != "lost+found") {
+        if entries.any(|name| name != PARTIAL && name != "lost+found" && name != "fixtures") {
             return Err(format!("the data directory {} is not empty", dir.display()).into());
         }
         remove_if_present(&dir.join(PARTIAL))?;
         build_next(dir, |tree| {
-            let mut transaction = tree.begin();
+            let mut transaction = tree.reader().begin();
             let result = fill(&mut transaction)?;
             transaction.put(vec![ORIGIN], origin.as_bytes());
             transaction.commit()?;
@@ -136,9 +153,34 @@ impl Disk {
         })
     }
 
+    /// Replaces the store in `dir` by the data of an image, without the notes and the members of its cluster.
+    pub(crate) fn refound(dir: &Path, image: &Path, origin: &str) -> Result<(), StoreError> {
+        remove_if_present(&dir.join(PARTIAL))?;
+        remove_if_present(&dir.join(NEXT))?;
+        build_next(dir, |tree| {
+            ingest(tree, image, |key| {
+                key.first().is_some_and(|it| *it > ORIGIN)
+            })?;
+            let mut transaction = tree.reader().begin();
+            let mut writer = Writer::open(&mut transaction)?;
+            writer.forget_members()?;
+            writer.finish();
+            transaction.put(vec![ORIGIN], origin.as_bytes());
+            Ok(transaction.commit()?)
+        })
+    }
+
+    /// Identifies the snapshot that the cluster has begun with.
     pub(crate) fn origin(&self) -> Result<Option<String>, StoreError> {
-        let origin = self.tree()?.reader().get(&[ORIGIN])?;
+        let origin = self.latest()?.0.get(&[ORIGIN])?;
         Ok(origin.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    }
+}
+
+/// The last reader would keep the tree open.
+impl Drop for Disk {
+    fn drop(&mut self) {
+        *self.shared.latest.lock() = None;
     }
 }
 
@@ -176,27 +218,39 @@ impl Store for Disk {
 
     fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let mut notes = Vec::new();
-        (self.tree()?.reader()).scan(&[NOTE], &[NOTE + 1], &mut |key, value| {
+        let scanned = (self.reader()?).scan(&[NOTE], &[NOTE + 1], &mut |key, value| {
             notes.push(((&key[1..]).get_u64(), value.to_vec()));
             Ok(true)
-        })?;
-        Ok(notes)
+        });
+        scanned.map(|()| notes).map_err(for_library)
     }
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
-        let mut transaction = self.tree()?.begin();
-        let mut writer = Writer::open(&mut transaction)?;
+        let (base, mut state) = self.latest()?;
+        let mut transaction = base.begin();
+        let mut writer = Writer::resume(&mut transaction, state.summary, state.accounts.clone());
         // The batch was committed before this moment, so no lease begins too early.
-        let now = self.shared.now();
+        let (now, mut is_about_members) = (self.shared.now(), false);
         let notes = batch.run(|index, Proto(command)| {
-            tracing::trace!(target: "commands", "{} {}", index.0, hex(&command.encode_to_vec()));
+            // Changes of the accounts have secrets.
+            if !matches!(command.kind, Some(Kind::Accounts(_))) {
+                tracing::trace!(target: "commands", "{} {}", index.0, hex(&command.encode_to_vec()));
+            }
             let unknown = "unknown command; a newer version may have sent it";
-            let command = command.kind.ok_or(unknown)?;
-            let outcome = writer.apply(&command)?;
-            (self.shared.deadlines.lock()).applied(&writer.view(), &command, now)?;
+            let kind = command.kind.ok_or(unknown)?;
+            is_about_members |= matches!(kind, Kind::Publish(_) | Kind::Unpublish(_) | Kind::Update(_) | Kind::Alarm(_));
+            let outcome = writer.apply_for(command.caller.as_ref(), &kind).map_err(for_library)?;
+            (self.shared.deadlines.lock()).applied(&writer.view(), &kind, now).map_err(for_library)?;
             Ok(Proto(outcome))
         })?;
-        let summary = writer.finish();
+        if is_about_members {
+            state.members = writer.view().members().map_err(for_library)?.into();
+            state.alarms = writer.view().alarms().map_err(for_library)?.into();
+        }
+        state.accounts = writer.accounts().clone();
+        state.needs_later_release = writer.view().needs_later_release();
+        let changes = writer.take_changes();
+        state.summary = writer.finish();
         for (key, value) in notes {
             let key = [&[NOTE][..], &key.to_be_bytes()].concat();
             match value {
@@ -204,8 +258,14 @@ impl Store for Disk {
                 None => transaction.remove(key),
             }
         }
-        transaction.commit()?;
-        *self.shared.summary.lock() = summary;
+        let began = Instant::now();
+        transaction.commit().map_err(for_library)?;
+        if is_about_members {
+            // After a power failure, a member needs the others' addresses before it can apply its log again.
+            self.sync()?;
+        }
+        self.shared
+            .advance(self.tree()?.reader(), state, &changes, began.elapsed());
         Ok(())
     }
 
@@ -214,30 +274,54 @@ impl Store for Disk {
     }
 
     fn reader(&mut self) -> Result<Reader, StoreError> {
-        Ok(self.tree()?.reader())
+        Ok(self.latest()?.0)
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        let (reader, state) = self.latest()?;
+        Ok(Some(Box::new(move || {
+            let mut hasher = crc32fast::Hasher::new();
+            let digested = View::with_summary(&reader, state.summary)
+                .digest(&mut |bytes| hasher.update(bytes));
+            digested.map(|()| hasher.finalize()).map_err(for_library)
+        })))
+    }
+
+    fn image_bytes(reader: &Reader) -> Option<u64> {
+        Some(View::open(reader).ok()?.summary.size_bytes)
     }
 
     fn export(reader: &Reader, dir: &Path) -> Result<(), StoreError> {
         let mut file = BufWriter::with_capacity(1 << 20, File::create(dir.join(IMAGE))?);
-        reader.scan(&[0], &[u8::MAX], &mut |key, value| {
+        let written = reader.scan(&[0], &[u8::MAX], &mut |key, value| {
             for part in [key, value] {
                 file.write_all(&(part.len() as u32).to_be_bytes())?;
                 file.write_all(part)?;
             }
             Ok(true)
-        })?;
+        });
+        written.map_err(for_library)?;
         Ok(file.flush()?)
     }
 
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
-        let mut file = BufReader::with_capacity(1 << 20, File::open(dir.join(IMAGE))?);
-        let next = || match file.fill_buf()?.is_empty() {
-            true => Ok(None),
-            false => Ok(Some((read_part(&mut file)?, read_part(&mut file)?))),
-        };
-        build_next(&self.dir, |tree| Ok(tree.ingest(next)?))?;
-        self.reopen()
+        build_next(&self.dir, |tree| ingest(tree, dir, |_| true))?;
+        Ok(self.reopen()?)
     }
+}
+
+/// Fills an empty tree with the wanted entries of the image in `dir`.
+fn ingest(tree: &Tree, dir: &Path, is_wanted: fn(&[u8]) -> bool) -> Result<(), StoreError> {
+    let mut file = BufReader::with_capacity(1 << 20, File::open(dir.join(IMAGE))?);
+    Ok(tree.ingest(|| {
+        while !file.fill_buf()?.is_empty() {
+            let (key, value) = (read_part(&mut file)?, read_part(&mut file)?);
+            if is_wanted(&key) {
+                return Ok(Some((key, value)));
+            }
+        }
+        Ok(None)
+    })?)
 }
 
 fn read_part(file: &mut impl Read) -> io::Result<Vec<u8>> {

@@ -2,35 +2,67 @@
 //!
 //! A flag that is not implemented is ignored with a warning only if that cannot weaken security or durability.
 
+mod file;
+
 use crate::Fatal;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::str::FromStr;
 
-/// A flag's name, its default, and its description. A flag whose default is `false` needs no value.
+/// A flag's name, its default, and its description. A flag whose default is `false` or `true` needs no value.
 type Flag = (&'static str, &'static str, &'static str);
 
 #[rustfmt::skip]
 pub(crate) const SERVER: &[Flag] = &[
+    ("config-file", "", "A YAML file with the flags. All others, and the variables, are then ignored."),
     ("name", "default", "This member's name."),
     ("data-dir", "", "The data directory [default: NAME.etcd]."),
     ("listen-client-urls", "http://127.0.0.1:2379", "The URLs at which clients are served."),
     ("advertise-client-urls", "", "The client URLs for `member list` [default: those above]."),
+    ("listen-client-http-urls", "", "Moves the JSON gateway and the other HTTP paths from the client URLs to these."),
     ("listen-metrics-urls", "", "Further URLs, only for /metrics and the health checks."),
-    ("listen-peer-urls", "http://127.0.0.1:2380", "The one URL at which other members are served."),
-    ("initial-advertise-peer-urls", "", "The one URL at which they reach this member [default: the one above]."),
+    ("listen-peer-urls", "http://127.0.0.1:2380", "The URLs at which other members are served."),
+    ("initial-advertise-peer-urls", "", "The URLs at which they reach this member; they dial the first [default: those above]."),
     ("initial-cluster", "", "All members, as NAME=PEER_URL,... [default: this member alone]."),
     ("initial-cluster-state", "new", "`new`, or `existing` after `etcdctl member add`."),
     ("initial-cluster-token", "etcd-cluster", "The cluster's name."),
+    ("discovery-token", "", "Finds the first members under this token in another cluster, instead of --initial-cluster."),
+    ("discovery-endpoints", "", "The client URLs of that cluster."),
+    ("discovery-cacert", "", "The CA of its certificates."),
+    ("discovery-cert", "", "The certificate to show to it."),
+    ("discovery-key", "", "Its key."),
+    ("discovery-insecure-skip-tls-verify", "false", "Accepts any certificate of that cluster."),
+    ("force-new-cluster", "false", "Makes this member a cluster of its own, with its data."),
+    ("strict-reconfig-check", "false", "Refuses changes of members unless enough have been connected for 5 s. On under the name `etcd`."),
+    ("max-learners", "", "The most learners [default: no limit; 1 under the name `etcd`]."),
+    ("keep-alarms", "false", "Keeps NOSPACE until it is disarmed or a put is accepted. On under the name `etcd`."),
     ("cert-file", "", "The certificate for https client URLs."),
     ("key-file", "", "Its key."),
     ("trusted-ca-file", "", "Requires clients to have a certificate of this CA."),
-    ("client-cert-auth", "false", "With an https client URL, requires --trusted-ca-file."),
+    ("client-cert-auth", "false", "Takes the common name of a client's certificate as its user. Requires --trusted-ca-file."),
+    ("client-crl-file", "", "Refuses the clients' certificates that this revocation list has."),
+    ("client-cert-allowed-hostname", "", "A client's certificate must be for one of these hosts."),
+    ("auto-tls", "false", "Without --cert-file, uses a self-signed certificate."),
     ("peer-cert-file", "", "The certificate for an https peer URL, valid for a server and a client."),
     ("peer-key-file", "", "Its key."),
     ("peer-trusted-ca-file", "", "The CA of all members' certificates."),
     ("peer-client-cert-auth", "false", "Has no effect: with https, members always need a certificate."),
-    ("tls-min-version", "TLS1.2", "Only the default is supported."),
+    ("peer-client-cert-file", "", "Must be empty, or equal to --peer-cert-file."),
+    ("peer-client-key-file", "", "Must be empty, or equal to --peer-key-file."),
+    ("peer-crl-file", "", "Refuses the members' certificates that this revocation list has."),
+    ("peer-cert-allowed-cn", "", "A member's certificate must have one of these common names."),
+    ("peer-cert-allowed-hostname", "", "A member's certificate must be for one of these hosts."),
+    ("peer-auto-tls", "false", "Without --peer-cert-file, encrypts the members' connections but does not authenticate them."),
+    ("tls-min-version", "TLS1.2", "`TLS1.2` or `TLS1.3`, for clients. Members always use TLS 1.3."),
+    ("tls-max-version", "TLS1.3", "`TLS1.2` or `TLS1.3`, for clients."),
+    ("cipher-suites", "", "The cipher suites for TLS 1.2 [default: all with ECDHE and AES-GCM or ChaCha20]."),
+    ("auth-token", "simple", "`simple`, or `jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=TIME`."),
+    ("auth-token-ttl", "300", "The seconds after which an unused simple token expires."),
+    ("bcrypt-cost", "10", "The cost of new password hashes, from 4 to 31. Any other number means 10."),
+    ("enable-grpc-gateway", "true", "Serves the JSON gateway under /v3."),
+    ("cors", "", "The origins whose pages may use the HTTP paths, or `*`."),
+    ("host-whitelist", "", "The host names under which HTTP is served without TLS [default: all]."),
+    ("max-concurrent-streams", "0", "The most calls of one connection, and of the whole gateway. 0 is no limit."),
     ("auto-compaction-mode", "periodic", "`periodic` or `revision`."),
     ("auto-compaction-retention", "0", "The history to keep: a duration, hours, or revisions. 0 keeps all."),
     ("quota-backend-bytes", "0", "Puts are refused once the history has this length. 0 is 2 GiB; below 0, no limit."),
@@ -60,24 +92,23 @@ pub(crate) const SAVE: &[Flag] = &[
 ];
 
 /// Flags that tune parts of etcd which this server does not have. Those that need no value end with `?`.
-const IGNORED: &str = "auth-token auth-token-ttl backend-batch-interval backend-batch-limit \
-    backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes compact-hash-check-enabled? \
-    compact-hash-check-time compaction-batch-limit compaction-sleep-interval cors corrupt-check-time \
+const IGNORED: &str = "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type \
+    bootstrap-defrag-threshold-megabytes client-cert-file client-key-file compact-hash-check-enabled? \
+    compact-hash-check-time compaction-batch-limit compaction-sleep-interval corrupt-check-time \
+    discovery-dial-timeout discovery-fallback discovery-insecure-transport? discovery-keepalive-time \
+    discovery-keepalive-timeout discovery-request-timeout \
     distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate \
-    distributed-tracing-service-name downgrade-check-time enable-distributed-tracing? enable-grpc-gateway? \
+    distributed-tracing-service-name downgrade-check-time enable-distributed-tracing? \
     enable-log-rotation? enable-pprof? feature-gates grpc-keepalive-interval grpc-keepalive-min-time \
     grpc-keepalive-timeout initial-corrupt-check? initial-election-tick-advance? log-format log-outputs \
-    log-rotation-config-json logger max-concurrent-streams max-learners max-snapshots max-wals metrics pre-vote? \
+    log-rotation-config-json logger max-snapshots max-wals metrics peer-skip-client-san-verification? pre-vote? \
     raft-read-timeout raft-write-timeout self-signed-cert-validity snapshot-catchup-entries snapshot-count \
-    socket-reuse-address? socket-reuse-port? strict-reconfig-check? unsafe-no-fsync? v2-deprecation \
+    socket-reuse-address? socket-reuse-port? unsafe-no-fsync? v2-deprecation \
     warning-apply-duration warning-unary-request-duration";
 
 /// Flags that are refused, unless they are empty or false.
-const REFUSED: &str = "auto-tls? cipher-suites client-cert-allowed-hostname client-cert-file client-crl-file \
-    client-key-file config-file discovery discovery-endpoints discovery-srv discovery-srv-name discovery-token \
-    enable-v2? force-new-cluster? host-whitelist listen-client-http-urls memory-mlock? peer-auto-tls? \
-    peer-cert-allowed-cn peer-cert-allowed-hostname peer-client-cert-file peer-client-key-file peer-crl-file \
-    peer-skip-client-san-verification? tls-max-version wal-dir";
+const REFUSED: &str = "client-cert-allowed-cn discovery discovery-password \
+    discovery-srv discovery-srv-name discovery-user enable-v2? memory-mlock? wal-dir";
 
 #[derive(Clone, Copy)]
 enum Support {
@@ -148,11 +179,51 @@ impl Flags {
         Ok(())
     }
 
+    /// Replaces all flags by those of `--config-file`, as etcd does.
+    pub(crate) fn use_file(&mut self) -> Result<(), Fatal> {
+        let Some(path) = self
+            .values
+            .remove("config-file")
+            .filter(|it| !it.is_empty())
+        else {
+            return Ok(());
+        };
+        let read = || file::parse(&std::fs::read_to_string(&path)?);
+        let settings = read().map_err(|why| format!("cannot use {path}: {why}"))?;
+        for name in std::mem::take(&mut self.values).into_keys() {
+            (self.warnings).push(format!(
+                "--{name} and its variable are ignored, as --config-file is given"
+            ));
+        }
+        for (name, value) in settings {
+            match self.support(&name) {
+                Some((support, _)) => {
+                    self.set(&name, value, support, &format!("{name} in {path}"))?
+                }
+                None => self
+                    .warnings
+                    .push(format!("unknown setting {name} in {path}")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Two of etcd's defaults refuse calls that release 0.4 accepts. So they apply only to a program that stands in for etcd.
+    pub(crate) fn use_defaults_of_etcd(&mut self) {
+        for (name, default) in [
+            ("strict-reconfig-check", "true"),
+            ("max-learners", "1"),
+            ("keep-alarms", "true"),
+        ] {
+            (self.values.entry(name.to_owned())).or_insert_with(|| default.to_owned());
+        }
+    }
+
     /// Also returns whether the flag is a switch, which needs no value.
     fn support(&self, name: &str) -> Option<(Support, bool)> {
         let name = stable(name);
         if let Some((_, default, _)) = self.known.iter().find(|flag| flag.0 == name) {
-            return Some((Support::Implemented, *default == "false"));
+            return Some((Support::Implemented, matches!(*default, "false" | "true")));
         }
         let listed = |list: &str, support| {
             let mut flags = list.split_whitespace();
@@ -168,10 +239,6 @@ impl Flags {
             Support::Implemented => drop(self.values.insert(stable(name).to_owned(), value)),
             Support::Ignored => self.warnings.push(format!("{source} has no effect")),
             Support::Refused if value.is_empty() || value == "false" => {}
-            Support::Refused if name == "force-new-cluster" => {
-                let advice = "use `quorate-etcd save` and `quorate-etcd restore`";
-                return Err(format!("{source} is not supported: {advice}").into());
-            }
             Support::Refused => {
                 return Err(format!("{source} is not supported, and is not safe to ignore").into());
             }
@@ -190,12 +257,23 @@ impl Flags {
         Some(self.get(name)).filter(|value| !value.is_empty())
     }
 
+    /// The items of a value with commas.
+    pub(crate) fn list(&self, name: &str) -> Vec<String> {
+        let items = self.get(name).split(',').map(str::trim);
+        items
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect()
+    }
+
     pub(crate) fn invalid(&self, name: &str, why: impl Display) -> Fatal {
         format!("invalid value {:?} for --{name}: {why}", self.get(name)).into()
     }
 
     pub(crate) fn number<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Fatal> {
-        (self.get(name).parse()).map_err(|why| self.invalid(name, why))
+        (self.get(name).parse()).map_err(|why| {
+            self.invalid(name, format!("it must be a number without a unit ({why})"))
+        })
     }
 
     pub(crate) fn is_on(&self, name: &str) -> Result<bool, Fatal> {
@@ -226,7 +304,7 @@ pub(crate) fn help() -> String {
                 "" | "false" => String::new(),
                 default => format!(" [default: {default}]"),
             };
-            let _ = writeln!(text, "  --{name:<32}{description}{default}");
+            let _ = writeln!(text, "  --{name:<31} {description}{default}");
         }
     }
     text + "\nEach flag of the server is also a variable: ETCD_DATA_DIR stands for --data-dir.\n"

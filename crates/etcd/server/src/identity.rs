@@ -4,12 +4,15 @@
 //! |---|---|
 //! | `identity.json` | the [`Identity`] |
 //! | `log/` | the node: the Raft log, and images in transfer |
+//! | `fixtures/` | the certificates of `--auto-tls` and `--peer-auto-tls` |
 //! | `store/` | the [`Disk`](crate::disk::Disk) |
 
 use crate::Fatal;
-use crate::api::cluster;
 use crate::config::{Config, Url};
-use quorate::{NodeId, NodeOptions};
+use crate::disk::Disk;
+use crate::peers::{address_of, ask_for_members};
+use quorate::{NodeId, NodeOptions, ObserverOptions};
+use quorate_etcd_core::pb;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -17,7 +20,8 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-const FILE: &str = "identity.json";
+pub(crate) const FILE: &str = "identity.json";
+pub(crate) const LOG: &str = "log";
 
 /// The id that clients see. `etcdctl` prints it in hexadecimal and the library logs decimal numbers, so it is chosen to
 /// have the same digits in both.
@@ -56,64 +60,105 @@ pub(crate) fn lock_directory(dir: &Path) -> Result<File, Fatal> {
     Ok(lock)
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     cluster: String,
     id: u32,
-    /// The peer addresses of the members at the first start. The log has later changes.
-    peers: BTreeMap<u32, String>,
+    /// The peer addresses of the members at the first start. The log and the store have later changes.
+    pub(crate) peers: BTreeMap<u32, String>,
     pub(crate) joins: bool,
+    /// A learner has no log yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_learner: bool,
 }
 
 impl Identity {
-    /// `origin` identifies the snapshot that the store was restored from.
-    pub(crate) async fn find(config: &Config, origin: Option<String>) -> Result<Self, Fatal> {
-        let file = config.data.join(FILE);
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Fatal> {
+        let file = dir.join(FILE);
         let unreadable = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
         match fs::read(&file) {
-            Ok(json) => {
-                let stored: Self = serde_json::from_slice(&json).map_err(|it| unreadable(&it))?;
-                return stored.check(config).map(|()| stored);
-            }
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(unreadable(&error).into()),
-        }
-        let (name, own) = (&config.name, &config.advertise_peers);
-        if config.initial_cluster.get(name) != Some(own) {
-            let flags = "as --name and --initial-advertise-peer-urls say";
-            return Err(format!("--initial-cluster must contain {name}={own}, {flags}").into());
-        }
-        match config.joins {
-            true => Identity::of_joiner(config).await,
-            false => Ok(Identity::of_founder(config, origin)),
+            Ok(json) => Ok(Some(
+                serde_json::from_slice(&json).map_err(|it| unreadable(&it))?,
+            )),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(unreadable(&error).into()),
         }
     }
 
+    pub(crate) async fn find(config: &Config, disk: &Disk) -> Result<Self, Fatal> {
+        if let Some(stored) = Identity::read(&config.data)? {
+            let members = disk.shared.state.lock().members.clone();
+            return stored.check(config, &members).map(|()| stored);
+        }
+        let (name, own, origin) = (&config.name, &config.advertise_peers[0], disk.origin()?);
+        let is_forced = origin.as_ref().is_some_and(|it| it.starts_with("forced"));
+        let founders = match &config.discovery {
+            _ if is_forced || config.forces_new_cluster => [(name.clone(), own.clone())].into(),
+            Some(discovery) => discovery.founders(config).await?,
+            None => config.initial_cluster.clone(),
+        };
+        let is_own = |url: &Url| {
+            config
+                .advertise_peers
+                .iter()
+                .any(|own| own.is_same_port(url))
+        };
+        if !founders.get(name).is_some_and(is_own) {
+            let flags = "as --name and --initial-advertise-peer-urls say";
+            return Err(format!("--initial-cluster must contain {name}={own}, {flags}").into());
+        }
+        // As in etcd, a restored member founds its cluster, whatever the flag says.
+        match config.joins && origin.is_none() {
+            true => Identity::of_joiner(config).await,
+            false => Ok(Identity::of_founder(config, &founders, origin)),
+        }
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        NodeId(self.id)
+    }
+
+    /// The address that `MemberUpdate` has given to this member.
+    fn moved_to(&self, members: &[pb::Member]) -> Option<String> {
+        let own = members
+            .iter()
+            .find(|it| it.id == member_id(self.id()) && it.is_moved);
+        own.and_then(address_of)
+    }
+
     /// Checks that the directory is complete, and that the flags describe its member.
-    fn check(&self, config: &Config) -> Result<(), Fatal> {
-        let (dir, given) = (config.data.display(), &config.advertise_peers.address);
-        if !config.data.join("log").exists() {
+    fn check(&self, config: &Config, members: &[pb::Member]) -> Result<(), Fatal> {
+        let (dir, given) = (config.data.display(), &config.advertise_peers[0].address);
+        if !self.is_learner && !config.data.join(LOG).exists() {
             let advice = "Replace the member, or rescue its data with `quorate-etcd save`";
             return Err(format!("{dir} has lost its directory `log`. {advice}").into());
         }
-        let own = self.peers.get(&self.id).map_or("", String::as_str);
-        if own != given && self.peers.values().any(|peer| peer == given) {
+        let own = self
+            .moved_to(members)
+            .or(self.peers.get(&self.id).cloned())
+            .unwrap_or_default();
+        if config.advertise_peers.iter().any(|url| url.address == own) {
+            return Ok(());
+        }
+        if (self.peers.iter()).any(|(id, peer)| *id != self.id && peer == given) {
             return Err(
                 format!("{dir} belongs to the member at {own}, not to that at {given}").into(),
             );
         }
-        if own != given && self.peers.len() > 1 {
-            tracing::warn!(
-                "the other members reach this one at {own}, as at its first start, and not at {given}"
-            );
-        }
+        tracing::warn!(
+            "other members reach this one at {own}, and not at {given}. `etcdctl member update` changes that"
+        );
         Ok(())
     }
 
     /// Founders are numbered in the order of their names.
-    fn of_founder(config: &Config, origin: Option<String>) -> Self {
-        let names = config.initial_cluster.keys();
-        let addresses = (config.initial_cluster.values()).map(|url| url.address.clone());
+    fn of_founder(
+        config: &Config,
+        founders: &BTreeMap<String, Url>,
+        origin: Option<String>,
+    ) -> Self {
+        let names = founders.keys();
+        let addresses = founders.values().map(|url| url.address.clone());
         Identity {
             // The library cannot compare the data that members begin with. With this name, members that were restored
             // from different snapshots, or not at all, refuse each other.
@@ -124,57 +169,103 @@ impl Identity {
             id: 1 + names.take_while(|name| **name != config.name).count() as u32,
             peers: (1..).zip(addresses).collect(),
             joins: false,
+            is_learner: false,
         }
     }
 
     /// Asks the other members which number `etcdctl member add` has given to this one.
     async fn of_joiner(config: &Config) -> Result<Self, Fatal> {
-        let own = &config.advertise_peers;
+        let own = &config.advertise_peers[0];
+        let is_own = |url: &Url| {
+            config
+                .advertise_peers
+                .iter()
+                .any(|own| own.is_same_port(url))
+        };
         let mut failure = "--initial-cluster names no other member".to_owned();
-        for peer in config.initial_cluster.values().filter(|url| *url != own) {
-            let (cluster, members) = match cluster::ask_for_members(config, &peer.address).await {
+        for peer in config.initial_cluster.values().filter(|url| !is_own(url)) {
+            let (cluster, members) = match ask_for_members(config, &peer.address).await {
                 Ok(answer) => answer,
                 Err(status) => {
                     failure = format!("{peer}: {}", status.message());
                     continue;
                 }
             };
-            let (mut id, mut peers) = (None, BTreeMap::new());
+            let (mut found, mut peers) = (None, BTreeMap::new());
             for member in members {
-                let url: Url = member.peer_urls.concat().parse()?;
+                let url: Url = member
+                    .peer_urls
+                    .first()
+                    .ok_or("a member has no URL")?
+                    .parse()?;
                 let NodeId(number) = node_id(member.id).ok_or("a member has an invalid id")?;
                 let has_started = !member.name.is_empty();
-                if url == *own && has_started {
+                if is_own(&url) && has_started {
                     let advice = "Run `etcdctl member remove` and `etcdctl member add` first";
                     let problem = "has run before, but its data directory is new";
                     return Err(format!("the member at {own} {problem}. {advice}").into());
                 }
-                if url == *own {
-                    id = Some(number);
+                if is_own(&url) {
+                    found = Some((number, member.is_learner));
                 }
-                if url == *own || has_started {
+                if is_own(&url) || has_started && !member.is_learner {
                     peers.insert(number, url.address);
                 }
             }
             let unknown = || format!("the cluster does not know {own}: run `etcdctl member add`");
+            let (id, is_learner) = found.ok_or_else(unknown)?;
+            if is_learner && config.data.join(LOG).exists() {
+                let dir = config.data.display();
+                return Err(format!("{dir} is left from a start with other flags. A new learner needs an empty directory").into());
+            }
             return Ok(Identity {
                 cluster,
-                id: id.ok_or_else(unknown)?,
+                id,
                 peers,
                 joins: true,
+                is_learner,
             });
         }
         Err(format!("cannot join the cluster: {failure}").into())
     }
 
-    pub(crate) fn node_options(&self, dir: &Path) -> NodeOptions {
-        let peers = self.peers.iter().map(|(id, peer)| (NodeId(*id), peer));
-        NodeOptions::new(&self.cluster, NodeId(self.id), peers, dir.join("log"))
+    /// The addresses of the first start, with the later ones in the `members` of the store.
+    fn addresses(
+        &self,
+        members: &[pb::Member],
+        is_news: fn(&pb::Member) -> bool,
+    ) -> BTreeMap<NodeId, String> {
+        let mut addresses: BTreeMap<_, _> = self
+            .peers
+            .iter()
+            .map(|(id, it)| (NodeId(*id), it.clone()))
+            .collect();
+        for member in members.iter().filter(|it| is_news(it)) {
+            // The library refuses two members at one address, even if one of them has left.
+            if let (Some(id), Some(address)) = (node_id(member.id), address_of(member))
+                && !addresses.values().any(|it| *it == address)
+            {
+                addresses.insert(id, address);
+            }
+        }
+        addresses
+    }
+
+    pub(crate) fn node_options(&self, dir: &Path, members: &[pb::Member]) -> NodeOptions {
+        let mut addresses = self.addresses(members, |it| it.is_moved);
+        addresses.retain(|id, _| self.peers.contains_key(&id.0));
+        NodeOptions::new(&self.cluster, self.id(), addresses, dir.join(LOG))
+    }
+
+    pub(crate) fn observer_options(&self, members: &[pb::Member]) -> ObserverOptions {
+        let mut addresses = self.addresses(members, |it| !it.name.is_empty() && !it.is_learner);
+        addresses.remove(&self.id());
+        ObserverOptions::new(&self.cluster, crate::run::GROUP, addresses)
     }
 
     /// A founder calls this only when it is ready, so that a mistake in the flags can be corrected until then.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), Fatal> {
-        if !dir.join(FILE).exists() {
+        if Identity::read(dir)?.as_ref() != Some(self) {
             let mut file = tempfile::NamedTempFile::new_in(dir)?;
             file.write_all(&serde_json::to_vec_pretty(self)?)?;
             file.as_file().sync_all()?;

@@ -2,24 +2,38 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `flags`, `config` | etcd's command line and environment |
-//! | `identity` | the member's number and cluster, which are decided at its first start |
+//! | `flags`, `config`, `tls` | etcd's command line, environment and configuration file |
+//! | `identity`, `discovery` | the member's number and cluster, which are decided at its first start |
 //! | [`disk`] | the [`Store`](quorate::stored::Store): the core's table in an LSM tree |
-//! | `run` | starts and stops the node, the replica and the ports |
+//! | `run`, `role`, `ports` | start and stop a voter or a learner, and its ports |
 //! | `server` | commands and reads, with etcd's errors |
-//! | `api` | the gRPC services and the HTTP endpoints |
+//! | `api` | the gRPC services, the JSON gateway and the other HTTP paths |
+//! | `auth` | passwords, tokens and certificates |
+//! | `dispatcher`, `renewals` | the events of all watchers, and the keep-alives of all clients |
+//! | `peers`, `alarms`, `metrics` | the condition of this member and of the others |
 //! | `chores` | background work |
-//! | `offline` | the commands `restore` and `save` |
+//! | `offline`, `refounding` | the commands `restore` and `save`, and `--force-new-cluster` |
 
+mod alarms;
 mod api;
+mod auth;
 mod chores;
 mod config;
+mod discovery;
 pub mod disk;
+mod dispatcher;
 mod flags;
 mod identity;
+mod metrics;
 mod offline;
+mod peers;
+mod ports;
+mod refounding;
+mod renewals;
+mod role;
 mod run;
 mod server;
+mod tls;
 
 use flags::Flags;
 use std::io::{Write, stdout};
@@ -61,6 +75,11 @@ pub fn main() -> Result<(), Fatal> {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         }),
     )?;
+    flags.use_file()?;
+    let program = std::env::args_os().next().map(std::path::PathBuf::from);
+    if program.is_some_and(|path| path.ends_with("etcd")) {
+        flags.use_defaults_of_etcd();
+    }
     run::start_logging(flags.get("log-level"))?;
     for warning in &flags.warnings {
         tracing::warn!("{warning}");

@@ -31,17 +31,19 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
     let Imported {
         summary,
         leases,
-        accounts,
+        users,
+        roles,
     } = imported.map_err(failed)?;
     let (keys, revision) = (summary.keys, summary.revision);
     writeln!(
         stdout(),
         "restored revision {revision} (keys: {keys}, leases: {leases})"
     )?;
-    if accounts > 0 {
-        eprintln!(
-            "warning: the users and roles were left out ({accounts} in all). Every client that can connect may read and write all keys."
-        );
+    if users + roles > 0 {
+        writeln!(
+            stdout(),
+            "restored the accounts (users: {users}, roles: {roles})"
+        )?;
     }
     Ok(())
 }

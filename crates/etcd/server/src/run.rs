@@ -1,24 +1,28 @@
 //! The life of a member: it opens its ports and its data, waits until it has caught up, serves, and shuts down.
 
+use crate::api::{self, Grpc, Port};
 use crate::config::{Config, Url};
 use crate::disk::Disk;
 use crate::identity::{self, Identity};
-use crate::server::{Phase, Server};
-use crate::{Fatal, api, chores};
-use quorate::stored::{StoreOptions, StoredReplica};
+use crate::ports::{self, Listener};
+use crate::role::Role;
+use crate::server::{Phase, Queues, READS_MAX, Server};
+use crate::{Fatal, chores, dispatcher, peers, refounding, renewals};
+use quorate::stored::{StoreOptions, StoredObserver, StoredReplica};
 use quorate::{GroupId, MembershipStatus, Network, Node, NotReady, process, transport};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
 use std::io::{IsTerminal, stderr};
-use std::sync::Arc;
+use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tonic::service::Routes;
 use tracing_subscriber::EnvFilter;
+
+pub(crate) const GROUP: GroupId = GroupId(1);
 
 /// The time for calls in flight to finish at a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,173 +42,326 @@ pub(crate) fn start_logging(level: &str) -> Result<(), Fatal> {
     (logger.with_writer(stderr).with_ansi(stderr().is_terminal())).try_init()
 }
 
-pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    process::raise_open_files_limit();
-    let _lock = identity::lock_directory(&config.data)?;
-    let clients = bind(&config.listen_clients).await?;
-    let monitors = bind(&config.listen_metrics).await?;
-    let (server, identity) = open(config).await?;
+/// The ports of the client URLs, the HTTP URLs and the metrics URLs.
+type Listeners = [Vec<Listener>; 3];
 
-    let mut ports = JoinSet::new();
-    listen(&mut ports, &server, monitors, api::monitoring(&server));
+pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
+    let (mut terminate, mut interrupt) = (
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+    );
+    let mut stop = pin!(async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    });
+    process::raise_open_files_limit();
+    let (_lock, config) = (identity::lock_directory(&config.data)?, Arc::new(config));
+    let listeners = [
+        ports::bind(&config.listen_clients).await?,
+        ports::bind(&config.listen_http).await?,
+        ports::bind(&config.listen_metrics).await?,
+    ];
+    for url in &config.listen_peers[1..] {
+        let listener = process::bind(&url.address).await;
+        let listener = listener.map_err(|why| format!("cannot listen on {url}: {why}"))?;
+        tokio::spawn(ports::relay(
+            listener,
+            config.listen_peers[0].address.clone(),
+        ));
+    }
+    if let Some(tls) = config.client_tls.clone() {
+        tokio::spawn(async move { tls.watch().await });
+    }
+    refounding::run(&config.data, config.forces_new_cluster)?;
+    let mut is_promoted = false;
+    loop {
+        let mut ports = JoinSet::new();
+        let opened = tokio::select! {
+            opened = open(&config, is_promoted, &mut ports) => opened?,
+            () = &mut stop => return Ok(()),
+        };
+        is_promoted = live(opened, &listeners, ports, stop.as_mut()).await?;
+        if !is_promoted {
+            return Ok(());
+        }
+    }
+}
+
+/// Serves until the member stops or fails. Returns true if it is a learner that must start again as a voter.
+async fn live(
+    (server, queues, identity): (Server, Queues, Identity),
+    listeners: &Listeners,
+    mut ports: JoinSet<()>,
+    stop: Pin<&mut impl Future<Output = ()>>,
+) -> Result<bool, Fatal> {
+    let (mut tasks, services) = (JoinSet::new(), Port::all(&server));
+    let [first, second, third, fourth] = [(); 4].map(|()| server.clone());
+    tasks.spawn(async move { dispatcher::run(&first, queues.watches).await });
+    tasks.spawn(async move { renewals::run(&second, queues.renewals).await });
+    tasks.spawn(async move { peers::keep_track(&third).await });
+    tasks.spawn(async move { peers::keep_probing(&fourth).await });
+    let mut listen = |kind: usize| {
+        for listener in &listeners[kind] {
+            ports.spawn(listener.serve(&server, &services[kind])?);
+        }
+        Ok::<(), Fatal>(())
+    };
     let serving = async {
+        listen(2)?;
         // A restarted member may be behind what it has answered before. Connections wait until it has caught up.
         catch_up(&server).await?;
         identity.save(&server.config.data)?;
         server.phase.send_replace(Phase::Serving);
-        listen(&mut ports, &server, clients, api::routes(&server));
+        listen(0).and_then(|()| listen(1))?;
         let urls: Vec<_> = (server.config.listen_clients.iter().map(Url::to_string)).collect();
         tracing::info!("ready to serve client requests at {}", urls.join(", "));
         process::notify_ready();
         tokio::join!(chores::run(&server), follow_leader(&server));
-        Ok::<(), Fatal>(())
+        Ok(false)
     };
     let result = tokio::select! {
         result = serving => result,
         failure = failure(&server) => Err(failure),
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
+        () = server.promotion.notified() => Ok(true),
+        () = stop => Ok(false),
     };
-    tracing::info!("stopping");
+    match result {
+        Ok(true) => tracing::info!("this learner is promoted, and starts again as a voter"),
+        _ => tracing::info!("stopping"),
+    }
     server.phase.send_replace(Phase::Stopping);
-    if timeout(DRAIN_TIMEOUT, ports.join_all()).await.is_err() {
+    if timeout(DRAIN_TIMEOUT, async {
+        while ports.join_next().await.is_some() {}
+    })
+    .await
+    .is_err()
+    {
         tracing::info!("closing the connections of clients that have not finished");
     }
-    let closed = server.replica.node().clone().shutdown().await;
-    result.and(closed.map_err(Fatal::from))
+    ports.shutdown().await;
+    tasks.shutdown().await;
+    let closed = match &server.role {
+        Role::Voter(replica) => replica.node().clone().shutdown().await,
+        Role::Learner(observer) => {
+            observer.clone().shutdown().await;
+            Ok(())
+        }
+    };
+    let is_promoted = result?;
+    Ok(closed.map(|()| is_promoted)?)
 }
 
-async fn bind(urls: &[Url]) -> Result<Vec<(TcpListener, bool)>, Fatal> {
-    let mut listeners = Vec::new();
-    for url in urls {
-        let listener = process::bind(&url.address).await;
-        let listener = listener.map_err(|why| format!("cannot listen on {url}: {why}"))?;
-        listeners.push((listener, url.is_https));
-    }
-    Ok(listeners)
-}
-
-/// Opens the store and the node, starts the replica, and connects to the other members.
-async fn open(config: Config) -> Result<(Server, Identity), Fatal> {
+/// Opens the store, starts the replica or the observer, and opens the peer port.
+async fn open(
+    config: &Arc<Config>,
+    is_promoted: bool,
+    ports: &mut JoinSet<()>,
+) -> Result<(Server, Queues, Identity), Fatal> {
     let dir = &config.data;
     let unreadable = |why| format!("cannot open the store in {}: {why}", dir.display());
     let disk = Disk::open(dir).map_err(unreadable)?;
-    let identity = Identity::find(&config, disk.origin()?).await?;
-
-    let (options, summary) = (identity.node_options(dir), *disk.shared.summary.lock());
+    let mut identity = Identity::find(config, &disk).await?;
+    identity.is_learner &= !is_promoted;
+    let (shared, state) = (disk.shared.clone(), disk.shared.state.lock().clone());
     tracing::info!(
         "quorate-etcd {} starts {} as member {} on {}, which has {} keys at revision {}",
         env!("CARGO_PKG_VERSION"),
         config.name,
-        options.id.0,
+        identity.id().0,
         dir.display(),
-        summary.keys,
-        summary.revision,
+        state.summary.keys,
+        state.summary.revision,
     );
+    let (peer_port, address) = (Arc::new(OnceLock::new()), &config.listen_peers[0].address);
+    let routes = api::for_peers(peer_port.clone());
+    let start = |role| {
+        let (server, queues) = Server::new(role, identity.id(), config.clone(), shared);
+        server.follow_moves(&state.members);
+        peer_port.get_or_init(|| Grpc::for_peers(&server));
+        (server, queues)
+    };
+
+    if identity.is_learner {
+        identity.save(dir)?;
+        let listener = process::bind(address).await;
+        let incoming = transport::incoming_peers(
+            listener.map_err(|why| format!("cannot listen on {address}: {why}"))?,
+        );
+        let mut options = identity.observer_options(&state.members);
+        options.tls = config.peer_tls.clone();
+        let observer =
+            StoredObserver::start(options, store_options(config), disk, dir.join("images"))?;
+        let (server, queues) = start(Role::Learner(observer));
+        let (router, handle) = (transport::server().add_routes(routes), server.clone());
+        ports.spawn(async move {
+            let tls = handle.config.peer_tls.as_ref().map(|it| it.tls.clone());
+            let stop = async { drop(handle.interruption(false).await) };
+            if let Err(error) = transport::serve(router, incoming, tls, stop).await {
+                tracing::error!(%error, "peers cannot connect any more");
+            }
+        });
+        return Ok((server, queues, identity));
+    }
 
     let mut network = Network::new();
-    network.listen = Some(config.listen_peers.address.clone());
-    network.tls = config.peer_tls.clone();
-    network.joins = identity.joins;
-    let node = Node::open_in(options, network).await?;
+    (network.listen, network.tls, network.joins) = (
+        Some(address.clone()),
+        config.peer_tls.clone(),
+        identity.joins,
+    );
+    let node = Node::open_in(identity.node_options(dir, &state.members), network).await;
+    let node = node.map_err(|why| match dir.join(identity::FILE).exists() {
+        false if why.to_string().contains("belongs to member") => {
+            format!("{why}. If the first start had wrong flags, begin again with a new directory")
+                .into()
+        }
+        _ => Fatal::from(why),
+    })?;
+    if let Some(why) = disk.shared.damage().filter(|_| node.members().len() == 1) {
+        let advice = "No other member can repair it: restore a snapshot";
+        return Err(format!(
+            "cannot open the store in {}: {why}. {advice}",
+            dir.display()
+        )
+        .into());
+    }
     if identity.joins {
         // Once this member has a vote, the others may be unable to answer its question without it.
         identity.save(dir)?;
     }
+    // The store of a promoted learner is accepted only by a node that knows its cluster.
+    let has_learned = identity.joins && node.cluster_id().is_none() && !state.members.is_empty();
+    if has_learned {
+        node.connect_with(routes.clone());
+        while node.cluster_id().is_none() {
+            node.founded().await?;
+            sleep(POLL / 10).await;
+        }
+    }
+    let (server, queues) = start(Role::Voter(StoredReplica::start(
+        &node,
+        GROUP,
+        store_options(config),
+        disk,
+    )?));
+    if !has_learned {
+        node.connect_with(routes);
+    }
+    node.start_probes();
+    Ok((server, queues, identity))
+}
 
+fn store_options(config: &Config) -> StoreOptions {
     let mut options = StoreOptions::default();
     options.tuning = config.tuning.clone();
     options.max_wait = config.request_timeout();
-    options.max_reads = 32;
+    options.max_reads = READS_MAX;
     // The log is kept in memory too.
     options.log_bytes = 16 << 20;
     options.log_bytes_max = 512 << 20;
-    let shared = disk.shared.clone();
-    let (watches, inputs) = mpsc::unbounded_channel();
-    let server = Server {
-        replica: StoredReplica::start(&node, GroupId(1), options, disk)?,
-        config: Arc::new(config),
-        shared,
-        watches,
-        phase: watch::Sender::new(Phase::Starting),
-        counters: Arc::default(),
-        leader_channel: Arc::default(),
-    };
-    tokio::spawn(api::watch::dispatch(server.clone(), inputs));
-    node.connect_with(api::for_peers(&server));
-    Ok((server, identity))
+    options
 }
 
-/// Serves gRPC and HTTP/1.1 on each listener until the member stops.
-fn listen(
-    ports: &mut JoinSet<()>,
-    server: &Server,
-    listeners: Vec<(TcpListener, bool)>,
-    routes: Routes,
-) {
-    for (listener, is_https) in listeners {
-        let mut builder = transport::server_for_clients().accept_http1(true);
-        let router = builder.add_routes(routes.clone());
-        let (tls, server) = (server.config.client_tls.clone(), server.clone());
-        ports.spawn(async move {
-            let (incoming, tls) = (transport::incoming(listener), tls.filter(|_| is_https));
-            let stop = async { drop(server.interruption(false).await) };
-            if let Err(error) = transport::serve(router, incoming, tls, stop).await {
-                tracing::error!(%error, "clients cannot connect any more");
-            }
-        });
+/// The command that publishes this member's name and URLs. Its peer URLs change only by `MemberUpdate`.
+fn publication(server: &Server) -> Kind {
+    let (config, members) = (&server.config, server.state().members);
+    let stored = members.iter().find(|it| it.id == server.id());
+    let mut own = pb::Member {
+        id: server.id(),
+        name: config.name.clone(),
+        client_urls: (config.advertise_clients.iter().map(Url::to_string)).collect(),
+        ..Default::default()
+    };
+    if server.role.voter().is_none() {
+        // This has no effect if the learner was removed meanwhile.
+        return Kind::Update(own);
     }
+    (own.peer_urls, own.is_moved) = match stored {
+        Some(stored) => (stored.peer_urls.clone(), stored.is_moved),
+        None => (
+            config.advertise_peers.iter().map(Url::to_string).collect(),
+            false,
+        ),
+    };
+    Kind::Publish(own)
 }
 
 /// Waits until the member is ready, and publishes its name and URLs.
 async fn catch_up(server: &Server) -> Result<(), Fatal> {
-    let (config, node) = (&server.config, server.replica.node());
-    node.start_probes();
-    let own = pb::Member {
-        id: server.id(),
-        name: config.name.clone(),
-        peer_urls: vec![api::cluster::url(
-            config,
-            &node.options().members[&node.id()],
-        )],
-        client_urls: (config.advertise_clients.iter().map(Url::to_string)).collect(),
-        is_learner: false,
-    };
+    const PATIENCE: Duration = Duration::from_secs(5);
     loop {
-        match server.replica.ready(Duration::from_secs(5)).await {
-            Ok(()) if server.apply(Kind::Publish(own.clone())).await.is_ok() => return Ok(()),
+        let ready = match &server.role {
+            Role::Voter(replica) => replica.ready(PATIENCE).await,
+            Role::Learner(observer) => observer.ready(PATIENCE).await,
+        };
+        match ready {
+            Ok(()) if is_removed_learner(server) => return Err(REMOVED.into()),
+            Ok(()) if server.apply(publication(server)).await.is_ok() => break,
             Ok(()) => {}
             // `failure` reports these.
             Err(NotReady::Refused(_) | NotReady::Stopped | NotReady::StoreFailed(_)) => {}
             Err(why @ NotReady::NoLeader { .. }) => {
-                let advice = "If the majority is lost for good, stop this member and run `quorate-etcd save`";
+                let advice = "Check that the others can reach this member's peer URL. If the majority is lost for good, restart with --force-new-cluster, or run `quorate-etcd save`";
                 tracing::warn!("not ready yet: {why}. {advice}");
             }
             Err(why) => tracing::warn!("not ready yet: {why}"),
         }
         sleep(POLL).await;
     }
+    // A learner needs the cluster's id and leader for its first answer.
+    if server.role.voter().is_none() {
+        server.probe_peers().await;
+    }
+    Ok(())
+}
+
+const REMOVED: &str = "this learner was removed from the cluster";
+
+/// Meaningful only once the member has caught up.
+fn is_removed_learner(server: &Server) -> bool {
+    server.role.voter().is_none() && !server.state().members.iter().any(|it| it.id == server.id())
 }
 
 /// Returns the reason why the member cannot continue, once there is one.
 async fn failure(server: &Server) -> Fatal {
-    let node = server.replica.node();
+    let fault = || {
+        server
+            .role
+            .store_status()
+            .fault
+            .unwrap_or_else(|| "the replica has stopped".to_owned())
+    };
+    let replica = match &server.role {
+        Role::Voter(replica) => replica,
+        Role::Learner(observer) => loop {
+            if timeout(POLL, observer.stopped()).await.is_ok() {
+                return fault().into();
+            }
+            let is_current = *server.phase.borrow() != Phase::Starting
+                && observer.store_status().damage.is_none();
+            if is_current
+                && is_removed_learner(server)
+                && observer.ready(POLL).await.is_ok()
+                && is_removed_learner(server)
+            {
+                return REMOVED.into();
+            }
+        },
+    };
+    let node = replica.node();
     let mut membership = node.membership_status();
     let refused = async {
         let is_refused = |it: &MembershipStatus| matches!(it, MembershipStatus::Refused(_));
         (membership.wait_for(is_refused).await).map(|status| status.to_string())
     };
-    let advice = "To replace a member, run `etcdctl member remove` and `etcdctl member add`, and start it with an \
-                  empty data directory and --initial-cluster-state=existing";
+    let advice = "A member that was just added needs an empty data directory and --initial-cluster-state=existing. \
+                  To replace a member, first run `etcdctl member remove` and `etcdctl member add`";
     tokio::select! {
         Ok(why) = refused => format!("{why}. {advice}").into(),
         loss = node.data_loss() => format!("{loss}. {advice}").into(),
-        () = server.replica.stopped() => {
-            let fault = server.replica.store_status().fault;
-            fault.unwrap_or_else(|| "the replica has stopped".to_owned()).into()
-        }
+        () = replica.stopped() => fault().into(),
     }
 }
 
@@ -212,11 +369,10 @@ async fn failure(server: &Server) -> Fatal {
 async fn follow_leader(server: &Server) {
     let (mut last_seen, mut last_term) = (Instant::now(), None);
     loop {
-        let status = server.replica.status();
-        if status.leader.is_some() {
+        if let (Some(_), term) = server.leadership() {
             last_seen = Instant::now();
-            let is_new = last_term.replace(status.term) != Some(status.term);
-            server.counters.lock().leader_changes += u64::from(is_new);
+            let is_new = last_term.replace(term) != Some(term);
+            (server.metrics.leader_changes).fetch_add(is_new.into(), Ordering::Relaxed);
         } else {
             *server.shared.outages.lock() += POLL;
         }

@@ -1,21 +1,33 @@
 //! The handle that all services share. It runs commands and reads on the replica, and translates errors into etcd's.
 
-use crate::api::watch::Input;
 use crate::config::Config;
-use crate::disk::{Disk, Proto, Reader, Shared};
+use crate::disk::{Disk, Reader, Shared, State};
+use crate::dispatcher::Input;
 use crate::identity::member_id;
-use parking_lot::Mutex;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::renewals::Renewal;
+use crate::role::Role;
+use bytes::Bytes;
 use quorate::stored::StoredReplica;
-use quorate::{NodeId, NotReady, RequestError, transport};
+use quorate::{NodeId, NotReady, RequestError};
 use quorate_etcd_core::log::command::Kind;
-use quorate_etcd_core::log::{Command, Outcome, Refusal, Summary, Sweep};
-use quorate_etcd_core::{Error, Revision, View, pb};
-use std::collections::BTreeMap;
+use quorate_etcd_core::log::{Accounts, Caller, Command, Outcome, Refusal, Summary, Sweep};
+use quorate_etcd_core::{Error, Revision, Table, View, Visitor, pb};
+use std::io;
+use std::ops::Deref;
 use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
-use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+/// The reads that run at a time, and those of them that may be scans. So short reads never wait behind lists.
+pub(crate) const READS_MAX: u32 = 32;
+const SCANS_MAX: usize = 16;
+
+/// The protocol version of the members that know accounts, alarms, learners and `MemberUpdate`.
+const LATER_RELEASE: u32 = 5;
 
 pub(crate) type Reply<T> = Result<T, Status>;
 
@@ -28,30 +40,41 @@ pub(crate) enum Phase {
     Stopping,
 }
 
-/// The numbers for `/metrics` that no other part keeps.
-#[derive(Clone, Default)]
-pub(crate) struct Counters {
-    /// By the gRPC service and method.
-    pub(crate) calls: BTreeMap<&'static str, u64>,
-    pub(crate) failed_commands: u64,
-    pub(crate) leader_changes: u64,
-    pub(crate) watchers: usize,
-}
-
+/// Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Server {
-    pub(crate) replica: StoredReplica<Disk>,
+pub(crate) struct Server(Arc<Parts>);
+
+pub(crate) struct Parts {
+    pub(crate) role: Role,
+    pub(crate) node_id: NodeId,
     pub(crate) config: Arc<Config>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) watches: mpsc::UnboundedSender<Input>,
+    pub(crate) renewals: mpsc::Sender<Renewal>,
     pub(crate) phase: watch::Sender<Phase>,
-    pub(crate) counters: Arc<Mutex<Counters>>,
-    pub(crate) leader_channel: Arc<Mutex<Option<(NodeId, Channel)>>>,
+    pub(crate) metrics: Metrics,
+    pub(crate) peers: Peers,
+    /// Notified when this learner is to become a voter.
+    pub(crate) promotion: Notify,
+    /// Whether an operator has ended the alarm `NOSPACE`, and no put was refused since.
+    pub(crate) is_disarmed: AtomicBool,
+    /// Whether the alarm `NOSPACE` outlasts its cause, until it is disarmed or a put is accepted.
+    pub(crate) is_alarm_kept: AtomicBool,
+    scans: Semaphore,
 }
 
-pub(crate) fn peer_channel(config: &Config, address: &str) -> Reply<Channel> {
-    let channel = transport::channel_to_peer(address, config.peer_tls.as_ref());
-    channel.map_err(|error| Status::invalid_argument(error.to_string()))
+impl Deref for Server {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
+}
+
+/// The receiving ends of a server's queues.
+pub(crate) struct Queues {
+    pub(crate) watches: mpsc::UnboundedReceiver<Input>,
+    pub(crate) renewals: mpsc::Receiver<Renewal>,
 }
 
 /// Makes an error with etcd's prefix. Clients recognise the errors by their code and text.
@@ -64,7 +87,7 @@ pub(crate) fn timed_out() -> Status {
     etcd_error(Code::Unavailable, "request timed out")
 }
 
-fn no_leader() -> Status {
+pub(crate) fn no_leader() -> Status {
     etcd_error(Code::Unavailable, "no leader")
 }
 
@@ -72,17 +95,31 @@ fn stopped() -> Status {
     etcd_error(Code::Unavailable, "server stopped")
 }
 
-pub(crate) fn status_of(error: Error) -> Status {
-    let code = match error {
-        Error::Refused(Refusal::Compacted | Refusal::FutureRevision) => Code::OutOfRange,
-        Error::Refused(Refusal::LeaseNotFound) => Code::NotFound,
-        Error::Refused(Refusal::LeaseExists) => Code::FailedPrecondition,
-        Error::Refused(_) | Error::Invalid(_) | Error::KeyTooLong(_) => Code::InvalidArgument,
+pub(crate) fn not_for_learners() -> Status {
+    etcd_error(Code::FailedPrecondition, "rpc not supported for learner")
+}
+
+pub(crate) fn status_of(error: impl Into<Error>) -> Status {
+    use Refusal::*;
+    let error = error.into();
+    let code = match &error {
+        Error::Refused(refusal) => match refusal {
+            Compacted | FutureRevision => Code::OutOfRange,
+            LeaseNotFound | MemberNotFound => Code::NotFound,
+            PermissionDenied => Code::PermissionDenied,
+            InvalidToken => Code::Unauthenticated,
+            AccountsFull => Code::ResourceExhausted,
+            LeaseExists | UserNotFound | UserExists | RoleNotFound | RoleExists
+            | RoleNotGranted | PermissionNotGranted | NoRootUser | NoRootRole => {
+                Code::FailedPrecondition
+            }
+            None | KeyNotFound | UserEmpty | OldToken | RoleEmpty | PermissionNotGiven
+            | InvalidManagement => Code::InvalidArgument,
+        },
+        Error::Invalid(_) | Error::KeyTooLong(_) => Code::InvalidArgument,
         Error::Unsupported(_) => Code::Unimplemented,
-        _ => {
-            tracing::error!(%error, "a read of the store has failed");
-            Code::Internal
-        }
+        _ if error.is_damage() => Code::DataLoss,
+        _ => Code::Internal,
     };
     Status::new(code, error.to_string())
 }
@@ -98,19 +135,77 @@ fn unavailable(error: RequestError) -> Status {
     }
 }
 
-/// Whether the client prefers an error to waiting while there is no leader.
-pub(crate) fn requires_leader<T>(request: &Request<T>) -> bool {
-    (request.metadata().get("hasleader")).is_some_and(|value| value == "true")
+/// A table whose reads fail once their caller has gone.
+struct Abandonable<'a>(&'a Reader, &'a AtomicBool);
+
+impl Abandonable<'_> {
+    fn check(&self) -> Result<(), Error> {
+        match self.1.load(Ordering::Relaxed) {
+            true => Err(Error::Io(io::ErrorKind::Interrupted.into())),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Table for Abandonable<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.check().and_then(|()| self.0.get(key))
+    }
+
+    fn scan(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<(), Error> {
+        (self.0).scan(first, end, &mut |key, value| {
+            self.check().and_then(|()| visit(key, value))
+        })
+    }
+
+    fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<(), Error> {
+        (self.0).scan_present(first, end, &mut |key, value| {
+            self.check().and_then(|()| visit(key, value))
+        })
+    }
+}
+
+struct SetOnDrop(Arc<AtomicBool>);
+
+impl Drop for SetOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 impl Server {
-    /// Begins every call. `method` is the service and the method, as in `KV/Range`.
-    pub(crate) fn admit<T>(&self, method: &'static str, request: Request<T>) -> Reply<T> {
-        *self.counters.lock().calls.entry(method).or_default() += 1;
-        match requires_leader(&request) && self.replica.log().status().leader.is_none() {
-            true => Err(no_leader()),
-            false => Ok(request.into_inner()),
-        }
+    pub(crate) fn new(
+        role: Role,
+        node_id: NodeId,
+        config: Arc<Config>,
+        shared: Arc<Shared>,
+    ) -> (Self, Queues) {
+        let (watches, watch_inputs) = mpsc::unbounded_channel();
+        let (renewals, waiting_renewals) = mpsc::channel(crate::renewals::WAITING_MAX);
+        let parts = Parts {
+            role,
+            node_id,
+            config,
+            shared,
+            watches,
+            renewals,
+            phase: watch::Sender::new(Phase::Starting),
+            metrics: Metrics::default(),
+            peers: Peers::default(),
+            promotion: Notify::new(),
+            is_disarmed: AtomicBool::new(false),
+            is_alarm_kept: AtomicBool::new(false),
+            scans: Semaphore::new(SCANS_MAX),
+        };
+        let queues = Queues {
+            watches: watch_inputs,
+            renewals: waiting_renewals,
+        };
+        (Server(Arc::new(parts)), queues)
+    }
+
+    pub(crate) fn replica(&self) -> Reply<&StoredReplica<Disk>> {
+        self.role.voter().ok_or_else(not_for_learners)
     }
 
     /// Waits until an open stream must end, and returns its error.
@@ -123,51 +218,40 @@ impl Server {
         }
     }
 
+    pub(crate) fn state(&self) -> State {
+        self.shared.state.lock().clone()
+    }
+
     pub(crate) fn summary(&self) -> Summary {
-        *self.shared.summary.lock()
+        self.shared.state.lock().summary
     }
 
     pub(crate) fn id(&self) -> u64 {
-        member_id(self.replica.id())
+        member_id(self.node_id)
+    }
+
+    /// The leader and the term. A learner has them from the voters' answers.
+    pub(crate) fn leadership(&self) -> (Option<u64>, u64) {
+        match self.role.voter().map(|replica| replica.log().status()) {
+            Some(status) => (status.leader.map(member_id), status.term.0),
+            None => self.peers.leadership(),
+        }
+    }
+
+    pub(crate) fn leader(&self) -> Option<u64> {
+        self.leadership().0
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.replica.log().status().leader == Some(self.replica.id())
-    }
-
-    /// Prepares to pass a call on to the leader's peer port. Returns `None` if this member is the leader.
-    pub(crate) fn forward<T: Clone>(
-        &self,
-        request: &Request<T>,
-    ) -> Reply<Option<(Channel, Request<T>)>> {
-        const FORWARDED: &str = "quorate-forwarded";
-        let leader = self.replica.log().status().leader.ok_or_else(no_leader)?;
-        if leader == self.replica.id() {
-            return Ok(None);
-        }
-        if request.metadata().contains_key(FORWARDED) {
-            return Err(etcd_error(Code::Unavailable, "leader changed"));
-        }
-        let mut last = self.leader_channel.lock();
-        let channel = match &*last {
-            Some((id, channel)) if *id == leader => channel.clone(),
-            _ => {
-                let member = self.replica.node().members().remove(&leader);
-                peer_channel(&self.config, &member.ok_or_else(no_leader)?.peer)?
-            }
-        };
-        *last = Some((leader, channel.clone()));
-        let mut forwarded = Request::new(request.get_ref().clone());
-        (forwarded.metadata_mut()).insert(FORWARDED, MetadataValue::from_static("true"));
-        Ok(Some((channel, forwarded)))
+        self.leader() == Some(self.id())
     }
 
     pub(crate) fn header(&self, revision: Revision) -> Option<pb::ResponseHeader> {
         Some(pb::ResponseHeader {
-            cluster_id: self.replica.node().cluster_id().unwrap_or_default(),
+            cluster_id: self.peers.cluster_id(self.role.voter()),
             member_id: self.id(),
             revision,
-            raft_term: self.replica.log().status().term.0,
+            raft_term: self.leadership().1,
         })
     }
 
@@ -175,34 +259,58 @@ impl Server {
         self.header(self.summary().revision)
     }
 
+    /// The response of a call that has only a header.
+    pub(crate) fn done(&self) -> tonic::Response<pb::Done> {
+        let header = self.latest_header();
+        tonic::Response::new(pb::Done { header })
+    }
+
     /// Completes a header of the core, which has only the revision.
     pub(crate) fn complete(&self, header: &mut Option<pb::ResponseHeader>) {
         *header = header.and_then(|header| self.header(header.revision));
     }
 
-    /// Whether the history has reached the quota, or the disk is nearly full.
-    pub(crate) fn is_full(&self) -> bool {
-        self.summary().size_bytes >= self.config.quota_bytes as u64
-            || self.replica.node().check_space().is_err()
-    }
-
-    pub(crate) fn check_room(&self) -> Reply<()> {
-        let text = "mvcc: database space exceeded";
-        match self.is_full() {
-            true => Err(etcd_error(Code::ResourceExhausted, text)),
+    pub(crate) fn check_length(&self, request_bytes: usize) -> Reply<()> {
+        match request_bytes > self.config.request_bytes_max {
+            true => Err(etcd_error(Code::InvalidArgument, "request is too large")),
             false => Ok(()),
         }
     }
 
-    /// Applies a command on all members. A refusal is returned as an error.
+    /// Checks that no member runs release 0.4, which would stop at a command that it does not know.
+    pub(crate) fn check_upgraded(&self) -> Reply<()> {
+        let older = self.replica()?.node().members_below(LATER_RELEASE);
+        match older.first().filter(|_| !self.state().needs_later_release) {
+            None => Ok(()),
+            Some(NodeId(id)) => Err(Status::unavailable(format!(
+                "this needs release 0.5 on all members, but member {id} runs an older one, or has not connected yet"
+            ))),
+        }
+    }
+
+    /// Applies a command of the server itself on all members. A refusal is returned as an error.
     pub(crate) async fn apply(&self, command: Kind) -> Reply<Outcome> {
+        self.submit(None, command).await
+    }
+
+    /// Like [`Server::apply`], with the rights of `caller`.
+    pub(crate) async fn apply_for(&self, caller: &Caller, command: Kind) -> Reply<Outcome> {
+        // The log checks this too, but strangers must not be able to fill it.
+        self.require(caller, |access| access.identified()).await?;
+        self.submit(Some(caller.clone()), command).await
+    }
+
+    pub(crate) async fn submit(&self, caller: Option<Caller>, command: Kind) -> Reply<Outcome> {
         let kind = Some(command);
-        let applied = self.replica.apply(Proto(Command { kind })).await;
-        let applied = applied.inspect_err(|_| self.counters.lock().failed_commands += 1);
-        let Proto(outcome) = applied.map_err(unavailable)?;
+        let _pending = self.metrics.begin_command();
+        let applied = self.role.apply(Command { kind, caller }).await;
+        let outcome = applied.map_err(|error| {
+            self.metrics.failed_commands.fetch_add(1, Ordering::Relaxed);
+            unavailable(error)
+        })?;
         match outcome.refusal() {
             Refusal::None => Ok(outcome),
-            refusal => Err(status_of(refusal.into())),
+            refusal => Err(status_of(refusal)),
         }
     }
 
@@ -210,32 +318,84 @@ impl Server {
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         is_linearizable: bool,
-        read: impl FnOnce(&View<'_>) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&View<'_>, &Accounts) -> Result<T, Error> + Send + 'static,
     ) -> Reply<T> {
-        let read = |reader: &Reader| read(&View::open(reader)?);
-        let result = match is_linearizable {
-            true => self.replica.query(read).await,
-            false => self.replica.query_local(read).await,
+        let (shared, is_gone) = (self.shared.clone(), Arc::<AtomicBool>::default());
+        let _caller = SetOnDrop(is_gone.clone());
+        let result = self.role.read(is_linearizable, move |_| {
+            let (reader, state) = shared.latest.lock().clone()?;
+            let table = Abandonable(&reader, &is_gone);
+            Some(read(
+                &View::with_summary(&table, state.summary),
+                &state.accounts,
+            ))
+        });
+        let result = result.await.map_err(unavailable)?.ok_or_else(stopped)?;
+        result.map_err(|error| self.failed_read(error))
+    }
+
+    /// Like [`Server::read`], for a read of many keys if `is_scan` is set.
+    pub(crate) async fn read_many<T: Send + 'static>(
+        &self,
+        is_scan: bool,
+        is_linearizable: bool,
+        read: impl FnOnce(&View<'_>, &Accounts) -> Result<T, Error> + Send + 'static,
+    ) -> Reply<T> {
+        if !is_scan {
+            return self.read(is_linearizable, read).await;
+        }
+        let (_turn, is_linearizable) = match self.scans.try_acquire() {
+            Ok(turn) => (turn, is_linearizable),
+            // The scans that queue share one round trip to the leader, instead of each taking a turn for it.
+            Err(_) => {
+                if is_linearizable {
+                    self.catch_up().await?;
+                }
+                let turn = timeout(self.config.request_timeout(), self.scans.acquire()).await;
+                (turn.ok().and_then(Result::ok).ok_or_else(timed_out)?, false)
+            }
         };
-        result.map_err(unavailable)?.map_err(status_of)
+        self.read(is_linearizable, read).await
+    }
+
+    /// Waits until this member has applied every command that was answered before.
+    pub(crate) async fn catch_up(&self) -> Reply<()> {
+        self.role.read(true, |_| ()).await.map_err(unavailable)
+    }
+
+    /// Translates the error of a read, and begins the repair of any damage.
+    pub(crate) fn failed_read(&self, error: Error) -> Status {
+        if error.is_damage() {
+            self.shared.note_damage(&error);
+            if self.can_be_repaired() {
+                return timed_out();
+            }
+        } else if matches!(error, Error::Io(_)) {
+            tracing::error!(%error, "a read of the store has failed");
+        }
+        status_of(error)
     }
 
     /// The length of the store's files, and at least that of the history, part of which may still be in the journal.
-    pub(crate) async fn database_bytes(&self) -> Reply<u64> {
-        let files = self.replica.query_local(Reader::file_bytes).await;
+    pub(crate) fn database_bytes(&self) -> u64 {
+        let files = self
+            .shared
+            .latest
+            .lock()
+            .as_ref()
+            .map_or(0, |(reader, _)| reader.file_bytes());
         // etcdctl divides by this number.
-        Ok(files
-            .map_err(unavailable)?
-            .max(self.summary().size_bytes)
-            .max(1))
+        files.max(self.summary().size_bytes).max(1)
     }
 
     pub(crate) async fn defragment(&self) -> Reply<()> {
         // The tree keeps whatever the latest reader can see. A command without an effect replaces that reader.
         for step in [Reader::defragment, Reader::flush] {
             self.apply(Kind::Sweep(Sweep::default())).await?;
-            let result = self.replica.query_local(step).await;
-            result.map_err(unavailable)?.map_err(status_of)?;
+            let result = self.role.read(false, step).await;
+            result
+                .map_err(unavailable)?
+                .map_err(|error| self.failed_read(error))?;
         }
         Ok(())
     }

@@ -4,11 +4,17 @@
 #![allow(clippy::unwrap_used)]
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[path = "store/cluster.rs"]
+mod cluster;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/damage.rs"]
 mod damage;
 #[cfg(target_os = "linux")]
 #[path = "store/host.rs"]
 mod host;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[path = "store/members.rs"]
+mod members;
 
 use bytes::Bytes;
 use quorate::GroupId;
@@ -101,7 +107,7 @@ fn the_disk_keeps_the_contract_and_equals_the_table_in_memory() {
         Ok(table)
     };
     let commands = commands().into_iter().map(Some);
-    let commands = commands.map(|kind| Proto(Command { kind }));
+    let commands = commands.map(|kind| Proto(Command { kind, caller: None }));
     check_store(Disk::open, commands, contents).unwrap();
 }
 
@@ -157,7 +163,10 @@ fn keys_survive_a_power_failure_after_the_log_was_cut() {
         let id = cluster.leader().await.unwrap();
         for _ in 0..10 {
             let kind = Some(put("abc", 0));
-            cluster[id].apply(Proto(Command { kind })).await.unwrap();
+            cluster[id]
+                .apply(Proto(Command { kind, caller: None }))
+                .await
+                .unwrap();
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let read = |reader: &Reader| contents(reader).unwrap();

@@ -77,7 +77,12 @@ fn command(op: Op, revision: Revision) -> Kind {
             let (id, ttl) = (LEASE, TTL as i64);
             return Kind::Grant(pb::LeaseGrantRequest { id, ttl });
         }
-        Op::Renew => return Kind::Renew(Renew { ids: vec![LEASE] }),
+        Op::Renew => {
+            return Kind::Renew(Renew {
+                ids: vec![LEASE],
+                callers: Vec::new(),
+            });
+        }
         Op::Revoke => return Kind::Revoke(LEASE),
         Op::Expire(renewal) => return Kind::Expire(Expire { id: LEASE, renewal }),
         Op::Sweep => {
@@ -187,6 +192,7 @@ pub(crate) struct Entry {
     pub(crate) table: MemoryTable,
     pub(crate) reference: Reference,
     pub(crate) outcome: Outcome,
+    pub(crate) changes: Vec<quorate_etcd_core::Change>,
     results: Vec<Vec<KeyValue>>,
 }
 
@@ -202,6 +208,7 @@ impl Entry {
                 ..Reference::default()
             },
             outcome: Outcome::default(),
+            changes: Vec::new(),
             results: Vec::new(),
         }
     }
@@ -216,6 +223,7 @@ impl Entry {
         let mut writer = Writer::open(&mut table).expect("the table is intact");
         let outcome = writer.apply(&command).expect("the table is intact");
         let keeps_lease = matches!(writer.view().lease(LEASE), Ok(Some(_)));
+        let changes = writer.take_changes();
         writer.finish();
         Entry {
             earlier: self.earlier.iter().chain([self]).cloned().collect(),
@@ -225,6 +233,7 @@ impl Entry {
             table,
             reference,
             outcome,
+            changes,
         }
     }
 

@@ -5,7 +5,9 @@
 
 mod client;
 mod log;
+mod rights;
 mod system;
+mod work;
 
 use client::{Content, Stage, Watcher};
 use log::Op::{self, *};

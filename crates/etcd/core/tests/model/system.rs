@@ -5,7 +5,7 @@
 
 use crate::client::{Content, Frame, Stage, Watcher};
 use crate::log::{Entry, LEASE, Op, TTL, Verdict, require};
-use quorate_etcd_core::log::Refusal;
+use quorate_etcd_core::log::{Accounts, Caller, Refusal};
 use quorate_etcd_core::pb::watch_request::Request;
 use quorate_etcd_core::pb::{Empty, WatchCancelRequest, WatchResponse};
 use quorate_etcd_core::watch::{Outbox, StreamId, Watches};
@@ -139,6 +139,8 @@ pub(crate) enum Action {
     Cancel(usize),
     RequestProgress,
     Tick,
+    /// The store's thread passes the changes of the last command to the watchers. It may not get to do that.
+    Publish,
     Advance,
     Read,
 }
@@ -233,7 +235,8 @@ impl System {
                 }
                 return state.start_second_member(applied);
             }
-            Action::Advance => return state.advance(),
+            Action::Publish => return state.advance(true),
+            Action::Advance => return state.advance(false),
             Action::Read => return state.read(),
             Action::Propose(member) => {
                 state.proposal = state.due(member);
@@ -262,7 +265,14 @@ impl System {
                 Request::Progress(Empty {})
             }
         };
-        (state.watches).request(&view, STREAM, request, &mut state.queue);
+        let (accounts, caller) = (Accounts::default(), Caller::default());
+        (state.watches).request(
+            &view,
+            accounts.access(&caller),
+            STREAM,
+            request,
+            &mut state.queue,
+        );
         state.is_woken = true;
         Ok(())
     }
@@ -299,10 +309,13 @@ impl State {
         Ok(())
     }
 
-    fn advance(&mut self) -> Verdict {
-        let view = self.log.at(self.members[self.connected].applied).view();
-        let queued = self.queue.0.len();
-        let has_more = self.watches.advance(&view, &mut self.queue);
+    fn advance(&mut self, has_changes: bool) -> Verdict {
+        let entry = self.log.at(self.members[self.connected].applied);
+        let (view, accounts, queued) = (entry.view(), Accounts::default(), self.queue.0.len());
+        let has_more = match has_changes {
+            true => (self.watches).publish(&view, &accounts, &entry.changes, &mut self.queue),
+            false => self.watches.advance(&view, &accounts, &mut self.queue),
+        };
         self.is_woken = has_more.map_err(|_| "a watcher reads only history that exists")?;
         for frame in self.queue.0.range(queued..) {
             if let Content::Canceled(_) = frame.content {
@@ -406,6 +419,7 @@ impl Model for System {
             has_watchers && budget.progress_requests > 0,
         );
         offer(Action::Tick, has_watchers && budget.ticks > 0);
+        offer(Action::Publish, state.is_woken && has_watchers);
         offer(Action::Advance, state.is_woken);
         offer(Action::Read, !state.queue.0.is_empty());
     }

@@ -1,135 +1,100 @@
-//! The HTTP endpoints: health checks, the version and metrics, with etcd's paths and names.
+//! The HTTP endpoints, with etcd's paths, and the rules for browsers.
 
-use crate::server::{Phase, Server, timed_out};
-use crate::{CLUSTER_VERSION, ETCD_VERSION};
-use axum::extract::{RawQuery, Request, State};
-use axum::http::{StatusCode, header};
+use super::{Grpc, gateway, health};
+use crate::ports::Client;
+use crate::server::Server;
+use crate::{CLUSTER_VERSION, ETCD_VERSION, metrics};
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::json;
-use std::fmt::Write;
-use std::time::Duration;
-use tokio::time::timeout;
-use tonic::Status;
 
-pub(super) fn router(server: Server) -> Router {
+/// With `grpc`, the router has the JSON gateway.
+pub(super) fn router(server: &Server, grpc: Option<&Grpc>) -> Router {
     let version = json!({
         "etcdserver": ETCD_VERSION,
         "etcdcluster": CLUSTER_VERSION,
         "storage": CLUSTER_VERSION,
     });
-    Router::new()
-        .route("/health", get(health))
-        // A member whose store has failed exits, so one that answers is alive.
-        .route("/livez", get("ok\n"))
-        .route("/livez/serializable_read", get("ok\n"))
-        .route("/readyz", get(ready))
-        .route("/readyz/linearizable_read", get(ready))
+    let router = health::router()
         .route("/version", get(|| async move { Json(version) }))
-        .route("/metrics", get(metrics))
-        .fallback(unknown)
-        .with_state(server)
+        .route("/metrics", get(expose))
+        .route("/debug/vars", get(variables))
+        .with_state(server.clone());
+    let router = router.merge(grpc.map_or_else(Router::new, |grpc| gateway::router(server, grpc)));
+    let router = router.fallback(async || (StatusCode::NOT_FOUND, "404 page not found\n"));
+    router.layer(from_fn_with_state(server.clone(), guard))
 }
 
-/// Checks that a read succeeds, and with `is_linearizable` that the member counts towards the majority. Otherwise returns the reason.
-async fn probe(server: &Server, is_linearizable: bool) -> Result<(), String> {
-    let phase = *server.phase.borrow();
-    match phase {
-        Phase::Starting => return Err("the member has not caught up yet".to_owned()),
-        Phase::Stopping => return Err("the member is stopping".to_owned()),
-        _ if is_linearizable && server.replica.status().leader.is_none() => {
-            return Err("RAFT NO LEADER".to_owned());
-        }
-        _ => {}
-    }
-    // A member with a hung disk still answers reads, but must not be counted on when another one is stopped.
-    if is_linearizable && let Err(why) = server.replica.ready(Duration::ZERO).await {
-        return Err(why.to_string());
-    }
-    // A member may not have noticed yet that the majority is gone.
-    let read = server.read(is_linearizable, |_| Ok(()));
-    let read = timeout(2 * server.config.election_timeout, read).await;
-    let read = read.unwrap_or_else(|_| Err(timed_out()));
-    read.map_err(|status| format!("RANGE ERROR:{}", status.message()))
+async fn expose(State(server): State<Server>) -> impl IntoResponse {
+    (
+        [(header::CONTENT_TYPE, "text/plain; version=0.0.4")],
+        metrics::text(&server),
+    )
 }
 
-async fn health(State(server): State<Server>, RawQuery(query): RawQuery) -> Response {
-    let query = query.unwrap_or_default();
-    let has = |parameter: &str| query.split('&').any(|it| it == parameter);
-    let checked = match server.is_full() && !has("exclude=NOSPACE") {
-        true => Err("ALARM NOSPACE".to_owned()),
-        false => probe(&server, !has("serializable=true")).await,
+async fn variables(State(server): State<Server>) -> impl IntoResponse {
+    let ((leader, term), applied) = (server.leadership(), server.role.store_status().applied.0);
+    let (id, leader) = (
+        format!("{:x}", server.id()),
+        format!("{:x}", leader.unwrap_or(0)),
+    );
+    Json(json!({ "raft.status": { "id": id, "term": term, "lead": leader, "applied": applied } }))
+}
+
+/// Applies `--host-whitelist`, which keeps pages from reaching a port without TLS through a name of their own, and `--cors`.
+async fn guard(State(server): State<Server>, request: Request, next: Next) -> Response {
+    let allows = |list: &[String], name: &str| list.iter().any(|it| it == "*" || it == name);
+    let (config, headers) = (&server.config, request.headers());
+    let host = headers
+        .get(header::HOST)
+        .and_then(|it| Authority::try_from(it.as_bytes()).ok());
+    let host = request
+        .uri()
+        .host()
+        .or(host.as_ref().map(Authority::host))
+        .unwrap_or_default();
+    let is_secure = request
+        .extensions()
+        .get::<Client>()
+        .is_some_and(|it| it.is_secure);
+    if !is_secure
+        && !config.hosts.is_empty()
+        && !allows(&config.hosts, host.trim_matches(['[', ']']))
+    {
+        let why = format!("the host {host:?} is not in --host-whitelist\n");
+        return (StatusCode::MISDIRECTED_REQUEST, why).into_response();
+    }
+    let origin = headers.get(header::ORIGIN);
+    let is_from_page = origin.is_some();
+    let origin = origin
+        .filter(|it| allows(&config.origins, it.to_str().unwrap_or_default()))
+        .cloned();
+    // A browser sends a simple POST without asking first, and would only hide the answer from the page.
+    if is_from_page && origin.is_none() && request.method() == Method::POST {
+        return (StatusCode::FORBIDDEN, "the origin is not in --cors\n").into_response();
+    }
+    let mut response = match request.method() == Method::OPTIONS {
+        true => StatusCode::OK.into_response(),
+        false => next.run(request).await,
     };
-    let (code, health, reason) = match checked {
-        Ok(()) => (StatusCode::OK, "true", String::new()),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
-    };
-    (code, Json(json!({ "health": health, "reason": reason }))).into_response()
-}
-
-async fn ready(State(server): State<Server>) -> (StatusCode, String) {
-    match probe(&server, true).await {
-        Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
+    if let Some(origin) = origin {
+        response.headers_mut().extend([
+            (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin),
+            (
+                header::ACCESS_CONTROL_ALLOW_METHODS,
+                HeaderValue::from_static("POST, GET, OPTIONS"),
+            ),
+            (
+                header::ACCESS_CONTROL_ALLOW_HEADERS,
+                HeaderValue::from_static("accept, content-type, authorization"),
+            ),
+            (header::VARY, HeaderValue::from_static("origin")),
+        ]);
     }
-}
-
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|it| it.strip_prefix("VmRSS:"))?;
-    Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? * 1024)
-}
-
-async fn metrics(State(server): State<Server>) -> impl IntoResponse {
-    let database_bytes = server.database_bytes().await.ok();
-    let (status, summary) = (server.replica.status(), server.summary());
-    let counters = server.counters.lock().clone();
-    #[rustfmt::skip]
-    let metrics: [(&str, &str, Option<u64>); _] = [
-        ("etcd_server_has_leader", "gauge", Some(status.leader.is_some().into())),
-        ("etcd_server_is_leader", "gauge", Some((status.leader == Some(status.id)).into())),
-        ("etcd_server_leader_changes_seen_total", "counter", Some(counters.leader_changes)),
-        ("etcd_server_proposals_applied_total", "gauge", Some(status.applied.0)),
-        ("etcd_server_proposals_failed_total", "counter", Some(counters.failed_commands)),
-        ("etcd_server_quota_backend_bytes", "gauge", Some(server.config.quota_bytes as u64)),
-        ("etcd_mvcc_db_total_size_in_bytes", "gauge", database_bytes),
-        ("etcd_mvcc_db_total_size_in_use_in_bytes", "gauge", Some(summary.size_bytes)),
-        ("etcd_debugging_mvcc_current_revision", "gauge", Some(summary.revision as u64)),
-        ("etcd_debugging_mvcc_compact_revision", "gauge", Some(summary.compacted.max(0) as u64)),
-        ("etcd_debugging_mvcc_keys_total", "gauge", Some(summary.keys)),
-        ("etcd_debugging_mvcc_watcher_total", "gauge", Some(counters.watchers as u64)),
-        ("quorate_log_pending_sync_seconds", "gauge", Some(server.replica.node().log().pending_sync_age().as_secs())),
-        ("quorate_replica_lag_seconds", "gauge", Some(server.replica.log().lag().as_secs())),
-        ("process_resident_memory_bytes", "gauge", resident_bytes()),
-    ];
-    // Writing to a string cannot fail.
-    let mut text = String::new();
-    for (name, kind, value) in metrics {
-        if let Some(value) = value {
-            let _ = writeln!(text, "# TYPE {name} {kind}\n{name} {value}");
-        }
-    }
-    text += "# TYPE grpc_server_started_total counter\n";
-    for (call, count) in counters.calls {
-        let (service, method) = call.split_once('/').unwrap_or_default();
-        let labels = format!("grpc_method=\"{method}\",grpc_service=\"etcdserverpb.{service}\"");
-        let _ = writeln!(text, "grpc_server_started_total{{{labels}}} {count}");
-    }
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text)
-}
-
-async fn unknown(request: Request) -> Response {
-    let path = request.uri().path();
-    let text = format!("quorate-etcd does not implement {path} on this port");
-    let kind = request.headers().get(header::CONTENT_TYPE);
-    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
-        Status::unimplemented(text).into_http()
-    } else if path.starts_with("/v3") {
-        let message = "quorate-etcd has no JSON gateway";
-        let error = json!({ "code": tonic::Code::Unimplemented as i32, "message": message });
-        (StatusCode::NOT_IMPLEMENTED, Json(error)).into_response()
-    } else {
-        (StatusCode::NOT_FOUND, "404 page not found\n").into_response()
-    }
+    response
 }

@@ -1,41 +1,32 @@
 //! The service `Lease`. Renewals go through the log, so any member takes them.
 
+use super::grpc::is_from_peer;
 use super::services::lease_client::LeaseClient;
 use super::services::lease_server::Lease;
-use super::{Answer, Responses};
-use crate::server::{Reply, Server, etcd_error, requires_leader, timed_out};
+use super::{Answer, Responses, requires_leader};
+use crate::auth::Credentials;
+use crate::renewals::OF_STREAM_MAX;
+use crate::server::{Reply, Server, etcd_error, timed_out};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorate_etcd_core::log::Renew;
+use quorate_etcd_core::access::Access;
+use quorate_etcd_core::log::Caller;
 use quorate_etcd_core::log::command::Kind;
-use quorate_etcd_core::pb;
 use quorate_etcd_core::snapshot::TTL_MAX;
+use quorate_etcd_core::{KeyRange, pb};
 use tokio::time::timeout;
-use tonic::{Code, Request, Response, Status, Streaming};
-
-/// The keep-alives of one stream that become one command.
-const RENEWALS_MAX: usize = 1024;
+use tonic::{Code, Request, Response, Streaming};
 
 impl Server {
-    async fn renew(&self, requests: Vec<Reply<pb::LeaseId>>) -> Reply<Vec<pb::LeaseResponse>> {
-        let ids = requests.into_iter().map(|request| Ok(request?.id));
-        let ids = ids.collect::<Reply<Vec<_>>>()?;
-        let outcome = self.apply(Kind::Renew(Renew { ids: ids.clone() })).await?;
-        let header = self.header(outcome.revision);
-        let response = |(id, ttl)| pb::LeaseResponse { header, id, ttl };
-        Ok(ids.into_iter().zip(outcome.ttls).map(response).collect())
-    }
-}
-
-#[tonic::async_trait]
-impl Lease for Server {
-    async fn lease_grant(
+    pub(super) async fn grant(
         &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> Answer<pb::LeaseResponse> {
-        let grant = self.admit("Lease/LeaseGrant", request)?;
+        caller: &Caller,
+        grant: pb::LeaseGrantRequest,
+    ) -> Reply<pb::LeaseResponse> {
+        self.require(caller, |access| access.identified()).await?;
         if grant.ttl > TTL_MAX {
             return Err(etcd_error(Code::OutOfRange, "too large lease TTL"));
         }
+        self.check_not_quarantined()?;
         self.check_room()?;
         let ttl = grant.ttl.max(self.config.ttl_min());
         let id = match grant.id {
@@ -43,61 +34,16 @@ impl Lease for Server {
             id => id,
         };
         let grant = Kind::Grant(pb::LeaseGrantRequest { id, ttl });
-        let header = self.header(self.apply(grant).await?.revision);
-        Ok(Response::new(pb::LeaseResponse { header, id, ttl }))
+        let header = self.header(self.apply_for(caller, grant).await?.revision);
+        Ok(pb::LeaseResponse { header, id, ttl })
     }
 
-    async fn lease_revoke(&self, request: Request<pb::LeaseId>) -> Answer<pb::Done> {
-        let lease = self.admit("Lease/LeaseRevoke", request)?;
-        let header = self.header(self.apply(Kind::Revoke(lease.id)).await?.revision);
-        Ok(Response::new(pb::Done { header }))
-    }
-
-    type LeaseKeepAliveStream = Responses<pb::LeaseResponse>;
-
-    async fn lease_keep_alive(
+    async fn time_to_live(
         &self,
-        request: Request<Streaming<pb::LeaseId>>,
-    ) -> Answer<Self::LeaseKeepAliveStream> {
-        let requires_leader = requires_leader(&request);
-        let requests = self.admit("Lease/LeaseKeepAlive", request)?;
-        let state = (self.clone(), requests.ready_chunks(RENEWALS_MAX));
-        let batches = stream::try_unfold(state, move |(server, mut requests)| async move {
-            let batch = tokio::select! {
-                status = server.interruption(requires_leader) => return Err(status),
-                batch = requests.next() => batch,
-            };
-            let Some(batch) = batch else { return Ok(None) };
-            let responses = server.renew(batch).await?.into_iter().map(Ok::<_, Status>);
-            Ok(Some((stream::iter(responses), (server, requests))))
-        });
-        Ok(Response::new(batches.try_flatten().boxed()))
-    }
-
-    /// Only the leader answers, because a member that has restarted would overstate the time.
-    async fn lease_time_to_live(
-        &self,
-        request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> Answer<pb::LeaseTimeToLiveResponse> {
-        let forwarding = self.forward(&request);
-        let pb::LeaseTimeToLiveRequest { id, keys } =
-            self.admit("Lease/LeaseTimeToLive", request)?;
-        if let Some((leader, request)) = forwarding? {
-            let mut leader = LeaseClient::new(leader).max_decoding_message_size(usize::MAX);
-            let answer = timeout(
-                self.config.request_timeout(),
-                leader.lease_time_to_live(request),
-            )
-            .await;
-            let mut response = answer
-                .ok()
-                .and_then(Result::ok)
-                .ok_or_else(timed_out)?
-                .into_inner();
-            self.complete(&mut response.header);
-            return Ok(Response::new(response));
-        }
-        let read = self.read(true, move |view| {
+        request: pb::LeaseTimeToLiveRequest,
+    ) -> Reply<pb::LeaseTimeToLiveResponse> {
+        let pb::LeaseTimeToLiveRequest { id, keys } = request;
+        let read = self.read_many(keys, true, move |view, _| {
             let lease = view.lease(id)?;
             let keys = match keys && lease.is_some() {
                 true => view.keys_of(id)?,
@@ -107,21 +53,124 @@ impl Lease for Server {
         });
         let (revision, lease, keys) = read.await?;
         let remaining = (self.shared.deadlines.lock()).remaining(id, self.shared.now());
-        Ok(Response::new(pb::LeaseTimeToLiveResponse {
+        Ok(pb::LeaseTimeToLiveResponse {
             header: self.header(revision),
             id,
             ttl: lease.map_or(-1, |_| remaining.unwrap_or_default().as_secs() as i64),
             granted_ttl: lease.map_or(0, |lease| lease.ttl),
             keys,
-        }))
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Lease for Server {
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Answer<pb::LeaseResponse> {
+        let (caller, grant) = self.admit(request).await?;
+        self.grant(&caller, grant).await.map(Response::new)
+    }
+
+    async fn lease_revoke(&self, request: Request<pb::LeaseId>) -> Answer<pb::Done> {
+        let (caller, lease) = self.admit(request).await?;
+        self.check_not_quarantined()?;
+        let header = self.header(
+            self.apply_for(&caller, Kind::Revoke(lease.id))
+                .await?
+                .revision,
+        );
+        Ok(Response::new(pb::Done { header }))
+    }
+
+    type LeaseKeepAliveStream = Responses<pb::LeaseResponse>;
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseId>>,
+    ) -> Answer<Self::LeaseKeepAliveStream> {
+        let (requires_leader, credentials) = (requires_leader(&request), Credentials::of(&request));
+        let state = (
+            self.clone(),
+            credentials,
+            request.into_inner().ready_chunks(OF_STREAM_MAX),
+        );
+        let batches = stream::try_unfold(
+            state,
+            move |(server, credentials, mut requests)| async move {
+                let batch = tokio::select! {
+                    status = server.interruption(requires_leader) => return Err(status),
+                    batch = requests.next() => batch,
+                };
+                let Some(batch) = batch else { return Ok(None) };
+                let ids = batch
+                    .into_iter()
+                    .map(|request| Ok(request?.id))
+                    .collect::<Reply<_>>()?;
+                let responses = server
+                    .renew(server.identify(&credentials).await?, ids)
+                    .await;
+                Ok(Some((
+                    stream::iter(responses),
+                    (server, credentials, requests),
+                )))
+            },
+        );
+        Ok(Response::new(batches.try_flatten().boxed()))
+    }
+
+    /// Only the leader answers, because a member that has restarted would overstate the time.
+    async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> Answer<pb::LeaseTimeToLiveResponse> {
+        let (is_from_client, forwarding) = (!is_from_peer(&request), self.forward(&request));
+        let (caller, asked) = self.admit(request).await?;
+        if is_from_client {
+            self.require(&caller, |access| access.identified()).await?;
+        }
+        let mut response = match forwarding? {
+            None => self.time_to_live(asked).await?,
+            Some((leader, request)) => {
+                let mut leader = LeaseClient::new(leader).max_decoding_message_size(usize::MAX);
+                let answer = timeout(
+                    self.config.request_timeout(),
+                    leader.lease_time_to_live(request),
+                )
+                .await;
+                answer
+                    .ok()
+                    .and_then(Result::ok)
+                    .ok_or_else(timed_out)?
+                    .into_inner()
+            }
+        };
+        if is_from_client && !response.keys.is_empty() {
+            let reads_all = |access: Access<'_>| {
+                let mut keys = response.keys.iter().cloned().map(KeyRange::One);
+                access
+                    .administer()
+                    .or_else(|_| keys.try_for_each(|key| access.read(&key)))
+            };
+            self.catch_up().await?;
+            self.require(&caller, reads_all).await?;
+        }
+        self.complete(&mut response.header);
+        Ok(Response::new(response))
     }
 
     async fn lease_leases(&self, request: Request<pb::Empty>) -> Answer<pb::LeaseLeasesResponse> {
-        self.admit("Lease/LeaseLeases", request)?;
-        let leases = self.read(true, |view| view.leases()).await?;
+        let (caller, _) = self.admit(request).await?;
+        let leases = self.read_many(true, true, move |view, accounts| {
+            let access = accounts.access(&caller);
+            access.identified()?;
+            let visible = |(id, _)| access.see_lease(view, id).map(|()| pb::LeaseId { id });
+            view.leases()?.into_iter().map(visible).collect()
+        });
         Ok(Response::new(pb::LeaseLeasesResponse {
+            leases: leases.await?,
             header: self.latest_header(),
-            leases: (leases.into_iter().map(|(id, _)| pb::LeaseId { id })).collect(),
         }))
     }
 }

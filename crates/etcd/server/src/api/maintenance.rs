@@ -1,16 +1,20 @@
 //! The service `Maintenance`.
 
+use super::grpc::is_from_peer;
 use super::kv::CHUNK_BYTES;
 use super::services::maintenance_server::Maintenance;
 use super::{Answer, Responses};
-use crate::identity::{member_id, node_id};
+use crate::alarms;
+use crate::identity::node_id;
 use crate::server::{Server, etcd_error, timed_out};
 use crate::{CLUSTER_VERSION, ETCD_VERSION};
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use prost::Message;
+use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb::alarm_request::Action;
+use quorate_etcd_core::pb::downgrade_request;
 use quorate_etcd_core::{Listing, Result, View, pb, snapshot};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek};
@@ -37,7 +41,8 @@ fn hash(view: &View<'_>, revision: i64) -> Result<pb::HashKvResponse> {
         if chunk.header.is_some() {
             return Ok(pb::HashKvResponse {
                 header: chunk.header,
-                hash: hasher.finalize(),
+                // JSON would omit the 0 of an empty store.
+                hash: hasher.finalize().max(1),
                 compact_revision: view.summary.compacted,
                 hash_revision: listing.revision(),
             });
@@ -75,72 +80,138 @@ impl Download {
 
 #[tonic::async_trait]
 impl Maintenance for Server {
-    /// The only alarm is `NOSPACE`. It is not stored: it is active exactly while there is no room.
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Answer<pb::AlarmResponse> {
-        let request = self.admit("Maintenance/Alarm", request)?;
-        let alarm = pb::AlarmMember {
-            member_id: self.id(),
-            alarm: pb::AlarmType::Nospace.into(),
-        };
-        let is_listed = match request.action() {
-            Action::Get => self.is_full() && request.alarm() != pb::AlarmType::Corrupt,
-            Action::Deactivate => self.check_room().map(|()| false)?,
-            Action::Activate => return Err(Status::unimplemented("alarms cannot be raised")),
-        };
-        Ok(Response::new(pb::AlarmResponse {
-            header: self.latest_header(),
-            alarms: Vec::from_iter(is_listed.then_some(alarm)),
-        }))
+        let (caller, request) = self.admit(request).await?;
+        let (member_id, alarm) = (request.member_id, request.alarm);
+        let (named, kind) = (pb::AlarmMember { member_id, alarm }, request.alarm());
+        match request.action() {
+            Action::Get => self.require(&caller, |access| access.identified()).await?,
+            _ => self.require(&caller, |access| access.administer()).await?,
+        }
+        // A member with a damaged store cannot catch up, and must still report that.
+        if self.leader().is_some() && !self.has_alarm(pb::AlarmType::Corrupt) {
+            self.catch_up().await?;
+        }
+        let mut alarms = vec![named];
+        match request.action() {
+            Action::Get => {
+                alarms = self.alarms();
+                alarms.retain(|it| kind == pb::AlarmType::None || it.alarm() == kind);
+            }
+            _ if kind == pb::AlarmType::None => alarms.clear(),
+            Action::Deactivate if !self.state().alarms.contains(&named) => {
+                alarms.retain(|it| self.disarm(*it))
+            }
+            Action::Activate | Action::Deactivate => {
+                self.check_upgraded()?;
+                self.apply_for(&caller, Kind::Alarm(request)).await?;
+            }
+        }
+        let header = self.latest_header();
+        Ok(Response::new(pb::AlarmResponse { header, alarms }))
     }
 
     async fn status(&self, request: Request<pb::Empty>) -> Answer<pb::StatusResponse> {
-        self.admit("Maintenance/Status", request)?;
-        let (log, store) = (self.replica.log().status(), self.replica.store_status());
-        let no_leader = (log.leader.is_none()).then(|| "etcdserver: no leader".to_owned());
-        let no_room = (self.is_full()).then(|| format!("memberID:{} alarm:NOSPACE", self.id()));
+        let alarms = match is_from_peer(&request) {
+            true => self.own_alarms().collect(),
+            false => {
+                let (caller, _) = self.admit(request).await?;
+                self.require(&caller, |access| access.identified()).await?;
+                self.alarms()
+            }
+        };
+        let ((leader, term), applied) = (self.leadership(), self.role.store_status().applied.0);
+        let committed = self
+            .role
+            .voter()
+            .map_or(0, |it| it.log().status().applied.0);
+        let no_leader = leader.is_none().then(|| "etcdserver: no leader".to_owned());
         Ok(Response::new(pb::StatusResponse {
             header: self.latest_header(),
             version: ETCD_VERSION.to_owned(),
             storage_version: CLUSTER_VERSION.to_owned(),
-            db_size_in_use: self.summary().size_bytes as i64,
-            db_size: self.database_bytes().await? as i64,
+            db_size_in_use: self.summary().size_bytes.max(1) as i64,
+            db_size: self.database_bytes() as i64,
             db_size_quota: self.config.quota_bytes,
-            leader: log.leader.map_or(0, member_id),
-            raft_index: log.applied.0.max(store.applied.0),
-            raft_term: log.term.0,
-            raft_applied_index: store.applied.0,
-            errors: no_leader.into_iter().chain(no_room).collect(),
+            leader: leader.unwrap_or(0),
+            raft_index: committed.max(applied),
+            raft_term: term,
+            raft_applied_index: applied,
+            errors: no_leader
+                .into_iter()
+                .chain(alarms.iter().map(alarms::describe))
+                .collect(),
             is_learner: !self.has_vote(self.id()),
             downgrade_info: Some(pb::Empty {}),
         }))
     }
 
+    /// As in etcd, the response has no header.
     async fn defragment(&self, request: Request<pb::Empty>) -> Answer<pb::Done> {
-        self.admit("Maintenance/Defragment", request)?;
+        self.admit_administrator(request).await?;
         self.sweep(self.summary().compacted).await?;
         let used = self.summary().size_bytes;
-        if self.database_bytes().await? > used + used / 4 + WASTE_BYTES_MIN {
+        if self.database_bytes() > used + used / 4 + WASTE_BYTES_MIN {
             self.defragment().await?;
         }
-        let header = self.latest_header();
-        Ok(Response::new(pb::Done { header }))
+        Ok(Response::new(pb::Done::default()))
+    }
+
+    async fn hash(&self, request: Request<pb::Empty>) -> Answer<pb::HashResponse> {
+        self.admit_administrator(request).await?;
+        let read = self.read_many(true, false, |view, _| {
+            let mut hasher = crc32fast::Hasher::new();
+            view.digest(&mut |bytes| hasher.update(bytes))?;
+            Ok((view.summary.revision, hasher.finalize()))
+        });
+        let (revision, hash) = read.await?;
+        let header = self.header(revision);
+        Ok(Response::new(pb::HashResponse { header, hash }))
     }
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Answer<pb::HashKvResponse> {
-        let revision = self.admit("Maintenance/HashKV", request)?.revision;
-        let mut response = self.read(false, move |view| hash(view, revision)).await?;
+        let (_, pb::HashKvRequest { revision }) = self.admit_administrator(request).await?;
+        let mut response = self
+            .read_many(true, false, move |view, _| hash(view, revision))
+            .await?;
         self.complete(&mut response.header);
         Ok(Response::new(response))
+    }
+
+    /// No release of etcd can use this server's files, so no version is a valid target.
+    async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Answer<pb::Done> {
+        let (_, downgrade) = self.admit_administrator(request).await?;
+        let parts = downgrade
+            .version
+            .split('.')
+            .map(|part| part.parse::<u32>().ok());
+        Err(
+            match (
+                downgrade.action(),
+                parts.collect::<Option<Vec<_>>>().map(|it| it.len()),
+            ) {
+                (downgrade_request::Action::Cancel, _) => {
+                    etcd_error(Code::FailedPrecondition, "no inflight downgrade job")
+                }
+                (_, Some(2 | 3)) => {
+                    etcd_error(Code::InvalidArgument, "invalid downgrade target version")
+                }
+                _ => etcd_error(
+                    Code::InvalidArgument,
+                    "wrong downgrade target version format",
+                ),
+            },
+        )
     }
 
     type SnapshotStream = Responses<pb::SnapshotResponse>;
 
     async fn snapshot(&self, request: Request<pb::Empty>) -> Answer<Self::SnapshotStream> {
-        self.admit("Maintenance/Snapshot", request)?;
+        self.admit_administrator(request).await?;
         // A backup is most needed when the majority is lost, so it is then made from this member's own state.
-        let is_linearizable = self.replica.status().leader.is_some();
+        let is_linearizable = self.leader().is_some();
         let dir = self.config.data.clone();
-        let written = self.read(is_linearizable, |view| {
+        let written = self.read_many(true, is_linearizable, |view, _| {
             let file = BufWriter::with_capacity(CHUNK_BYTES, tempfile::tempfile_in(dir)?);
             let file = snapshot::write(view, file)?.into_inner();
             let mut file = file.map_err(io::IntoInnerError::into_error)?;
@@ -161,8 +232,8 @@ impl Maintenance for Server {
         Ok(Response::new(parts.boxed()))
     }
 
-    async fn move_leader(&self, request: Request<pb::MemberId>) -> Answer<pb::Done> {
-        let target = self.admit("Maintenance/MoveLeader", request)?.id;
+    async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answer<pb::Done> {
+        let target = self.admit_administrator(request).await?.1.target_id;
         if !self.is_leader() {
             return Err(etcd_error(Code::FailedPrecondition, "not leader"));
         }
@@ -171,15 +242,14 @@ impl Maintenance for Server {
             return Err(etcd_error(Code::FailedPrecondition, text));
         }
         if target != self.id() {
-            let target = node_id(target);
-            (self.replica.as_leader().hand_over(target).await).map_err(|_| timed_out())?;
+            let handed_over = self.replica()?.as_leader().hand_over(node_id(target)).await;
+            handed_over.map_err(|_| timed_out())?;
             // A linearizable read waits for the next leader.
-            self.read(true, |_| Ok(())).await?;
-            if self.replica.status().leader != target {
+            self.catch_up().await?;
+            if self.leader() != Some(target) {
                 return Err(timed_out());
             }
         }
-        let header = self.latest_header();
-        Ok(Response::new(pb::Done { header }))
+        Ok(self.done())
     }
 }

@@ -1,19 +1,22 @@
 //! The core's table in fjall, an LSM tree. All data is in one keyspace, so a crash leaves a prefix of the batches.
 
+use super::gaps::{Gaps, SLOW};
 use super::lookups::Lookups;
 use bytes::Bytes;
 use fjall::config::CompressionPolicy;
 use fjall::{
-    AbstractTree, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode,
-    Readable, Slice, Snapshot,
+    AbstractTree, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, LsmError,
+    PersistMode, Readable, Slice, Snapshot,
 };
 use parking_lot::Mutex;
 use quorate::storage::{open_fjall, sync_keyspaces, write_journal_anew};
-use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor};
+use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor, is_present};
 use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 const MEMTABLE_BYTES: u64 = 8 << 20;
 const CACHE_BYTES: u64 = 32 << 20;
@@ -24,11 +27,25 @@ const SEPARATED_BYTES: u32 = 256;
 /// fjall's limit. The core stores only shorter keys, but clients may ask for longer ones.
 const KEY_BYTES_MAX: usize = u16::MAX as usize;
 
+/// Distinguishes damaged files, which an image can replace, from a disk that fails.
 fn failed(error: fjall::Error) -> Error {
-    Error::Io(match error {
-        fjall::Error::Io(error) => error,
-        other => std::io::Error::other(other),
-    })
+    let is_damage = |error: &io::Error| {
+        matches!(
+            error.kind(),
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof
+        )
+    };
+    match error {
+        fjall::Error::Io(error) | fjall::Error::Storage(LsmError::Io(error))
+            if !is_damage(&error) =>
+        {
+            Error::Io(error)
+        }
+        fjall::Error::Poisoned | fjall::Error::Locked | fjall::Error::InvalidVersion(_) => {
+            Error::Io(io::Error::other(error))
+        }
+        damage => Error::Corrupt(damage.to_string()),
+    }
 }
 
 #[derive(Clone)]
@@ -37,6 +54,9 @@ pub(super) struct Tree {
     keyspace: Keyspace,
     /// Only for the one open [`Transaction`], as readers see older states.
     lookups: Arc<Mutex<Lookups>>,
+    gaps: Arc<Mutex<Gaps>>,
+    /// Scans with the same first key take turns until their first entry, so that they do not all step over the same gap.
+    turns: Arc<[Mutex<()>; 32]>,
 }
 
 impl Tree {
@@ -67,22 +87,18 @@ impl Tree {
             database,
             keyspace,
             lookups: Arc::default(),
+            gaps: Arc::default(),
+            turns: Arc::default(),
         })
     }
 
+    /// Must not be called during a commit.
     pub(super) fn reader(&self) -> Reader {
-        Reader {
+        Reader(Arc::new(Moment {
             snapshot: self.database.snapshot(),
+            generation: self.gaps.lock().generation(),
             tree: self.clone(),
-        }
-    }
-
-    pub(super) fn begin(&self) -> Transaction {
-        Transaction {
-            base: self.reader(),
-            changes: BTreeMap::new(),
-            changed_bytes: 0,
-        }
+        }))
     }
 
     pub(super) fn sync(&self) -> Result<()> {
@@ -102,26 +118,45 @@ impl Tree {
     }
 }
 
-/// The table after some batch.
-pub struct Reader {
+/// The table after some batch. Cheap to clone.
+#[derive(Clone)]
+pub struct Reader(Arc<Moment>);
+
+struct Moment {
     snapshot: Snapshot,
+    generation: u64,
     tree: Tree,
 }
 
 impl Reader {
+    /// Must be called on the latest reader.
+    pub(super) fn begin(&self) -> Transaction {
+        Transaction {
+            base: self.clone(),
+            changes: BTreeMap::new(),
+            changed_bytes: 0,
+        }
+    }
+
+    fn entries(&self, first: &[u8], end: &[u8]) -> impl Iterator<Item = Result<(Slice, Slice)>> {
+        let [first, end] = [first, end].map(|key| &key[..key.len().min(KEY_BYTES_MAX)]);
+        let entries = self.0.snapshot.range(&self.0.tree.keyspace, first..end);
+        entries.map(|entry| entry.into_inner().map_err(failed))
+    }
+
     /// The length of the tree's files, without its journal.
     pub(crate) fn file_bytes(&self) -> u64 {
-        self.tree.keyspace.disk_space()
+        self.0.tree.keyspace.disk_space()
     }
 
     /// Writes the memtable to a file. Only then does the tree delete the files that no reader needs.
     pub(crate) fn flush(&self) -> Result<()> {
-        (self.tree.keyspace.rotate_memtable_and_wait()).map_err(failed)
+        (self.0.tree.keyspace.rotate_memtable_and_wait()).map_err(failed)
     }
 
     /// Rewrites the tree without its deleted entries. Batches and reads continue meanwhile.
     pub(crate) fn defragment(&self) -> Result<()> {
-        let keyspace = &self.tree.keyspace;
+        let keyspace = &self.0.tree.keyspace;
         self.flush()?;
         // The first pass finds the dead values, and the second one rewrites their files.
         keyspace.major_compact().map_err(failed)?;
@@ -134,21 +169,60 @@ impl Table for Reader {
         if key.len() > KEY_BYTES_MAX {
             return Ok(None);
         }
-        let value = self.snapshot.get(&self.tree.keyspace, key);
+        let value = self.0.snapshot.get(&self.0.tree.keyspace, key);
         Ok(value.map_err(failed)?.map(Bytes::from_owner))
     }
 
     fn scan(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
-        let [first, end] = [first, end].map(|key| &key[..key.len().min(KEY_BYTES_MAX)]);
-        for entry in self.snapshot.range(&self.tree.keyspace, first..end) {
-            let (key, value) = entry.into_inner().map_err(failed)?;
+        for entry in self.entries(first, end) {
+            let (key, value) = entry?;
             if !visit(&key, &value)? {
                 break;
             }
         }
         Ok(())
     }
+
+    /// Seeks over the known [`Gaps`], and reports the stretches without a present entry that took long.
+    fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+        let (gaps, generation) = (&self.0.tree.gaps, self.0.generation);
+        let turns = &self.0.tree.turns;
+        let mut turn = Some(turns[crc32fast::hash(first) as usize % turns.len()].lock());
+        let known = gaps.lock().within(first, end, generation);
+        let skips = known.iter().map(|(first, end)| (&first[..], &end[..]));
+        let report = |last: &Option<Slice>, next: &[u8], since: Instant| {
+            if since.elapsed() > SLOW {
+                let after = last.as_ref().map(|last| [&last[..], &[0]].concat());
+                let first = after.as_deref().unwrap_or(first);
+                gaps.lock().report(first, next, generation, since.elapsed());
+            }
+        };
+        let (mut from, mut last, mut since) = (first, None, Instant::now());
+        for (until, resume) in skips.chain([(end, end)]) {
+            for entry in (from < until)
+                .then(|| self.entries(from, until))
+                .into_iter()
+                .flatten()
+            {
+                let (key, value) = entry?;
+                if !is_present(&key, &value) {
+                    continue;
+                }
+                report(&last, &key, since);
+                drop(turn.take());
+                if !visit(&key, &value)? {
+                    return Ok(());
+                }
+                (last, since) = (Some(key), Instant::now());
+            }
+            from = from.max(resume);
+        }
+        report(&last, end, since);
+        Ok(())
+    }
 }
+
+type Scan = fn(&Reader, &[u8], &[u8], Visitor<'_>) -> Result<()>;
 
 /// The changes of one batch, on top of the table before it.
 pub(crate) struct Transaction {
@@ -164,12 +238,23 @@ impl Transaction {
             database,
             keyspace,
             lookups,
-        } = &self.base.tree;
+            gaps,
+            ..
+        } = &self.base.0.tree;
         // fjall would ask its workers for a new memtable after every further write, and can deadlock when their queue is
         // full. So the memtable is replaced here, long before fjall's own limit.
         if keyspace.tree.active_memtable().size() > MEMTABLE_BYTES {
             keyspace.rotate_memtable().map_err(failed)?;
         }
+        let is_added = |(key, value): &(&Vec<u8>, &Option<Slice>)| {
+            value.as_ref().is_some_and(|it| is_present(key, it))
+        };
+        (gaps.lock()).begin_commit(
+            self.changes
+                .iter()
+                .filter(is_added)
+                .map(|(key, _)| &key[..]),
+        );
         let (mut batch, mut lookups) = (database.batch(), lookups.lock());
         for (key, value) in std::mem::take(&mut self.changes) {
             lookups.change(&key, value.as_deref());
@@ -180,17 +265,9 @@ impl Transaction {
         }
         batch.commit().map_err(failed)
     }
-}
 
-impl Table for Transaction {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        match self.changes.get(key) {
-            Some(changed) => Ok(changed.clone().map(Bytes::from_owner)),
-            None => (self.base.tree.lookups.lock()).get(key, || self.base.get(key)),
-        }
-    }
-
-    fn scan(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+    /// Visits the entries that `scan` finds in the table before the batch, with the changes.
+    fn merge(&self, scan: Scan, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
         let bounds = (Included(first), Excluded(end));
         let mut changes = self.changes.range::<[u8], _>(bounds).peekable();
         let mut continues = true;
@@ -200,7 +277,7 @@ impl Table for Transaction {
             }
             Ok(continues)
         };
-        self.base.scan(first, end, &mut |key, value| {
+        scan(&self.base, first, end, &mut |key, value| {
             while let Some((changed, value)) = changes.next_if(|(it, _)| it[..] < *key) {
                 offer(changed, value.as_deref())?;
             }
@@ -218,6 +295,23 @@ impl Table for Transaction {
     }
 }
 
+impl Table for Transaction {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        match self.changes.get(key) {
+            Some(changed) => Ok(changed.clone().map(Bytes::from_owner)),
+            None => (self.base.0.tree.lookups.lock()).get(key, || self.base.get(key)),
+        }
+    }
+
+    fn scan(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+        self.merge(Reader::scan, first, end, visit)
+    }
+
+    fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+        self.merge(Reader::scan_present, first, end, visit)
+    }
+}
+
 impl TableMut for Transaction {
     fn put(&mut self, key: Vec<u8>, value: &[u8]) {
         self.changed_bytes += (key.len() + value.len()) as u64;
@@ -231,8 +325,48 @@ impl TableMut for Transaction {
     fn spill(&mut self) -> Result<()> {
         if self.changed_bytes > MEMTABLE_BYTES {
             self.commit()?;
-            *self = self.base.tree.begin();
+            *self = self.base.0.tree.reader().begin();
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn present(table: &dyn Table) -> Vec<Vec<u8>> {
+        let mut keys = Vec::new();
+        let visit: Visitor<'_> = &mut |key, _| {
+            keys.push(key.to_vec());
+            Ok(true)
+        };
+        table.scan_present(b"a", b"b", visit).unwrap();
+        keys
+    }
+
+    #[test]
+    fn scans_seek_over_deleted_keys_and_find_those_that_are_added_later() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tree, key) = (Tree::open(dir.path()).unwrap(), |number: u32| {
+            format!("a{number:05}").into_bytes()
+        });
+        let mut transaction = tree.reader().begin();
+        transaction.put(key(0), b"");
+        // No machine steps over so many entries within `SLOW`.
+        (1..50_000).for_each(|number| transaction.remove(key(number)));
+        transaction.commit().unwrap();
+        let before = tree.reader();
+        assert_eq!([present(&before), present(&before)], [[key(0)], [key(0)]]);
+        let known = tree.gaps.lock().within(&key(1), b"b", before.0.generation);
+        assert_eq!(known, [([key(0), vec![0]].concat(), b"b".to_vec())]);
+
+        let mut transaction = before.begin();
+        transaction.put(key(7), b"");
+        assert_eq!(present(&transaction), [key(0), key(7)]);
+        transaction.commit().unwrap();
+        assert_eq!(present(&tree.reader()), [key(0), key(7)]);
+        assert_eq!(present(&before), [key(0)]);
     }
 }

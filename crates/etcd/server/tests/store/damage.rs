@@ -1,96 +1,125 @@
-//! A member of the real program repairs its damaged log from the other members.
+//! Members of the real program find and repair damage in their logs and stores.
 
-use quorate_etcd_core::pb;
-use std::fs::{self, File};
-use std::process::{Child, Command};
+use crate::members::{Client, base64, eventually, kill, log, start};
+use quorate::stored::Store;
+use quorate::testing::simulate;
+use quorate_etcd::disk::Disk;
+use serde_json::json;
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
-use tonic::client::Grpc;
-use tonic::transport::Endpoint;
+use tokio::time::sleep;
 
 const VALUE: &[u8] = b"a value that can be found on the disk";
 
-fn url(member: usize, port: u16) -> String {
-    format!("http://127.0.1.{member}:{port}")
-}
-
-fn start(member: usize) -> Child {
-    let name = format!("m{member}");
-    let peers = [1, 2, 3].map(|it| format!("m{it}={}", url(it, 2380)));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
-    command.args(["--name", &name, "--data-dir", &name]);
-    command.args(["--listen-client-urls", &url(member, 2379)]);
-    command.args(["--listen-peer-urls", &url(member, 2380)]);
-    command.args(["--initial-cluster", &peers.join(",")]);
-    command.stderr(File::create(format!("{name}.log")).unwrap());
-    command.spawn().unwrap()
-}
-
-fn kill(member: &mut Child) {
-    member.kill().unwrap();
-    member.wait().unwrap();
-}
-
-/// Calls a method of the service `KV`, as soon as the member listens.
-async fn call<R: prost::Message + Default + 'static>(
-    member: usize,
-    method: &str,
-    request: impl prost::Message + 'static,
-) -> R {
-    let endpoint = Endpoint::new(url(member, 2379)).unwrap();
-    let connect = async {
-        loop {
-            match endpoint.connect().await {
-                Ok(channel) => return channel,
-                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-            }
-        }
+/// Flips a bit of [`VALUE`] in each file below `path` that has it. Returns their number.
+fn flip(path: &Path) -> usize {
+    if path.is_dir() {
+        return (fs::read_dir(path).unwrap())
+            .map(|it| flip(&it.unwrap().path()))
+            .sum();
+    }
+    let mut bytes = fs::read(path).unwrap();
+    let Some(place) = bytes.windows(VALUE.len()).position(|part| part == VALUE) else {
+        return 0;
     };
-    let channel = tokio::time::timeout(Duration::from_secs(10), connect).await;
-    let mut grpc = Grpc::new(channel.expect("the member listens"));
-    grpc.ready().await.unwrap();
-    let path = format!("/etcdserverpb.KV/{method}").parse().unwrap();
-    let codec = tonic_prost::ProstCodec::default();
-    let response = grpc.unary(tonic::Request::new(request), path, codec).await;
-    response.unwrap().into_inner()
+    bytes[place] ^= 1;
+    fs::write(path, bytes).unwrap();
+    1
 }
 
-async fn assert_has_value(member: usize) {
-    let request = pb::RangeRequest {
-        key: "key".into(),
-        ..Default::default()
-    };
-    let range: pb::RangeResponse = call(member, "Range", request).await;
-    assert_eq!(range.kvs[0].value, VALUE);
+/// Damages a value of a stopped member. The import of an image moves it from the journal to a file of its own first.
+fn damage_store(member: &str) {
+    let (mut disk, image) = (
+        Disk::open(member.as_ref()).unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    Disk::export(&disk.reader().unwrap(), image.path()).unwrap();
+    disk.import(image.path()).unwrap();
+    drop(disk);
+    assert_eq!(flip(&Path::new(member).join("store")), 1);
 }
 
 #[test]
 fn a_member_repairs_its_damaged_log() {
-    quorate::testing::simulate(1, async || {
-        std::env::set_current_dir(std::env::temp_dir()).unwrap();
-        let mut members = [1, 2, 3].map(start);
-        let request = pb::PutRequest {
-            key: "key".into(),
-            value: VALUE.into(),
-            ..Default::default()
-        };
-        let _: pb::PutResponse = call(2, "Put", request).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|it| start(it, 3, &[]));
+        Client(2, "").put("key", VALUE).await;
+        sleep(Duration::from_secs(1)).await;
         kill(&mut members[1]);
-        let log = "m2/log/segments/0000000000000001.raftlog";
-        let mut bytes = fs::read(log).unwrap();
-        let place = bytes.windows(VALUE.len()).position(|part| part == VALUE);
-        bytes[place.unwrap()] ^= 1;
-        fs::write(log, bytes).unwrap();
+        assert_eq!(flip("m2/log/segments/0000000000000001.raftlog".as_ref()), 1);
 
-        members[1] = start(2);
-        assert_has_value(2).await;
-        let said = fs::read_to_string("m2.log").unwrap();
+        members[1] = start(2, 3, &[]);
+        Client(2, "").assert_has("key", VALUE).await;
         let repaired = "has repaired the damaged records of group 1 from member";
-        assert!(said.contains(repaired), "{said}");
+        assert!(log(2).contains(repaired), "{}", log(2));
         // The repaired member is one of a majority now.
         kill(&mut members[0]);
-        tokio::time::sleep(Duration::from_secs(5)).await;
-        assert_has_value(3).await;
+        sleep(Duration::from_secs(5)).await;
+        Client(3, "").assert_has("key", VALUE).await;
         members[1..].iter_mut().for_each(kill);
+    });
+}
+
+#[test]
+fn a_damaged_value_that_nobody_reads_is_found_and_repaired() {
+    simulate(1, async || {
+        let (mut members, value) = ([1, 2, 3].map(|it| start(it, 3, &[])), VALUE.repeat(20));
+        Client(2, "").put("key", &value).await;
+        kill(&mut members[1]);
+        damage_store("m2");
+        members[1] = start(2, 3, &[]);
+        eventually("the store is replaced", async || {
+            log(2).contains("image imported")
+        })
+        .await;
+        eventually("the member is ready", async || {
+            Client(2, "").get("/readyz").await == "ok\n"
+        })
+        .await;
+        Client(2, "").assert_has("key", &value).await;
+        members.iter_mut().for_each(kill);
+    });
+}
+
+#[test]
+fn a_single_member_with_a_damaged_value_raises_the_alarm_and_serves_the_rest() {
+    simulate(1, async || {
+        let (mut member, client) = (start(1, 1, &[]), Client(1, ""));
+        client.put("damaged", VALUE.repeat(20)).await;
+        kill(&mut member);
+        damage_store("m1");
+        member = start(1, 1, &[]);
+
+        let mut bystander = client.watch("other", 0).await;
+        let canceled = client.watch("damaged", 2).await.json().await;
+        assert!(
+            canceled["result"]["cancel_reason"]
+                .as_str()
+                .unwrap()
+                .contains("damaged"),
+            "{canceled}"
+        );
+        assert_eq!(
+            client
+                .ask("kv/range", json!({ "key": base64("damaged") }))
+                .await["code"],
+            15
+        );
+        assert_eq!(
+            client.get("/readyz").await,
+            "[-]data_corruption failed: alarm activated: CORRUPT\n"
+        );
+        let alarms = client.call("maintenance/alarm", json!({})).await;
+        assert_eq!(
+            alarms["alarms"],
+            json!([{ "memberID": "1", "alarm": "CORRUPT" }])
+        );
+        client.put("other", "new").await;
+        assert_eq!(
+            bystander.json().await["result"]["events"][0]["kv"]["value"],
+            base64("new")
+        );
+        kill(&mut member);
     });
 }

@@ -1,0 +1,208 @@
+//! Passes each gRPC call to its service, after the checks that all calls share, and counts it.
+
+use super::services::auth_server::AuthServer;
+use super::services::cluster_server::ClusterServer;
+use super::services::election_server::ElectionServer;
+use super::services::kv_server::KvServer;
+use super::services::lease_server::LeaseServer;
+use super::services::lock_server::LockServer;
+use super::services::maintenance_server::MaintenanceServer;
+use super::services::watch_server::WatchServer;
+use super::{methods, path_of};
+use crate::metrics::Call;
+use crate::server::{Server, no_leader, not_for_learners};
+use axum::http::{HeaderMap, Request, Response};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http_body::{Frame, SizeHint};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::server::NamedService;
+use tonic::{Code, Status};
+
+/// Requests may exceed `--max-request-bytes` by this much, so that they get etcd's error and not that of gRPC.
+pub(super) const REQUEST_SLACK_BYTES: usize = 4 << 20;
+
+/// The calls that a learner answers.
+const OF_LEARNERS: [&str; 3] = ["Range", "Status", "Snapshot"];
+
+/// The calls that members make of each other. The peer port does not ask for a user.
+const OF_PEERS: [&str; 5] = [
+    "MemberList",
+    "MemberRemove",
+    "MemberPromote",
+    "LeaseTimeToLive",
+    "Status",
+];
+
+type Pending<B> = BoxFuture<'static, Result<Response<B>, Infallible>>;
+type Handler = Arc<dyn Fn(Request<Body>) -> Pending<Body> + Send + Sync>;
+
+/// Marks a request that has arrived at the peer port.
+#[derive(Clone)]
+struct FromPeer;
+
+pub(super) fn is_from_peer<T>(request: &tonic::Request<T>) -> bool {
+    request.extensions().get::<FromPeer>().is_some()
+}
+
+struct Method {
+    handler: Handler,
+    /// The method's place in the metrics. Calls of peers and health checks are not counted.
+    number: Option<usize>,
+}
+
+/// The gRPC services of a port. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Grpc(Arc<(Server, HashMap<String, Method>)>);
+
+fn named<S>(service: S) -> (&'static str, Handler)
+where
+    S: Service<Request<Body>, Future = Pending<Body>>
+        + NamedService
+        + Clone
+        + Send
+        + Sync
+        + 'static,
+{
+    (
+        S::NAME,
+        Arc::new(move |request| service.clone().call(request)),
+    )
+}
+
+fn services(server: &Server) -> HashMap<&'static str, Handler> {
+    let bytes_max = server.config.request_bytes_max + REQUEST_SLACK_BYTES;
+    HashMap::from([
+        named(KvServer::new(server.clone()).max_decoding_message_size(bytes_max)),
+        named(WatchServer::new(server.clone())),
+        named(LeaseServer::new(server.clone())),
+        named(ClusterServer::new(server.clone())),
+        named(MaintenanceServer::new(server.clone())),
+        named(AuthServer::new(server.clone())),
+        named(LockServer::new(server.clone())),
+        named(ElectionServer::new(server.clone())),
+    ])
+}
+
+pub(super) fn not_here(path: &str) -> Status {
+    Status::unimplemented(format!(
+        "quorate-etcd does not implement {path} on this port"
+    ))
+}
+
+pub(super) fn refuse(status: Status) -> Pending<Metered> {
+    Box::pin(async { Ok(status.into_http::<Body>().map(Metered::plain)) })
+}
+
+impl Grpc {
+    pub(super) fn for_clients(server: &Server) -> Self {
+        let services = services(server);
+        let refusal: Handler = Arc::new(|_| Box::pin(async { Ok(not_for_learners().into_http()) }));
+        let method = |(number, method): (usize, prost_reflect::MethodDescriptor)| {
+            let handler =
+                match server.role.voter().is_some() || OF_LEARNERS.contains(&method.name()) {
+                    true => services[method.parent_service().full_name()].clone(),
+                    false => refusal.clone(),
+                };
+            let number = Some(number);
+            (path_of(&method), Method { handler, number })
+        };
+        let mut methods: HashMap<_, _> = methods().enumerate().map(method).collect();
+        let (name, health) = named(tonic_health::server::health_reporter().1);
+        for method in ["Check", "Watch"] {
+            let (handler, number) = (health.clone(), None);
+            methods.insert(format!("/{name}/{method}"), Method { handler, number });
+        }
+        Grpc(Arc::new((server.clone(), methods)))
+    }
+
+    pub(crate) fn for_peers(server: &Server) -> Self {
+        let services = services(server);
+        let methods = methods()
+            .filter(|it| OF_PEERS.contains(&it.name()))
+            .map(|method| {
+                let service = services[method.parent_service().full_name()].clone();
+                let handler = Arc::new(move |mut request: Request<Body>| {
+                    request.extensions_mut().insert(FromPeer);
+                    service(request)
+                });
+                let number = None;
+                (path_of(&method), Method { handler, number })
+            });
+        Grpc(Arc::new((server.clone(), methods.collect())))
+    }
+
+    pub(super) fn call(&self, request: Request<Body>) -> Pending<Metered> {
+        let (server, methods) = &*self.0;
+        let Some(method) = methods.get(request.uri().path()) else {
+            return refuse(not_here(request.uri().path()));
+        };
+        let mut call = method
+            .number
+            .map(|number| server.metrics.begin_call(number));
+        let requires_leader = (request.headers().get("hasleader")).is_some_and(|it| it == "true");
+        let response = match requires_leader && server.leader().is_none() {
+            true => Box::pin(async { Ok(no_leader().into_http()) }),
+            false => (method.handler)(request),
+        };
+        Box::pin(async move {
+            let response = response.await?;
+            conclude(&mut call, response.headers());
+            Ok(response.map(|body| Metered { body, call }))
+        })
+    }
+}
+
+/// Counts the end of a call if `headers` have its status.
+fn conclude(call: &mut Option<Call>, headers: &HeaderMap) {
+    if let Some(code) = headers.get(Status::GRPC_STATUS)
+        && let Some(mut call) = call.take()
+    {
+        call.code = Code::from_bytes(code.as_bytes());
+    }
+}
+
+/// The body of a response, which counts the end of its call.
+pub(crate) struct Metered {
+    body: Body,
+    call: Option<Call>,
+}
+
+impl Metered {
+    pub(super) fn plain(body: Body) -> Self {
+        Metered { body, call: None }
+    }
+}
+
+impl http_body::Body for Metered {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(trailers) = frame
+            .as_ref()
+            .and_then(|it| it.as_ref().ok()?.trailers_ref())
+        {
+            conclude(&mut self.call, trailers);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

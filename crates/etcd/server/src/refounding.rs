@@ -1,0 +1,68 @@
+//! `--force-new-cluster`: a surviving member becomes a cluster of its own, with the data of its store and its log.
+
+use crate::disk::{Disk, hex};
+use crate::run::GROUP;
+use crate::{Fatal, identity};
+use quorate::stored::Salvage;
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// The image of the old cluster's data. While it exists, each start repeats the steps after its export.
+const SALVAGED: &str = "salvaged";
+
+/// Must be called at each start, to complete an attempt that was interrupted.
+pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
+    let (image, log) = (dir.join(SALVAGED), dir.join(identity::LOG));
+    if is_forced && !image.exists() && !Disk::exists(dir) {
+        tracing::warn!(
+            "--force-new-cluster has found no data in {}, so the cluster is empty",
+            dir.display()
+        );
+    }
+    if is_forced && !image.exists() && dir.join(identity::FILE).exists() && !is_alone(dir)? {
+        let salvaged = Salvage::new(&log, GROUP, dir).run(Disk::open, &image);
+        for loss in salvaged
+            .map_err(|why| format!("cannot force a new cluster: {why}"))?
+            .losses
+        {
+            tracing::warn!("{loss}");
+        }
+    }
+    if !image.exists() {
+        return Ok(());
+    }
+    let discarded = image.with_extension("old");
+    for removed in [
+        fs::remove_file(dir.join(identity::FILE)),
+        fs::remove_dir_all(&log),
+        fs::remove_dir_all(&discarded),
+    ] {
+        removed.or_else(|it| {
+            if it.kind() == ErrorKind::NotFound {
+                Ok(())
+            } else {
+                Err(it)
+            }
+        })?;
+    }
+    // A new origin makes the old members refuse this one.
+    Disk::refound(
+        dir,
+        &image,
+        &format!("forced-{}", hex(&rand::random::<[u8; 8]>())),
+    )?;
+    fs::rename(&image, &discarded)?;
+    File::open(dir)?.sync_all()?;
+    fs::remove_dir_all(discarded)?;
+    tracing::warn!(
+        "this member is now a cluster of its own. Remove --force-new-cluster before you add members"
+    );
+    Ok(())
+}
+
+/// A restart with the flag changes nothing while there is no other member.
+fn is_alone(dir: &Path) -> Result<bool, Fatal> {
+    let members = Disk::open(dir)?.shared.state.lock().members.len();
+    Ok(members <= 1 && identity::Identity::read(dir)?.is_some_and(|it| it.peers.len() == 1))
+}
