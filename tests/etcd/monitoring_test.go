@@ -22,7 +22,7 @@ import (
 	. "quorate/tests/etcd/cluster"
 )
 
-// The expressions are extracted from the jsonnet files, because rendering the dashboard needs a library from outside the module.
+// The expressions are extracted from the jsonnet files, because rendering the dashboard needs a library from outside etcd's repository.
 var (
 	alertPattern    = regexp.MustCompile(`(?s)alert: '(\w+)',\s+expr: \|\|\|(.*?)\|\|\|`)
 	panelPattern    = regexp.MustCompile(`'(.*\$cluster.*)' % `)
@@ -30,7 +30,7 @@ var (
 )
 
 func findInMixin(t *testing.T, file string, pattern *regexp.Regexp, count int) [][]string {
-	matches := pattern.FindAllStringSubmatch(string(Must(os.ReadFile(Tool("mixin/"+file)))), -1)
+	matches := pattern.FindAllStringSubmatch(string(Must(os.ReadFile(os.Getenv("QUORATE_ETCD_SOURCE")+"/contrib/mixin/"+file))), -1)
 	if len(matches) != count {
 		t.Fatalf("%s has %d expressions instead of %d", file, len(matches), count)
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -104,5 +105,19 @@ func TestHTTPURLsSeparateHTTPFromGRPC(t *testing.T) {
 	}
 	if _, err := pb.NewKVClient(dial(t, &Member{ClientURL: url})).Range(t.Context(), &pb.RangeRequest{Key: []byte("a")}); err == nil {
 		t.Errorf("the HTTP URL serves gRPC")
+	}
+}
+
+func TestOnlyPagesOfAllowedOriginsMayWrite(t *testing.T) {
+	c := New(t, Ours(), 1, nil, "--cors=http://allowed.test")
+	c.Start()
+	for origin, expected := range map[string]int{"http://allowed.test": http.StatusOK, "http://other.test": http.StatusForbidden} {
+		request := Must(http.NewRequest("POST", c.Members[0].ClientURL+"/v3/kv/put", strings.NewReader(`{"key": "YQ=="}`)))
+		request.Header.Set("Origin", origin)
+		response := Must(http.DefaultClient.Do(request))
+		Must(0, response.Body.Close())
+		if response.StatusCode != expected {
+			t.Errorf("%s has got the status %d", origin, response.StatusCode)
+		}
 	}
 }
