@@ -90,6 +90,9 @@ func TestEachExceptionNamesATest(t *testing.T) {
 	}
 }
 
+// These tests keep the cores busy and have deadlines, so each runs alone.
+var needsTheMachine = regexp.MustCompile(`^TestWatchDelay|^TestCtlV3AuthFromKeyPerm|^TestCtlV3AuthCertCNWithWithConcurrent`)
+
 func TestSuites(t *testing.T) {
 	bin, fixtures := programs(t), filepath.Join(moduleDir("go.etcd.io/etcd/tests/v3"), "fixtures")
 	for _, suite := range []string{"common", "e2e"} {
@@ -102,7 +105,9 @@ func TestSuites(t *testing.T) {
 					continue
 				}
 				t.Run(name, func(t *testing.T) {
-					t.Parallel()
+					if !needsTheMachine.MatchString(name) {
+						t.Parallel()
+					}
 					output := run(t, suite, name, bin, fixtures)
 					if !strings.Contains(output, "\n--- PASS: "+name+" ") {
 						t.Fatalf("the test has skipped itself, so it belongs among the exceptions:\n%s", output)
