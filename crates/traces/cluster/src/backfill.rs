@@ -307,11 +307,10 @@ impl Shared {
     fn is_placed(&self, table: &Table) -> bool {
         let is_left_out = self.impaired(table).left_out.contains_key(&self.id);
         let is_up = table.health(self.id) == Some(Health::Up);
-        is_left_out
-            || is_up
-                && table.view().pending(Kind::Spans).is_empty()
-                && table.plan().is_none()
-                && self.inventory.unverified().is_empty()
+        let is_settled =
+            is_up && table.view().pending(Kind::Spans).is_empty() && table.plan().is_none();
+        // A node that has just started may be left out for a moment, which says nothing about its store.
+        (is_left_out || is_settled) && self.inventory.unverified().is_empty()
     }
 
     /// Copies one page of a listing. Returns the rest of the listing.
