@@ -290,11 +290,11 @@ fn publication(server: &Server) -> Kind {
 
 /// Waits until the member is ready, and publishes its name and URLs.
 async fn catch_up(server: &Server) -> Result<(), Fatal> {
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const WARN_AFTER: Duration = Duration::from_secs(5);
     loop {
         let ready = match &server.role {
-            Role::Voter(replica) => replica.ready(PATIENCE).await,
-            Role::Learner(observer) => observer.ready(PATIENCE).await,
+            Role::Voter(replica) => replica.ready(WARN_AFTER).await,
+            Role::Learner(observer) => observer.ready(WARN_AFTER).await,
         };
         match ready {
             Ok(()) if is_removed_learner(server) => return Err(REMOVED.into()),

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 /// The simulated time after which a wait fails its test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) fn url(member: usize, port: u16) -> String {
     format!("http://127.0.1.{member}:{port}")
@@ -52,7 +52,7 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
             sleep(Duration::from_millis(100)).await;
         }
     };
-    timeout(PATIENCE, held).await.expect(what);
+    timeout(WAIT_MAX, held).await.expect(what);
 }
 
 /// The lines of a response's body.
@@ -62,7 +62,7 @@ impl Lines {
     /// Returns an empty line at the end.
     pub(crate) async fn line(&mut self) -> String {
         let mut line = String::new();
-        timeout(PATIENCE, self.0.read_line(&mut line))
+        timeout(WAIT_MAX, self.0.read_line(&mut line))
             .await
             .expect("the member answers")
             .unwrap();
