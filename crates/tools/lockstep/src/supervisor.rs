@@ -22,10 +22,10 @@ mod waiting;
 mod world;
 
 use crate::{Report, Simulation};
-use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sched::{CloneFlags, CpuSet, sched_getaffinity, sched_setaffinity, unshare};
 use nix::sys::personality::{self, Persona};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, close};
 use rustix::process::{Resource, getrlimit, getuid, setrlimit};
 use std::fs::{self, DirBuilder, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -70,7 +70,7 @@ pub(crate) fn run(simulation: &Simulation) -> Report {
     let progress = Arc::new(Progress::default());
     let (is_running, has_ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
-        // Tracing, the choice of a core and the layout of addresses are properties of a thread.
+        // Tracing, the choice of a core, the layout of addresses and the descriptors are properties of this thread.
         let supervisor = scope.spawn(|| {
             let _is_running = is_running;
             supervise(simulation, &progress).unwrap_or_else(|error| Report {
@@ -122,6 +122,9 @@ fn supervise(simulation: &Simulation, progress: &Arc<Progress>) -> Result<Report
     personality::set(personality::get()? | Persona::ADDR_NO_RANDOMIZE).map_err(|error| {
         format!("address randomisation cannot be switched off ({error}). {IN_CONTAINERS}")
     })?;
+    separate_descriptors().map_err(|error| {
+        format!("the supervisor cannot have descriptors of its own ({error}). {IN_CONTAINERS}")
+    })?;
     // The supervisor has two descriptors for each connection, and one for each unsynced file.
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
@@ -141,6 +144,23 @@ fn supervise(simulation: &Simulation, progress: &Arc<Progress>) -> Result<Report
 }
 
 const IN_CONTAINERS: &str = "Docker needs the option `--security-opt seccomp=unconfined`.";
+
+/// Gives the calling thread a table of descriptors of its own, with only the standard streams.
+///
+/// A child that another thread starts has copies of that thread's descriptors until its `exec`. With a shared table, these would
+/// keep the simulated programs' sockets and pipes open, and delay the end of a stream by some real time.
+fn separate_descriptors() -> Result<()> {
+    unshare(CloneFlags::CLONE_FILES)?;
+    let mut copies = Vec::new();
+    for entry in fs::read_dir("/proc/thread-self/fd")? {
+        copies.push(entry?.file_name().to_string_lossy().parse()?);
+    }
+    for copy in copies.into_iter().filter(|number| *number > 2) {
+        // One of them was that of the listing, which is closed already.
+        let _ = close(copy);
+    }
+    Ok(())
+}
 
 /// Binds the calling thread and its future children to the core with the fewest simulations. Waking a thread on another core
 /// takes a third longer. The returned socket is the claim, which other processes see too.

@@ -40,7 +40,7 @@ impl OpenFile {
     }
 
     fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+        format!("/proc/thread-self/fd/{}", self.file.as_raw_fd()).into()
     }
 
     fn is_writable(&self) -> bool {

@@ -60,23 +60,47 @@ fn print_chance() {
     );
 }
 
+/// Runs the calling test in the simulation, and returns its trace and its output.
+fn run_this_test(seed: u64) -> (u64, String) {
+    let mut simulation = Simulation::new(std::env::current_exe().unwrap(), seed);
+    let name = thread::current().name().unwrap().into();
+    simulation.arguments = vec!["--nocapture".into(), name];
+    let report = simulation.run();
+    assert_eq!(report.failure, None, "{}", report.output);
+    (report.trace, report.output)
+}
+
 #[test]
 fn a_seed_gives_the_same_run_and_other_seeds_give_others() {
     if is_simulated() {
         return print_chance();
     }
-    let run = |seed| {
-        let mut simulation = Simulation::new(std::env::current_exe().unwrap(), seed);
-        let name = thread::current().name().unwrap().into();
-        simulation.arguments = vec!["--nocapture".into(), name];
-        let report = simulation.run();
-        assert_eq!(report.failure, None, "{}", report.output);
-        (report.trace, report.output)
-    };
-    let runs = Vec::from_iter((0..20).map(run));
-    assert_eq!(runs, Vec::from_iter((0..20).map(run)));
+    let runs = Vec::from_iter((0..20).map(run_this_test));
+    assert_eq!(runs, Vec::from_iter((0..20).map(run_this_test)));
     let order = |(_, output): &(u64, String)| Some(output.split_once('[')?.1[..22].to_owned());
     assert!(BTreeSet::from_iter(runs.iter().map(order)).len() > 15);
+}
+
+#[test]
+fn children_of_other_threads_keep_no_simulated_socket_open() {
+    if is_simulated() {
+        return print_chance();
+    }
+    let alone = Vec::from_iter((0..10).map(run_this_test));
+    let (is_running, has_ended) = mpsc::channel::<()>();
+    // A child has copies of its parent's descriptors while it searches this long path.
+    let forks = thread::spawn(move || {
+        let path = "/none:".repeat(5_000);
+        while has_ended.try_recv() == Err(mpsc::TryRecvError::Empty) {
+            Command::new("none")
+                .env("PATH", &path)
+                .status()
+                .unwrap_err();
+        }
+    });
+    assert_eq!(alone, Vec::from_iter((0..10).map(run_this_test)));
+    drop(is_running);
+    forks.join().unwrap();
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl Contents {
 
     /// A path that is valid even if the file has been renamed or removed.
     pub(super) fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+        format!("/proc/thread-self/fd/{}", self.file.as_raw_fd()).into()
     }
 
     pub(super) fn before_write(&mut self, range: Range<u64>, stamp: Stamp) -> Result<()> {

@@ -30,7 +30,7 @@ impl PartialEq for Place {
 
 impl Place {
     fn directory(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.directory.as_raw_fd()).into()
+        format!("/proc/thread-self/fd/{}", self.directory.as_raw_fd()).into()
     }
 
     pub(in crate::supervisor) fn path(&self) -> PathBuf {
