@@ -12,56 +12,29 @@ import argparse
 import json
 import os
 import subprocess
-import tempfile
+import sys
 import time
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
-from typing import Any
 
-from collector_cluster import Setup, wait_until_ready
+from servers import Collectors, Failure, bench
 
-GRPC_PORT, HTTP_PORT, QUERY_PORT, PEER_PORT = 27350, 27360, 27370, 27380
 SLOW_SECONDS = 45
 LOAD_SECONDS = 60
 IDLE_SECONDS = 90
 # The second round begins after the load, the sealing of its traces, and the first idle period.
 ROUND_SECONDS = 210
+CONFIG = f'[cluster]\ncompare_interval = "{ROUND_SECONDS}s"\n'
 
 
-class Cluster(Setup):
-    def __init__(self, quorate: str, folder: Path, nodes: int) -> None:
-        config = folder / "collector.toml"
-        config.write_text(f'[cluster]\ncompare_interval = "{ROUND_SECONDS}s"\n')
-
-        def command(node: int) -> list[str]:
-            words = [quorate, "collector", "--config", str(config)]
-            words += ["--data", str(folder / str(node))]
-            words += ["--grpc", f"127.0.0.1:{GRPC_PORT + node}"]
-            words += ["--http", f"127.0.0.1:{HTTP_PORT + node}"]
-            words += ["--query", f"127.0.0.1:{QUERY_PORT + node}"]
-            words += ["--peer", f"127.0.0.1:{PEER_PORT + node}"]
-            return [*words, "--join", f"127.0.0.1:{PEER_PORT}"]
-
-        super().__init__([command(node) for node in range(nodes)])
-
-    def status(self, node: int) -> Any:
-        url = f"http://127.0.0.1:{QUERY_PORT + node}/api/quorate/cluster"
-        with urllib.request.urlopen(url, timeout=60) as answer:
-            return json.load(answer)
-
-    def is_ready(self) -> bool:
-        status = self.status(0)
-        return bool(status["settled"]) and len(status["nodes"]) == len(self.commands)
-
-    def cores_until(self, end: float) -> float:
-        begun, before = time.monotonic(), self.cpu_seconds()
-        time.sleep(end - begun)
-        return (self.cpu_seconds() - before) / (time.monotonic() - begun)
+def cores_until(cluster: Collectors, end: float) -> float:
+    begun, before = time.monotonic(), cluster.cpu_seconds()
+    time.sleep(end - begun)
+    return (cluster.cpu_seconds() - before) / (time.monotonic() - begun)
 
 
-def is_acknowledged(node: int) -> bool:
+def is_acknowledged(address: str) -> bool:
     """Sends enough traces that every owner gets some."""
     now = str(time.time_ns())
     span = {"name": "GET", "startTimeUnixNano": now, "endTimeUnixNano": now}
@@ -70,7 +43,7 @@ def is_acknowledged(node: int) -> bool:
         for _ in range(30)
     ]
     body = json.dumps({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})
-    url = f"http://127.0.0.1:{HTTP_PORT + node}/v1/traces"
+    url = f"http://{address}/v1/traces"
     headers = {"content-type": "application/json"}
     request = urllib.request.Request(url, body.encode(), headers)
     try:
@@ -80,20 +53,18 @@ def is_acknowledged(node: int) -> bool:
     return True
 
 
-def slow_disk(cluster: Cluster, is_leader: bool) -> str:
-    nodes = range(len(cluster.commands))
-    statuses = [cluster.status(node) for node in nodes]
-    roles = [status["node"] == status["leader"] for status in statuses]
-    slow = roles.index(is_leader)
+def slow_disk(cluster: Collectors, is_leader: bool) -> str:
+    nodes = cluster.nodes
+    slow = next(node for node in nodes if cluster.is_leader(node) == is_leader)
     words = ["strace", "--follow-forks", "--trace=fdatasync,fsync"]
     words += ["--inject=fdatasync,fsync:delay_enter=5000000"]
-    words += [f"--attach={cluster.processes[slow].pid}"]
+    words += [f"--attach={cluster.processes[slow].child.pid}"]
     begun = time.monotonic()
 
     def client(node: int) -> list[tuple[float, float, bool]]:
         requests = []
         while (sent := time.monotonic() - begun) < SLOW_SECONDS:
-            is_good = is_acknowledged(node)
+            is_good = is_acknowledged(cluster.http[node])
             requests.append((sent, time.monotonic() - begun, is_good))
             time.sleep(0.25)
         return requests
@@ -104,7 +75,7 @@ def slow_disk(cluster: Cluster, is_leader: bool) -> str:
                 clients = pool.map(client, [node for node in nodes if node != slow])
                 requests = [request for one in clients for request in one]
             if strace.poll() is not None:
-                raise SystemExit("strace could not attach to the node")
+                raise Failure("strace could not attach to the node")
         finally:
             strace.terminate()
     refused = [end for _, end, is_good in requests if not is_good]
@@ -116,18 +87,16 @@ def slow_disk(cluster: Cluster, is_leader: bool) -> str:
     )
 
 
-def comparison(cluster: Cluster, options: argparse.Namespace) -> str:
+def comparison(cluster: Collectors, options: argparse.Namespace) -> str:
     # Each node's first round begins within five seconds, and finds an empty store.
     second_round = time.monotonic() + ROUND_SECONDS
-    words = [options.quorate, "bench", "otlp", "--endpoint", f"127.0.0.1:{GRPC_PORT}"]
-    words += ["--rate", str(options.rate), "--seconds", str(LOAD_SECONDS)]
     begun, before = time.monotonic(), cluster.cpu_seconds()
-    subprocess.run(words, check=True)
+    bench(options.quorate, "otlp", "--endpoint", cluster.grpc[0], "--rate", options.rate, "--seconds", LOAD_SECONDS)
     loaded = (cluster.cpu_seconds() - before) / (time.monotonic() - begun)
-    cluster.cores_until(second_round - IDLE_SECONDS - 10)
-    idle = cluster.cores_until(second_round - 10)
+    cores_until(cluster, second_round - IDLE_SECONDS - 10)
+    idle = cores_until(cluster, second_round - 10)
     # This period has the start of the round, which works for half a second without a rest.
-    comparing = cluster.cores_until(second_round - 10 + 2 * IDLE_SECONDS)
+    comparing = cores_until(cluster, second_round - 10 + 2 * IDLE_SECONDS)
     return (
         f"cores: {loaded:.3f} under load, {idle:.4f} idle, {comparing:.4f} comparing; "
         f"comparing costs {(comparing - idle) / loaded:.1%} of the CPU under load"
@@ -140,19 +109,17 @@ def main() -> None:
     parser.add_argument("what", choices=["slow-disk", "comparison"])
     parser.add_argument("--rate", type=int, default=20_000, help="spans a second")
     options = parser.parse_args()
-    is_slow_disk = options.what == "slow-disk"
-    for is_leader in [False, True] if is_slow_disk else [False]:
-        with tempfile.TemporaryDirectory() as name:
-            cluster = Cluster(options.quorate, Path(name), 4 if is_slow_disk else 3)
-            try:
-                wait_until_ready(cluster)
-                if is_slow_disk:
-                    print(slow_disk(cluster, is_leader), flush=True)
-                else:
-                    print(comparison(cluster, options))
-            finally:
-                cluster.stop()
+    if options.what == "comparison":
+        with Collectors(options.quorate, 3, CONFIG) as cluster:
+            print(comparison(cluster, options))
+        return
+    for is_leader in (False, True):
+        with Collectors(options.quorate, 4, CONFIG) as cluster:
+            print(slow_disk(cluster, is_leader), flush=True)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except Failure as failure:
+        sys.exit(str(failure))

@@ -1,0 +1,73 @@
+"""Writes through an embedded replica of Quorate and of openraft. The program is in benches/openraft."""
+
+import json
+import select
+import time
+from functools import partial
+
+from servers import TIMEOUT_SECONDS, Failure, Servers, free_address
+
+from .results import Sample
+from .rounds import Run
+
+CLIENTS = (1, 64, 256, 4096)
+SECONDS = 2
+
+
+class Replicas(Servers):
+    """Three members in one process, or with a disk in three. The load begins as soon as they have a leader."""
+
+    def __init__(self, command: list[object], has_disk: bool) -> None:
+        self.command, self.has_disk = command, has_disk
+
+    def start(self) -> None:
+        if not self.has_disk:
+            self.spawn(*self.command, is_piped=True)
+            return
+        ports = ",".join(free_address().split(":")[1] for _ in range(3))
+        for member in (3, 2, 1):
+            if member == 1:
+                # Member 1 founds openraft's cluster, so the others should listen by then.
+                time.sleep(0.2)
+            self.spawn(*self.command, member, self.folder / str(member), ports, is_piped=True)
+
+    def is_ready(self) -> bool:
+        return True
+
+    def next_line(self) -> bytes:
+        """Only the leader prints: a line at each end of the measured interval, and then its results."""
+        outputs = [process.child.stdout for process in self.processes if process.child.stdout]
+        ready, _, _ = select.select(outputs, [], [], TIMEOUT_SECONDS)
+        if not (line := ready[0].readline() if ready else b""):
+            self.wait_until(lambda: not ready, "a member has closed its output, but still runs")
+            raise Failure("no leader was elected")
+        return line
+
+    def written_bytes(self) -> int:
+        return sum(process.counter("io", "write_bytes") for process in self.processes)
+
+
+def write(run: Run, system: str, clients: int, has_disk: bool) -> Sample:
+    seconds, threads = run.size(SECONDS), 1
+    with Replicas([run.programs["openraft"], system, threads, clients, seconds], has_disk) as replicas:
+        replicas.next_line()
+        cpu_before, written_before = replicas.cpu_seconds(), replicas.written_bytes()
+        replicas.next_line()
+        cpu, written = replicas.cpu_seconds() - cpu_before, replicas.written_bytes() - written_before
+        report = json.loads(replicas.next_line())
+    writes = report["writes"]
+    return {
+        "rate": writes / seconds,
+        "cpu": cpu * 1e6 / writes,
+        "syncs": report["syncs"] / writes,
+        "bytes": written / writes,
+        "p50": report["p50_ms"],
+        "p99": report["p99_ms"],
+    }
+
+
+def writes(run: Run) -> None:
+    for table, has_disk in (("openraft-disk", True), ("openraft-memory", False)):
+        for clients in CLIENTS:
+            trials = {name: partial(write, run, name.lower(), clients, has_disk) for name in ("Quorate", "openraft")}
+            run.compare(table, str(clients), trials)

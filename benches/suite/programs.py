@@ -1,0 +1,99 @@
+"""Builds Quorate's programs and the peers, and finds their versions."""
+
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+
+from servers import Failure, run
+
+from . import ROOT, WORK
+
+DUCKDB = "2.0.1"
+# These programs can be given on the command line instead of being built.
+OPTIONS = ["quorate", "quorate-etcd", "openraft", "etcd", "otelcol"]
+
+
+def execute(folder: str, *words: object) -> None:
+    """Runs a build in a folder of the repository, with its output on the terminal."""
+    command = [str(word) for word in words]
+    print(f"{folder}: {' '.join(command)}", flush=True)
+    # Cargo must put its programs where this module looks for them.
+    env = {name: value for name, value in os.environ.items() if not re.fullmatch("CARGO_(BUILD_)?TARGET(_DIR)?", name)}
+    if subprocess.run(command, cwd=ROOT / folder, env=env, check=False).returncode != 0:
+        raise Failure(f"`{' '.join(command)}` has failed")
+
+
+def build(name: str) -> Path:
+    """Builds a program unless it is up to date, and returns its path."""
+    # The options are those of `cargo xtask dist`, so the programs are those of the packages.
+    production = ["cargo", "build", "--profile", "production", "--locked", "--package"]
+    match name:
+        case "quorate":
+            execute(".", *production, "quorate-cli", "--features", "parquet")
+            return ROOT / "target/production/quorate"
+        case "quorate-etcd":
+            execute(".", *production, "quorate-etcd")
+            return ROOT / "target/production/quorate-etcd"
+        case "openraft":
+            # Its lock file lists Quorate's packages, so it may have to follow a change of their dependencies.
+            execute("benches/openraft", "cargo", "build", "--release")
+            return ROOT / "benches/openraft/target/release/quorate-bench-openraft"
+        case "etcd":
+            tools = Path(os.environ.get("QUORATE_ETCD_TOOLS", ROOT / "target/etcd-tools")).resolve()
+            execute(".", "tests/etcd/build", tools, "etcd")
+            return tools / "etcd"
+        case "etcd-bench":
+            execute("tests/etcd", "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", WORK / name, "./bench")
+        case "otelcol":
+            execute("benches/otelcol", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", WORK / name, ".")
+        case "duckdb":
+            folder = WORK / f"duckdb-{DUCKDB}"
+            if not folder.exists():
+                execute(".", sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, f"duckdb=={DUCKDB}")
+            return folder
+        case _:
+            if not (installed := shutil.which(name)):
+                raise Failure(f"{name} is not installed")
+            return Path(installed)
+    return WORK / name
+
+
+def find(pattern: str, text: str) -> str:
+    if not (match := re.search(pattern, text)):
+        raise Failure(f"{pattern!r} is not in this text:\n{text[-2000:]}")
+    return match[1]
+
+
+def version(name: str, path: Path) -> str | None:
+    """None for a program that is only a load generator."""
+    match name:
+        case "quorate" | "baseline":
+            return find(r"quorate (.*)", run(path, "--version"))
+        case "quorate-etcd":
+            return find(r"quorate-etcd Version: (.*)", run(path, "--version"))
+        case "etcd" | "z3":
+            return find(r"[Vv]ersion:? (\S+)", run(path, "--version"))
+        case "openraft":
+            return find(r'name = "openraft"\nversion = "(.*)"', (ROOT / "benches/openraft/Cargo.lock").read_text())
+        case "otelcol":
+            return find(r"tailsamplingprocessor\s+v(\S+)", run("go", "version", "-m", path))
+        case "duckdb":
+            return DUCKDB
+    return None
+
+
+def versions(programs: Mapping[str, Path]) -> dict[str, str]:
+    return {f"`{name}`": found for name, path in programs.items() if (found := version(name, path))}
+
+
+def digests(programs: Mapping[str, Path]) -> dict[str, str]:
+    def digest(path: Path) -> str:
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+
+    return {name: digest(path) for name, path in programs.items() if not path.is_dir()}

@@ -1,0 +1,177 @@
+"""Formats results as the tables of the manual."""
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from .results import SPREAD_MAX, Figure, Results, Sample
+
+UNSTABLE, DISTURBED = "†", "‡"
+NOTES = {
+    UNSTABLE: f"The rounds differ by more than {SPREAD_MAX * 100:.0f} %.",
+    DISTURBED: "Other programs or the hypervisor have disturbed a round.",
+}
+
+# The samples of each system under one load.
+Systems = Mapping[str, Sequence[Sample]]
+
+
+def number(value: float) -> str:
+    """Three significant digits, with a space between thousands."""
+    if value == 0:
+        return "0"
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:,.{max(0, 2 - math.floor(math.log10(abs(rounded))))}f}".replace(",", " ")
+
+
+def marked(text: str, *figures: Figure) -> str:
+    marks = UNSTABLE * any(not one.is_stable for one in figures) + DISTURBED * any(one.is_disturbed for one in figures)
+    return f"{text} {marks}".rstrip()
+
+
+@dataclass(frozen=True)
+class Median:
+    name: str
+    title: str
+
+    def cell(self, systems: Systems, system: str) -> str:
+        figure = Figure.of(systems[system], self.name)
+        return marked(number(figure.value), figure)
+
+
+class Highest(Median):
+    """An exact count, or a figure whose median would hide a bad round."""
+
+    def cell(self, systems: Systems, system: str) -> str:
+        return f"{max(sample[self.name] for sample in systems[system]):,.0f}".replace(",", " ")
+
+
+@dataclass(frozen=True)
+class Spread(Median):
+    title: str = "spread (rounds)"
+
+    def cell(self, systems: Systems, system: str) -> str:
+        samples = systems[system]
+        return f"{Figure.of(samples, self.name).spread * 100:.0f} % ({len(samples)})"
+
+
+@dataclass(frozen=True)
+class Ratio(Median):
+    peer: str
+
+    def cell(self, systems: Systems, system: str) -> str:
+        if system == self.peer or self.peer not in systems:
+            return ""
+        own, peers = (Figure.of(systems[one], self.name) for one in (system, self.peer))
+        ratio = own.value / peers.value
+        return marked(f"{ratio:.2f}" if ratio >= 0.1 else f"{ratio:.2g}", own, peers)
+
+
+def ratio(name: str, peer: str) -> Ratio:
+    return Ratio(name, f"ratio to {peer}", peer)
+
+
+def markdown(titles: Sequence[str], text_columns: int, rows: Iterable[Sequence[str]]) -> str:
+    """A table, followed by the explanation of each mark in it."""
+
+    def line(cells: Sequence[str]) -> str:
+        return "|" + "".join(f" {cell} |" if cell else " |" for cell in cells) + "\n"
+
+    rule = "|" + "---|" * text_columns + "--:|" * (len(titles) - text_columns) + "\n"
+    table = line(titles) + rule + "".join(map(line, rows))
+    notes = " ".join(f"{mark} {note}" for mark, note in NOTES.items() if mark in table)
+    return f"{table}\n{notes}\n" if notes else table
+
+
+@dataclass(frozen=True)
+class Table:
+    """A row for each load and system. An empty title leaves that column out."""
+
+    load_title: str
+    system_title: str
+    columns: Sequence[Median]
+
+    def render(self, loads: Mapping[str, Systems]) -> str:
+        def labels(load: str, system: str) -> list[str]:
+            return [label for label, title in ((load, self.load_title), (system, self.system_title)) if title]
+
+        peers = [column.peer for column in self.columns if isinstance(column, Ratio)]
+        rows = [
+            labels(load, system) + [column.cell(systems, system) for column in self.columns]
+            for load, systems in loads.items()
+            for system in sorted(systems, key=lambda system: system in peers[-1:])
+        ]
+        titles = labels(self.load_title, self.system_title)
+        return markdown(titles + [column.title for column in self.columns], len(titles), rows)
+
+
+def rate(unit: str, peer: str | None = None) -> list[Median]:
+    return [Median("rate", f"{unit}/s"), Spread("rate"), *([ratio("rate", peer)] if peer else [])]
+
+
+def cpu(title: str, peer: str) -> list[Median]:
+    return [Median("cpu", title), ratio("cpu", peer)]
+
+
+def cpu_with_spread(title: str, *peers: str) -> list[Median]:
+    return [Median("cpu", title), Spread("cpu"), *(ratio("cpu", peer) for peer in peers)]
+
+
+P50, P99, MEMORY = Median("p50", "p50, ms"), Median("p99", "p99, ms"), Median("memory", "peak memory, MiB")
+PER_PUT, PER_SPAN = "CPU per put, µs", "CPU per span, µs"
+WRITES = [*rate("writes", "openraft"), *cpu("CPU per write, µs", "openraft")]
+LOST = [Highest("spans", "acknowledged spans"), Highest("lost", "lost")]
+
+TABLES = {
+    "puts": Table("clients", "system", [*rate("puts", "etcd"), *cpu(PER_PUT, "etcd"), P50, P99]),
+    "etcd-transactions": Table("", "server", [*rate("transactions", "etcd"), *cpu("CPU for each, µs", "etcd"), P50, P99, MEMORY]),
+    "etcd-watchers": Table("load", "server", [P50, Spread("p50"), ratio("p50", "etcd"), P99, ratio("p99", "etcd"), MEMORY]),
+    "openraft-disk": Table(
+        "clients", "system", [*WRITES, Median("syncs", "syncs per write"), Median("bytes", "disk bytes per write"), P50, P99]
+    ),
+    "openraft-memory": Table("clients", "system", WRITES),
+    "collector": Table("", "", [*rate("spans"), Median("cpu", PER_SPAN), P99, MEMORY]),
+    "cluster": Table(
+        "fault", "setup", [*LOST, *cpu_with_spread(PER_SPAN, "one node", "two tiers"), P50, Highest("longest", "longest request, ms"), MEMORY]
+    ),
+    "searches": Table("query", "system", [Highest("spans", "stored spans"), *cpu_with_spread("CPU, ms", "DuckDB"), Median("time", "time, ms")]),
+    "locks": Table("locks", "system", [*rate("cycles", "etcd"), *cpu("CPU per cycle, µs", "etcd")]),
+    "transactions": Table("clients", "", [*rate("transactions"), P50, P99, Median("syncs", "syncs per transaction")]),
+    "feed": Table("", "", [*rate("deliveries"), P50, P99]),
+    "levels": Table("", "level", [*rate("puts", "linearizable"), *cpu(PER_PUT, "linearizable"), P50, P99]),
+    "restart": Table("puts", "", [Median("seconds", "time until the first read, s"), Spread("seconds"), MEMORY]),
+    "symmetry": Table("", "search", [Highest("states", "states"), Median("rate", "states/s"), *cpu_with_spread("CPU, s", "without symmetry")]),
+    "actors": Table("", "engine", cpu_with_spread("CPU, s", "`safety`")),
+    "proofs": Table("command", "", cpu_with_spread("CPU, s")),
+    "baseline-puts": Table("clients", "build", [*rate("puts", "baseline"), *cpu_with_spread(PER_PUT, "baseline")]),
+    "baseline-collector": Table("", "build", [*rate("spans", "baseline"), *cpu_with_spread(PER_SPAN, "baseline"), MEMORY]),
+    "baseline-cluster": Table("nodes", "build", [*LOST, *cpu_with_spread(PER_SPAN, "baseline"), P50, MEMORY]),
+}
+
+
+def headline(results: Results) -> str:
+    """The README's figures. Each is a cell of another table."""
+    puts, own = results.samples["puts"], Median("rate", "")
+
+    def row(load: str, clients: str, system: str) -> list[str]:
+        systems = puts[clients]
+        return [load, own.cell(systems, system), own.cell(systems, "etcd"), ratio("rate", "etcd").cell(systems, system)]
+
+    spans = own.cell(results.samples["collector"]["closed loop"], "Quorate")
+    rows = [
+        row("puts from 1 client", "1", "Raft"),
+        row("puts from 64 clients", "64", "Raft"),
+        row("the same, with a gRPC call for each put", "64", "Raft, a call for each put"),
+        ["spans that one collector logs, assembles, analyses and stores", spans, "", ""],
+    ]
+    return markdown(["per second", "Quorate", f"etcd {results.facts['`etcd`']}", "ratio"], 1, rows)
+
+
+def render(results: Results, name: str) -> str:
+    """The text of a region of the manual."""
+    match name:
+        case "run":
+            return markdown(["condition", "value"], 2, results.facts.items())
+        case "headline":
+            return headline(results)
+    return TABLES[name].render(results.samples[name])

@@ -1,0 +1,147 @@
+"""Tests of figures.py that start no servers and measure no time: python3 -m unittest discover benches"""
+
+import contextlib
+import io
+import math
+import subprocess
+import tempfile
+import unittest
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from unittest import mock
+
+from servers import Failure
+from suite import ROOT, machine, pages, rounds, tables
+from suite.results import Results, Sample, spread
+
+CALM = {"foreign": 0.0, "stolen": 0.0}
+
+
+def rates(*values: float) -> list[Sample]:
+    return [{"rate": value, **CALM} for value in values]
+
+
+class Regions(unittest.TestCase):
+    def test_only_the_regions_are_replaced(self) -> None:
+        text = "a\n<!-- figures: x -->\nold\n<!-- end -->\nb\n<!-- figures: y -->\n<!-- end -->\n"
+        contents = {"x": "| \\1 |\n", "y": "new\n"}
+        once = pages.replace(text, contents)
+        self.assertEqual(once, "a\n<!-- figures: x -->\n\n| \\1 |\n\n<!-- end -->\nb\n<!-- figures: y -->\n\nnew\n\n<!-- end -->\n")
+        self.assertEqual(pages.replace(once, contents), once)
+
+    def test_a_missing_unknown_repeated_or_open_region_is_refused(self) -> None:
+        x, y, end = "<!-- figures: x -->\n", "<!-- figures: y -->\n", "<!-- end -->\n"
+        for text in (x + end, x + end + y + end + y + end, x + y + end, x + end + y, (x + end + y + end).replace("y", "z")):
+            with self.subTest(text), self.assertRaises(Failure):
+                pages.replace(text, {"x": "", "y": ""})
+
+    def test_the_manual_has_exactly_the_regions_that_are_written(self) -> None:
+        files = subprocess.check_output(["git", "ls-files", "*.md"], cwd=ROOT, text=True).splitlines()
+        found = {file: pages.BEGIN.findall((ROOT / file).read_text()) for file in files}
+        self.assertEqual({file: names for file, names in found.items() if names}, pages.REGIONS)
+        pages.updated(ROOT, None)
+
+    def test_each_table_is_in_one_region(self) -> None:
+        written = [name for name in tables.TABLES if not name.startswith("baseline-")]
+        self.assertCountEqual([name for names in pages.REGIONS.values() for name in names], [*written, "run", "headline"])
+
+
+class Statistics(unittest.TestCase):
+    def test_the_spread_of_five_rounds_is_that_of_the_middle_three(self) -> None:
+        self.assertAlmostEqual(spread([110, 90, 100]), 0.2)
+        self.assertAlmostEqual(spread([500, 102, 100, 1, 98]), 0.04)
+
+    def test_the_spread_around_zero(self) -> None:
+        self.assertEqual(spread([0, 0, 0]), 0)
+        self.assertEqual(spread([0, 0, 1]), math.inf)
+
+    def test_numbers_have_three_significant_digits(self) -> None:
+        texts = [tables.number(value) for value in (0, 0.004321, 1, 9.996, 817.4, 25_862, 1_276_000)]
+        self.assertEqual(texts, ["0", "0.00432", "1.00", "10.0", "817", "25 900", "1 280 000"])
+
+    def test_an_unstable_peer_marks_its_figure_and_the_ratio(self) -> None:
+        text = tables.Table("", "system", tables.rate("puts", "peer")).render({"1": {"peer": rates(80, 100, 101), "own": rates(199, 200, 201)}})
+        self.assertEqual(text.splitlines()[2:], ["| own | 200 | 1 % (3) | 2.00 † |", "| peer | 100 † | 21 % (3) | |", "", "† " + tables.NOTES["†"]])
+
+    def test_one_disturbed_round_marks_a_figure(self) -> None:
+        samples = [*rates(100, 100), {"rate": 100, "foreign": 0, "stolen": 0.2}]
+        self.assertEqual(tables.Median("rate", "").cell({"own": samples}, "own"), "100 ‡")
+
+    def test_a_loss_in_one_round_is_not_hidden(self) -> None:
+        self.assertEqual(tables.Highest("rate", "").cell({"own": rates(0, 1234, 0)}, "own"), "1 234")
+
+    def test_a_run_continues_only_with_the_same_programs(self) -> None:
+        results = Results(False, False, digests={"quorate": "a"})
+        results.record_conditions({}, {"quorate": "a", "etcd": "b"})
+        with self.assertRaisesRegex(Failure, "changed: etcd$"):
+            results.record_conditions({}, {"quorate": "a", "etcd": "c"})
+
+
+class Rounds(unittest.TestCase):
+    def compare(self, spare_seconds: float, **samples: Sequence[Sample]) -> tuple[str, dict[str, list[Sample]]]:
+        """Returns the order of the trials, and the samples in the file. Each trial takes the next of the given samples."""
+        order: list[str] = []
+
+        def trial(system: str) -> Sample:
+            order.append(system)
+            return samples[system][order.count(system) - 1]
+
+        with tempfile.TemporaryDirectory() as folder, mock.patch.object(rounds, "observe", lambda _, trial: trial()):
+            run = rounds.Run({}, Results(False, False), Path(folder) / "results.json", spare_seconds)
+            run.compare("table", "load", {system: partial(trial, system) for system in samples}, ["rate"])
+            return "".join(order), Results.load(run.file).samples["table"]["load"]
+
+    def test_stable_systems_alternate_for_three_rounds(self) -> None:
+        self.assertEqual(self.compare(math.inf, a=rates(100, 105, 109), b=rates(1, 1, 1))[0], "abbaab")
+
+    def test_one_unstable_system_gives_all_two_more_rounds(self) -> None:
+        self.assertEqual(self.compare(math.inf, a=rates(100, 120, 100, 100, 100), b=rates(1, 1, 1, 1, 1))[0], "abbaabbaab")
+
+    def test_nothing_is_repeated_without_spare_time(self) -> None:
+        self.assertEqual(self.compare(0, a=[*rates(100, 120), {"rate": 1, "foreign": 0, "stolen": 0.5}])[0], "aaa")
+
+    def test_a_disturbed_trial_is_replaced_once_the_machine_is_idle(self) -> None:
+        with mock.patch.object(machine, "await_idle") as await_idle:
+            _, samples = self.compare(math.inf, a=[{"rate": 1, "foreign": 0.5, "stolen": 0}, *rates(100, 101, 102)])
+        await_idle.assert_called_once()
+        self.assertEqual(samples, {"a": rates(100, 101, 102)})
+
+
+class BusyMachine(unittest.TestCase):
+    @staticmethod
+    def stat(parent: int, own: int, of_children: int = 0, flags: int = 0) -> str:
+        return f"1 (a (name) 2) S {parent} 0 0 0 0 {flags} 0 0 0 0 {own} {own} {of_children} {of_children} 20 0"
+
+    def test_descendants_and_the_kernel_are_not_foreign(self) -> None:
+        processes = {
+            1: self.stat(0, own=1, of_children=10),
+            2: self.stat(0, own=5000, flags=machine.PF_KTHREAD),
+            7: self.stat(1, own=5000),
+            8: self.stat(7, own=5000),
+            9: self.stat(8, own=5000),
+            10: self.stat(1, own=100),
+        }
+        self.assertEqual(machine.foreign_ticks(processes, own_pid=7), 222)
+
+    def test_own_load_is_not_idle_but_no_disturbance(self) -> None:
+        before = machine.Ticks.parse("cpu 0 0 0 0 0 0 0 0 0 0", {}, 7)
+        shares = machine.Ticks.parse("cpu 500 100 200 80 10 0 100 10 0 0\ncpu0 1", {}, 7).shares_since(before)
+        self.assertEqual(shares, {"busy": 0.9, "stolen": 0.01, "foreign": 0})
+        self.assertFalse(machine.is_idle(shares))
+        self.assertFalse(machine.is_disturbed(shares))
+
+    def await_idle(self, *busy: int) -> None:
+        """Each number is the busy ticks of one look at the machine, out of 1000."""
+        ticks = [one for count in busy for one in (machine.Ticks(0, 0, 0, 0), machine.Ticks(1000, count, 0, 0))]
+        with mock.patch.object(machine.Ticks, "read", side_effect=ticks), mock.patch("time.sleep"), contextlib.redirect_stdout(io.StringIO()):
+            machine.await_idle()
+
+    def test_a_machine_is_refused_only_if_it_stays_busy(self) -> None:
+        self.await_idle(900, 60, 20)
+        with self.assertRaisesRegex(machine.Busy, "6% of its CPU time"):
+            self.await_idle(*[60] * machine.IDLE_ATTEMPTS)
+
+    def test_tmpfs_is_refused(self) -> None:
+        with mock.patch.object(machine, "run", return_value="ext4\ntmpfs\n"), self.assertRaisesRegex(Failure, "tmpfs"):
+            machine.file_system(Path("data"))
