@@ -17,12 +17,17 @@ use std::fs::{self, File, TryLockError};
 use std::hash::BuildHasher;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const FORMAT: &[u8; 8] = b"quorate1";
 const ID_FILE_BYTES: usize = 20;
 
 /// The longest process id, so that one covers another.
 const PID_BYTES: usize = 10;
+
+/// The engine's lock is tried so many times, with this pause.
+const ENGINE_LOCK_TRIES: u32 = 200;
+const ENGINE_LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// A data directory that this process holds until it is dropped.
 #[derive(Debug)]
@@ -49,14 +54,33 @@ impl Directory {
         }
         let segments = path.join("segments");
         disk::create_private_dir(path).map_err(OpenError::io("creating", path))?;
-        let owner = lock_owner(path)?;
+        let directory = Directory {
+            path: path.to_owned(),
+            owner: lock_owner(path)?,
+        };
+        directory.wait_for_engine_lock()?;
         crate::salvage::complete(path)
             .map_err(OpenError::io("replacing the damaged log in", path))?;
         disk::create_private_dir(&segments).map_err(OpenError::io("creating", &segments))?;
-        Ok(Directory {
-            path: path.to_owned(),
-            owner,
-        })
+        Ok(directory)
+    }
+
+    /// raft-engine releases its lock only by closing the file, so a child that the previous owner was starting has it until its
+    /// `exec`. The engine's error would be taken for damage.
+    fn wait_for_engine_lock(&self) -> Result<(), OpenError> {
+        let path = self.segments().join("LOCK");
+        // The engine creates a missing file, and reports other errors.
+        let Ok(lock) = File::open(&path) else {
+            return Ok(());
+        };
+        for _ in 0..ENGINE_LOCK_TRIES {
+            if !matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+                return lock.unlock().map_err(OpenError::io("unlocking", &path));
+            }
+            std::thread::sleep(ENGINE_LOCK_PAUSE);
+        }
+        let dir = self.path.clone();
+        Err(OpenError::InUse { dir, pid: None })
     }
 
     /// The directory itself.
