@@ -75,6 +75,11 @@ impl Host {
         self.ask(HostRequest::HasPower) != 0
     }
 
+    /// The number of syncs of this host that had something to write.
+    pub fn syncs(self) -> u64 {
+        self.ask(HostRequest::Syncs)
+    }
+
     /// Kills the processes that were started on this host. Its unsynced writes are lost, kept or torn at a sector, and
     /// unsynced changes of directories may be undone. Its peers' connections stay silent until the power is back.
     pub fn lose_power(self) {
@@ -172,5 +177,11 @@ impl Host {
     /// The number of bytes that have arrived at `to` from this host.
     pub fn bytes_sent(self, to: Host) -> u64 {
         self.ask_link(to, LinkRequest::BytesSent)
+    }
+
+    /// The number of packets in which these bytes have arrived. A packet has the bytes that a thread has written to one
+    /// connection without waiting, up to 64 KiB.
+    pub fn packets_sent(self, to: Host) -> u64 {
+        self.ask_link(to, LinkRequest::PacketsSent)
     }
 }

@@ -29,6 +29,7 @@ pub(crate) enum Request {
 pub(crate) enum HostRequest {
     Enter,
     HasPower,
+    Syncs,
     LosePower,
     LosePowerAfter(Option<u32>),
     CopyFiles {
@@ -56,6 +57,7 @@ pub(crate) enum LinkRequest {
     DropPacketsAbove(Option<usize>),
     ResetConnections,
     BytesSent,
+    PacketsSent,
 }
 
 impl Request {

@@ -65,6 +65,7 @@ impl World<'_> {
                 return Ok(std::mem::replace(&mut self.thread().host, number) as u64);
             }
             HostRequest::HasPower => return Ok(self.network.has_power(number).into()),
+            HostRequest::Syncs => return Ok(host.device.syncs),
             HostRequest::LosePower => self.lose_power(number)?,
             HostRequest::LosePowerAfter(calls) => host.device.calls_until_power_failure = calls,
             HostRequest::CopyFiles {
@@ -118,6 +119,7 @@ impl World<'_> {
         let link = self.network.link(from, to);
         match request {
             LinkRequest::BytesSent => return link.bytes,
+            LinkRequest::PacketsSent => return link.packets,
             LinkRequest::Cut(is_cut) => link.is_cut = is_cut,
             LinkRequest::Delay(delay) => link.delay = nanoseconds(delay),
             LinkRequest::LimitRate(bits_per_second) => link.bits_per_second = bits_per_second,

@@ -62,6 +62,7 @@ pub(super) struct Device {
     pub(super) fails_write: bool,
     pub(super) fails_sync: bool,
     pub(super) calls_until_power_failure: Option<u32>,
+    pub(super) syncs: u64,
     free_bytes: Option<u64>,
     size_bytes: u64,
 }
@@ -326,6 +327,7 @@ impl World<'_> {
             }
         }
         *self.report.syncs.entry(name).or_default() += 1;
+        self.host().device.syncs += 1;
         Ok(Action::Return(0))
     }
 

@@ -38,8 +38,9 @@ pub(super) struct Link {
     pub(super) delay: Time,
     pub(super) bits_per_second: Option<u64>,
     pub(super) largest_packet: Option<usize>,
-    /// The bytes that have arrived.
+    /// The bytes that have arrived, and their packets.
     pub(super) bytes: u64,
+    pub(super) packets: u64,
     /// When the packets that the link has taken will have passed it.
     free_at: Time,
 }

@@ -224,6 +224,7 @@ impl Side {
                 Ok(length) => {
                     chunk.delivered += length;
                     link.bytes += length as u64;
+                    link.packets += 1;
                     self.bytes_in_flight -= length;
                     self.credit = self.credit.saturating_sub(length);
                     if chunk.delivered == chunk.bytes.len() {
