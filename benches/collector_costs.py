@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Fails if a collector cluster exceeds a limit on its page faults, syncs or wake-ups. These counts depend on timing.
+"""Fails if a collector cluster exceeds a limit on its page faults or wake-ups. These counts depend on timing.
 
-Needs Linux, strace and an optimised build.
+Needs Linux and an optimised build.
 """
 
 import argparse
@@ -19,16 +19,7 @@ REST_SECONDS = 13
 
 # docs/benchmarks/collector.md explains these limits.
 FAULTS_PER_SPAN_MAX = 0.15
-SYNCS_PER_REQUEST_MAX = 4.0
 IDLE_WAKE_UPS_MAX = 380
-
-
-class Traced(Collectors):
-    """Collectors whose syncs strace writes to a file."""
-
-    def command(self, node: int) -> list[object]:
-        strace = ["strace", "-D", "-f", "--seccomp-bpf", "-efsync,fdatasync", "-o", self.folder / f"{node}.syncs"]
-        return [*strace, *super().command(node)]
 
 
 def counts(cluster: Collectors) -> dict[str, float]:
@@ -42,9 +33,7 @@ def counts(cluster: Collectors) -> dict[str, float]:
         "seconds": time.monotonic(),
         "faults": sum(int(stat.split()[7]) for stat in stats),
         "wake-ups": total("voluntary_ctxt_switches:", threads),
-        "syncs": sum(read(one).count("sync(") for one in cluster.folder.glob("*.syncs")),
         "spans": total("quorate_spans_accepted_total", metrics),
-        "requests": total(r"quorate_requests_total{.*}", metrics),
     }
 
 
@@ -60,9 +49,9 @@ def total(name: str, text: str) -> int:
     return sum(map(int, re.findall(rf"^{name}\s+(\d+)$", text, re.MULTILINE)))
 
 
-def measure(options: argparse.Namespace, kind: type[Collectors], rate: int) -> dict[str, float]:
+def measure(options: argparse.Namespace, rate: int) -> dict[str, float]:
     """The growth of the counts in the steady state."""
-    with kind(options.quorate, 3) as cluster:
+    with Collectors(options.quorate, 3) as cluster:
         if rate:
             words = [options.quorate, "bench", "otlp", "--endpoint", cluster.grpc[0], "--traces", 1000, "--rate", rate]
             cluster.spawn(*words, "--warmup-seconds", 0, "--seconds", options.seconds + 60)
@@ -73,12 +62,9 @@ def measure(options: argparse.Namespace, kind: type[Collectors], rate: int) -> d
 
 
 def check(options: argparse.Namespace) -> None:
-    # strace slows the syncs down, so they are counted in a run of their own.
-    load, traced = (measure(options, kind, options.rate) for kind in (Collectors, Traced))
-    idle = measure(options, Collectors, 0)
+    load, idle = measure(options, options.rate), measure(options, 0)
     rows = [
         ("page faults per span", load["faults"] / load["spans"], FAULTS_PER_SPAN_MAX),
-        ("syncs per request", traced["syncs"] / traced["requests"], SYNCS_PER_REQUEST_MAX),
         ("idle wake-ups a second", idle["wake-ups"] / idle["seconds"], IDLE_WAKE_UPS_MAX),
     ]
     for name, count, limit in rows:

@@ -5,6 +5,7 @@ mod ap_mode;
 mod chaos;
 mod conform;
 mod copies;
+mod costs;
 mod damage;
 mod impaired;
 mod joining;

@@ -13,6 +13,11 @@ use tokio::time::{Instant, sleep_until};
 /// How long spans wait for those of the node's other ledgers.
 const SPANS_DELAY: Duration = Duration::from_millis(2);
 
+/// A large entry has spans of several traces, so the other parts of its request are almost certainly on their way. It waits
+/// long enough for two hops between busy or distant nodes, which the request needs anyway.
+const LARGE_BYTES: usize = 8 << 10;
+const LARGE_SPANS_DELAY: Duration = Duration::from_millis(10);
+
 /// How long sealed revisions wait for the sync of a request. No client waits for them.
 const REVISIONS_DELAY: Duration = Duration::from_millis(20);
 
@@ -47,12 +52,13 @@ impl Commits {
     }
 
     /// Notes a written entry, and returns whether it may wait. Otherwise the caller must sync the log.
-    pub(crate) fn delay(&mut self, kind: Kind, now: Instant) -> bool {
+    pub(crate) fn delay(&mut self, kind: Kind, bytes: usize, now: Instant) -> bool {
         self.waiting += usize::from(kind == Kind::Spans);
         if self.waiting >= self.expected {
             return false;
         }
         let due = match kind {
+            Kind::Spans if bytes >= LARGE_BYTES => now + LARGE_SPANS_DELAY,
             Kind::Spans => now + SPANS_DELAY,
             _ => now + REVISIONS_DELAY,
         };
@@ -122,19 +128,26 @@ mod tests {
     fn entries_wait_until_each_ledger_of_the_node_can_have_one() {
         let ((mut commits, deadline), now) = (in_ring(5), Instant::now());
         for _ in 0..2 {
-            assert!(commits.delay(Kind::Sealed, now));
+            assert!(commits.delay(Kind::Sealed, 100, now));
             assert_eq!(*deadline.borrow(), Some(now + REVISIONS_DELAY));
-            assert!(commits.delay(Kind::Spans, now));
-            assert!(commits.delay(Kind::Sealed, now));
+            assert!(commits.delay(Kind::Spans, 100, now));
+            assert!(commits.delay(Kind::Sealed, 100, now));
             assert_eq!(*deadline.borrow(), Some(now + SPANS_DELAY));
-            assert!(!commits.delay(Kind::Spans, now));
+            assert!(!commits.delay(Kind::Spans, 100, now));
             commits.clear();
             assert_eq!(*deadline.borrow(), None);
         }
     }
 
     #[test]
+    fn a_large_entry_waits_longer() {
+        let ((mut commits, deadline), now) = (in_ring(3), Instant::now());
+        assert!(commits.delay(Kind::Spans, LARGE_BYTES, now));
+        assert_eq!(*deadline.borrow(), Some(now + LARGE_SPANS_DELAY));
+    }
+
+    #[test]
     fn spans_do_not_wait_on_a_node_with_one_ledger() {
-        assert!(!in_ring(1).0.delay(Kind::Spans, Instant::now()));
+        assert!(!in_ring(1).0.delay(Kind::Spans, 100, Instant::now()));
     }
 }

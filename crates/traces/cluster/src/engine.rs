@@ -440,8 +440,9 @@ impl Environment<Ledgers> for Shell {
                 // The log has stopped, so nothing is acknowledged any more.
                 tracing::error!(%error, "cannot append to the log");
             }
+            let bytes = self.attachment.bytes.len();
             if let Record::Entry { kind, .. } = record
-                && !self.commits.delay(kind, tokio::time::Instant::now())
+                && !self.commits.delay(kind, bytes, tokio::time::Instant::now())
             {
                 self.sync();
             }

@@ -60,6 +60,7 @@ mod memory;
 mod metrics;
 mod monitoring;
 mod observe;
+mod pace;
 mod pipeline;
 mod positions;
 mod prepare;

@@ -35,6 +35,7 @@ use crate::idle::Idle;
 use crate::lane::{Lane, Lanes, SpanLog};
 use crate::memory::Budget;
 use crate::metrics::{Metrics, count};
+use crate::pace::Pace;
 use crate::positions::Ticket;
 use crate::region::Region;
 use crate::relay::Relays;
@@ -99,6 +100,7 @@ pub(crate) struct Pipeline {
     on_the_way: AtomicU64,
     /// The last time at which a sealer took all due traces.
     caught_up_ms: AtomicU64,
+    pub(crate) pace: Pace,
     pub(crate) exports: Exports,
     pub(crate) policies: Mutex<quorate_sampling::Policies>,
     pub(crate) sampling_clock: SamplingClock,
@@ -167,6 +169,7 @@ impl Pipeline {
             durability: Durability::default(),
             on_the_way: AtomicU64::new(0),
             caught_up_ms: AtomicU64::new(0),
+            pace: Pace::new(config.assembly.quiet),
             exports: parts.exports,
             policies: Mutex::new(parts.policies),
             patterns: Arc::new(config.analysis.clone()),

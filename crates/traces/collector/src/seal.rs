@@ -49,6 +49,12 @@ const FAILURE_REST: Duration = Duration::from_millis(500);
 /// Seals until `stop`; for a thread of its own, since the store blocks.
 pub(crate) fn run(pipeline: &Arc<Pipeline>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
+        if let Err(wait) = pipeline.pace.claim(pipeline.now())
+            && has_ample_memory(pipeline)
+        {
+            std::thread::sleep(wait.min(REST));
+            continue;
+        }
         match round(pipeline) {
             Ok(0) => {
                 pipeline.idle.sleep_while(|| {
@@ -66,6 +72,12 @@ pub(crate) fn run(pipeline: &Arc<Pipeline>, stop: &AtomicBool) {
             }
         }
     }
+}
+
+/// Whether due traces may keep their memory until the next regular round.
+fn has_ample_memory(pipeline: &Pipeline) -> bool {
+    let used = pipeline.requests.bytes().max(pipeline.assembly.bytes());
+    used < pipeline.config.assembly.memory.as_u64() / 2
 }
 
 /// Why revisions were not stored.
@@ -102,7 +114,10 @@ pub(crate) fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
             memory
         };
         let due = lane.assembly.take_due_within(now, ROUND_TRACES, own);
-        is_behind |= due.len() == ROUND_TRACES;
+        if due.len() == ROUND_TRACES {
+            is_behind = true;
+            pipeline.pace.hurry();
+        }
         match seal(pipeline, lane, with_earlier_revisions(pipeline, lane, due)) {
             Ok(traces) => looked_at += traces,
             Err(SealError::Store(error)) => return Err(error),
