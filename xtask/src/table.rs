@@ -15,8 +15,17 @@ pub(crate) fn update(root: &Path, table: &Path) -> Result<(), String> {
         let text = fs::read_to_string(path);
         text.map_err(|error| format!("{}: {error}", path.display()))
     };
-    let updated = between(&read(&page)?, &read(table)?)?;
+    let updated = between(&read(&page)?, &without_seconds(&read(table)?))?;
     fs::write(&page, updated).map_err(|error| format!("{}: {error}", page.display()))
+}
+
+/// Removes the last column but one. The manual takes its times only from `benches/figures.py`.
+fn without_seconds(table: &str) -> String {
+    let row = |line: &str| match line.rsplitn(4, '|').collect::<Vec<_>>()[..] {
+        ["", verdict, _seconds, rest] => format!("{rest}|{verdict}|\n"),
+        _ => format!("{line}\n"),
+    };
+    table.lines().map(row).collect()
 }
 
 fn between(text: &str, table: &str) -> Result<String, String> {
@@ -29,6 +38,13 @@ fn between(text: &str, table: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_seconds_are_removed_from_rows_only() {
+        let table = "|---|--:|---|\n| a \\| b | 68 | holds |\n\nA note.\n";
+        let expected = "|---|---|\n| a \\| b | holds |\n\nA note.\n";
+        assert_eq!(without_seconds(table), expected);
+    }
 
     #[test]
     fn what_stands_between_the_marks_is_replaced() {

@@ -9,10 +9,8 @@ use crate::grammar::{grammar, parse};
 
 /// The arguments of each call of `quorate` or `quorate-checker` in a line of shell, which has the checker's commands too.
 fn calls(line: &str) -> Vec<Vec<String>> {
-    // The values of variables and of command substitutions are unknown. Each becomes a valid value of its option.
-    let mut line = line
-        .replace("$QUORATE_ENDPOINTS", "127.0.0.1:7201")
-        .replace("$QUORATE_PIDS", "1");
+    // The values of command substitutions are unknown. Each becomes a valid value of its option.
+    let mut line = line.to_owned();
     while let Some((before, rest)) = line.split_once("$(") {
         line = format!("{before}1{}", rest.split_once(')').unwrap_or_default().1);
     }
