@@ -11,6 +11,7 @@ use bytes::{Buf, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use quorate::transport::Gathering;
 use quorate::transport::tls::{HandshakeError, common_name};
 use quorate::{process, transport};
 use std::io::{self, IoSlice};
@@ -129,7 +130,7 @@ impl Listener {
             .accepted()?
             .map(move |io| tokio::spawn(greet(handle.clone(), io, modes, Arc::clone(&warned))));
         let connections = (greetings.buffer_unordered(usize::MAX))
-            .filter_map(|it| async { it.ok()?.map(io::Result::Ok) });
+            .filter_map(|it| async { it.ok()?.map(Gathering::new).map(io::Result::Ok) });
         let builder = transport::server_for_clients().accept_http1(true);
         let (builder, server, port) = (
             builder.max_concurrent_streams(server.config.streams_max),

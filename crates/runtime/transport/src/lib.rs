@@ -50,12 +50,14 @@
 //! received and the callback: they are slices of it.
 
 mod accept;
+mod codec;
 mod compat;
 mod config;
 mod dial;
 mod discovery;
 mod founding;
 mod frame;
+mod gather;
 mod identity;
 mod link;
 mod members;
@@ -74,10 +76,12 @@ mod versions;
 mod tests;
 
 pub use accept::{Accepted, Incoming};
+pub use codec::SmallCodec;
 #[allow(deprecated)]
 pub use compat::{Applicant, RecallError, Seat, Standing};
 pub use config::{Backoff, Limits, PeerConfig, PeerTls};
 pub use founding::{FoundingError, Missing};
+pub use gather::Gathering;
 pub use identity::{
     Address, Identity, Incarnation, Joiner, Origin, Roster, RosterEntry, Stage, Start,
 };

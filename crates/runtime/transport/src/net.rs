@@ -2,6 +2,7 @@
 
 use crate::accept::Incoming;
 use crate::config::{PeerTls, Place};
+use crate::gather::Gathering;
 use crate::secured::Secured;
 use quorate_process::connections::ABANDONED_CALLS_MAX;
 use quorate_process::descriptors::Callers;
@@ -10,6 +11,7 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
+use tokio_stream::StreamExt;
 use tonic::transport::server::Router;
 use tonic::transport::{Channel, Endpoint, Error, Server};
 
@@ -91,9 +93,13 @@ fn serving(
 ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
     let stop = async { stopped.await.unwrap_or_default() };
     match tls {
-        None => Box::pin(router.serve_with_incoming_shutdown(incoming, stop)),
+        None => {
+            let connections = incoming.map(|it| it.map(Gathering::new));
+            Box::pin(router.serve_with_incoming_shutdown(connections, stop))
+        }
         Some(tls) => {
-            Box::pin(router.serve_with_incoming_shutdown(Secured::new(incoming, tls), stop))
+            let connections = Secured::new(incoming, tls).map(|it| it.map(Gathering::new));
+            Box::pin(router.serve_with_incoming_shutdown(connections, stop))
         }
     }
 }

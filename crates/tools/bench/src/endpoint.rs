@@ -2,11 +2,17 @@
 
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use quorate::transport::Gathering;
 use quorate_client::{Channel, Credentials};
 use quorate_tool_support::{Failure, TlsArgs};
+use tokio::net::TcpStream;
 use tonic::Status;
+use tonic::codegen::{BoxFuture, Service, StdError};
 use tonic::transport::{self, Uri};
 
 /// How long a member may take to accept a connection or to tell its status.
@@ -66,17 +72,40 @@ impl Endpoint {
     pub(super) async fn connect(&self) -> Result<Channel, String> {
         let endpoint = transport::Endpoint::from_shared(format!("http://{}", self.address));
         let endpoint = endpoint.map_err(|error| error.to_string())?;
-        let endpoint = endpoint.tcp_nodelay(true);
         let Credentials { tls, token, .. } = &self.credentials;
         if let (None, Some(token)) = (tls, token) {
             token.warn_of_plain_text(&self.address);
         }
         let connected = match tls {
-            None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await,
+            None => {
+                let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
+                endpoint.connect_with_connector(Connector).await
+            }
             Some(tls) => tls.connect(endpoint, None, CONNECT_TIMEOUT).await,
         };
         let connected = connected.map(|channel| Channel::new(channel, token.clone()));
         connected.map_err(|error| format!("is not reachable: {}", root_cause(&error)))
+    }
+}
+
+/// Makes connections that send concurrent calls together, as gRPC's clients in Go and C do. A system call for each would
+/// take CPU time from the servers on the same machine.
+struct Connector;
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Gathering<TcpStream>>;
+    type Error = StdError;
+    type Future = BoxFuture<Self::Response, StdError>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, address: Uri) -> Self::Future {
+        let mut tcp = HttpConnector::new();
+        tcp.set_nodelay(true);
+        let connected = tcp.call(address);
+        Box::pin(async { Ok(TokioIo::new(Gathering::new(connected.await?.into_inner()))) })
     }
 }
 

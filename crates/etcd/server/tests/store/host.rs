@@ -22,7 +22,7 @@ async fn ask(url: &str, method: &str) -> Result<pb::AuthStatusResponse, Status> 
     let mut grpc = Grpc::new(endpoint.connect().await.unwrap());
     grpc.ready().await.unwrap();
     let path = format!("/etcdserverpb.Auth/{method}").parse().unwrap();
-    let codec = tonic_prost::ProstCodec::default();
+    let codec = quorate::transport::SmallCodec::default();
     let response = grpc.unary(Request::new(pb::Empty {}), path, codec).await;
     response.map(tonic::Response::into_inner)
 }
