@@ -1,5 +1,6 @@
 """The loads on clusters of members: puts, the other services, and `quorate-etcd`, each beside etcd where it applies."""
 
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable
@@ -82,8 +83,15 @@ def lock(run: Run, store: Callable[[], Store], locks: int) -> Sample:
     return {"rate": level["cycles_per_second"], "cpu": level["members_cpu_seconds_per_10000_cycles"] * 100}
 
 
+def await_all_members(run: Run, members: Members) -> None:
+    """For load generators that use every member at once, and fail on one that does not know of the founding yet."""
+    words = [str(run.quorate), "cluster", "status", "--all", "--endpoints", members.endpoints]
+    members.wait_until(lambda: subprocess.run(words, capture_output=True, check=False).returncode == 0, "not all members are healthy", 0.1)
+
+
 def transact(run: Run) -> Sample:
     with Members(run.quorate) as members:
+        await_all_members(run, members)
         options = ["--endpoints", members.endpoints, "--clients", 64, *run.timing(SERVICE_SECONDS)]
         row = servers.run(run.quorate, "bench", "txn", *options).splitlines()[-1]
     return dict(zip(("rate", "p50", "p99", "syncs"), map(float, row.split()[1:5]), strict=True))
@@ -91,6 +99,7 @@ def transact(run: Run) -> Sample:
 
 def publish(run: Run) -> Sample:
     with Members(run.quorate) as members:
+        await_all_members(run, members)
         report = bench(run.quorate, "broadcast", "--endpoints", members.endpoints, *run.timing(SERVICE_SECONDS))
     return {"rate": report["deliveries_per_second"], "p50": report["p50_ms"], "p99": report["p99_ms"]}
 
