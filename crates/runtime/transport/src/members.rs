@@ -22,6 +22,9 @@ const DISCOVER_EVERY: Duration = Duration::from_millis(75);
 /// How often a member does that in a cluster that is already at work.
 const DISCOVER_WHILE_RUNNING_EVERY: Duration = Duration::from_secs(1);
 
+/// How often a member tries again to write its identity while its disk is full.
+const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
+
 /// How long a node that asks to become a member is remembered: it asks again every [`DISCOVER_EVERY`].
 const JOINER_AGE_MAX: Duration = Duration::from_secs(10);
 /// How many such nodes are remembered.
@@ -110,6 +113,8 @@ pub(crate) struct Members {
     joiners: Mutex<BTreeMap<NodeId, (Joiner, Instant, u32)>>,
     /// Something was learned since the last [`Members::advance`].
     news: Notify,
+    /// Whether the last [`Members::advance`] has ended at a full disk.
+    waits_for_space: AtomicBool,
     /// Held while the identity changes. True once it must not change any more.
     closed: Mutex<bool>,
     identity: watch::Sender<Identity>,
@@ -136,6 +141,7 @@ impl Members {
             decided: Mutex::default(),
             joiners: Mutex::default(),
             news: Notify::new(),
+            waits_for_space: AtomicBool::new(false),
             closed: Mutex::default(),
             identity: watch::Sender::new(membership.identity),
             status: watch::Sender::new(MembershipStatus::Waiting(Vec::new())),
@@ -312,6 +318,9 @@ impl Members {
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             self.news.notified().await;
+            if self.waits_for_space.swap(false, Ordering::Relaxed) {
+                tokio::time::sleep(FULL_DISK_RETRY).await;
+            }
             let members = self.clone();
             // On a thread for blocking work, since a new stage is written to the disk.
             let advanced = tokio::task::spawn_blocking(move || members.advance()).await;
@@ -346,6 +355,14 @@ impl Members {
             match next {
                 Next::Become(stage) => {
                     if let Err(error) = self.change(Identity { stage, ..own }) {
+                        // The member keeps its stage until there is space, as it does during a slow write.
+                        if let io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded =
+                            error.kind()
+                        {
+                            tracing::warn!(%error, "the identity file waits for disk space");
+                            self.waits_for_space.store(true, Ordering::Relaxed);
+                            return self.news.notify_one();
+                        }
                         self.refuse(FoundingError::NotDurable {
                             member: self.identity().member,
                             reason: error.to_string(),

@@ -515,3 +515,36 @@ async fn a_member_in_plain_text_learns_that_it_needs_tls() {
     let why = refusal(&ca, None).await;
     assert!(why.contains("this member speaks TLS here"), "{why}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_delays_a_change_of_the_identity_and_other_errors_refuse_it() {
+    use crate::{Identity, Incarnation, Membership, MembershipStatus, Stage};
+    use std::io::ErrorKind;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    for error in [ErrorKind::StorageFull, ErrorKind::PermissionDenied] {
+        let writes = AtomicU32::new(0);
+        let membership = Membership {
+            identity: Identity {
+                cluster: "test".to_owned(),
+                member: N1,
+                incarnation: Incarnation::random(),
+                stage: Stage::Fresh,
+            },
+            keep: Box::new(move |_| match writes.fetch_add(1, Ordering::Relaxed) {
+                0..3 => Err(error.into()),
+                _ => Ok(()),
+            }),
+            address: Default::default(),
+            joins: false,
+        };
+        let transport = Transport::of_member(config(N1, &BTreeMap::new()), membership, None);
+        assert_eq!(transport.roster(), None);
+        transport.dial();
+        let mut status = transport.membership_status();
+        let decided = status.wait_for(|it| !matches!(it, MembershipStatus::Waiting(_)));
+        let decided = timeout(Duration::from_secs(60), decided).await.unwrap();
+        let is_founded = *decided.unwrap() == MembershipStatus::Founded;
+        assert_eq!(is_founded, error == ErrorKind::StorageFull);
+    }
+}
