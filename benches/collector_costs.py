@@ -10,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-from servers import Collectors, Failure, fetch
+from servers import Collectors, Failure, fetch, interrupt_on_signals
 
 # Longer than the quiet window, so that traces are sealed as fast as they arrive.
 WARM_UP_SECONDS = 8
@@ -86,4 +86,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    interrupt_on_signals()
     main()

@@ -18,7 +18,7 @@ import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
-from servers import Collectors, Failure, bench
+from servers import Collectors, Failure, bench, interrupt_on_signals
 
 SLOW_SECONDS = 45
 LOAD_SECONDS = 60
@@ -119,6 +119,7 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    interrupt_on_signals()
     try:
         main()
     except Failure as failure:

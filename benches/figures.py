@@ -7,7 +7,6 @@ machine with Linux. Only a complete run writes the manual. docs/benchmarks.md ex
 
 import argparse
 import os
-import signal
 import sys
 import tempfile
 import time
@@ -16,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from servers import Failure
+from servers import Failure, interrupt_on_signals
 from suite import (
     ROOT,
     WORK,
@@ -64,16 +63,22 @@ def executable(word: str) -> Path:
     return Path(word).absolute()
 
 
+def minutes(word: str) -> float:
+    if not (value := float(word)) >= 0:
+        raise argparse.ArgumentTypeError(f"{word} is not 0 or more")
+    return value
+
+
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     add = parser.add_argument
     add("--only", action="append", choices=PARTS, metavar="PART", help=f"one of {', '.join(PARTS)}; may be repeated")
-    add("--print", action="store_true", help="only print the tables")
+    add("--print", action="store_true", help="print the tables without writing the manual, also after a complete run")
     add("--from", dest="file", type=Path, help="take the results from this file, and measure only the parts that it lacks")
     add("--baseline", type=executable, metavar="PROGRAM", help="compare with this build of quorate instead of the peers")
     add("--quick", action="store_true", help="try the command: one short round of small loads, also on a busy machine")
     add("--data", type=Path, default=WORK, metavar="DIR", help="a folder on the disk to be measured (default: target/figures)")
-    add("--repeat-minutes", type=float, default=6, metavar="N", help="the time for repeating unstable or disturbed rounds (default: 6)")
+    add("--repeat-minutes", type=minutes, default=6, metavar="N", help="the time for repeating unstable or disturbed rounds (default: 6)")
     ready = parser.add_argument_group("ready programs, which should be optimised builds")
     for name in programs.OPTIONS:
         ready.add_argument(f"--{name}", dest=name, type=executable, metavar="PROGRAM")
@@ -141,6 +146,8 @@ def main() -> None:
     def missing() -> dict[str, Part]:
         return {name: known[name] for name in options.only or known if name not in results.finished_parts}
 
+    if finished := [name for name in options.only or known if name in results.finished_parts]:
+        print(f"{file} has these parts, so they are not measured again: {', '.join(finished)}", flush=True)
     if missing():
         measure(options, missing(), results, file)
     for name in ["run", *results.samples]:
@@ -153,11 +160,12 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    # Like Ctrl-C, this signal then stops the servers and removes their data.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    interrupt_on_signals()
     try:
         main()
-    except (Failure, machine.Busy, OSError) as problem:
+    except machine.Busy as problem:
+        sys.exit(f"figures.py: {problem}. Measure when it is idle. To only try the command, use --quick.")
+    except (Failure, OSError) as problem:
         sys.exit(f"figures.py: {problem}")
     except KeyboardInterrupt:
         sys.exit(130)

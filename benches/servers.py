@@ -6,6 +6,7 @@ The scripts in this folder share this module. It needs Linux. All data is kept b
 import itertools
 import json
 import os
+import signal
 import socket
 import subprocess
 import tempfile
@@ -23,6 +24,14 @@ PORTS = (20_000 + number % 12_000 for number in itertools.count(os.getpid() * 10
 
 class Failure(Exception):
     """A program has failed, or a measurement is not valid."""
+
+
+def interrupt_on_signals() -> None:
+    """Treats SIGTERM and the closing of the terminal like Ctrl-C, so that the servers are stopped and their data is removed."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        # Under nohup, SIGHUP must remain ignored.
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
 
 
 def free_address() -> str:

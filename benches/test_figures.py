@@ -68,6 +68,9 @@ class Statistics(unittest.TestCase):
         samples = [*rates(100, 100), {"rate": 100, "foreign": 0, "stolen": 0.2}]
         self.assertEqual(tables.Median("rate", "").cell({"own": samples}, "own"), "100 ‡")
 
+    def test_one_round_has_no_spread(self) -> None:
+        self.assertEqual(tables.Spread("rate").cell({"own": rates(100)}, "own"), "unknown (1)")
+
     def test_a_loss_in_one_round_is_not_hidden(self) -> None:
         self.assertEqual(tables.Highest("rate", "").cell({"own": rates(0, 1234, 0)}, "own"), "1 234")
 

@@ -15,7 +15,7 @@ from . import ROOT, WORK
 
 DUCKDB = "2.0.1"
 # These programs can be given on the command line instead of being built.
-OPTIONS = ["quorate", "quorate-etcd", "openraft", "etcd", "otelcol"]
+OPTIONS = ["quorate", "quorate-etcd", "openraft", "etcd", "etcd-bench", "otelcol"]
 
 
 def execute(folder: str, *words: object) -> None:
@@ -71,13 +71,20 @@ def find(pattern: str, text: str) -> str:
 
 def version(name: str, path: Path) -> str | None:
     """None for a program that is only a load generator."""
+
+    def printed(pattern: str) -> str:
+        text = run(path, "--version")
+        if not (match := re.search(pattern, text)):
+            raise Failure(f"{path} is not the expected program for `{name}`; its --version prints:\n{text[:200].rstrip()}")
+        return match[1]
+
     match name:
         case "quorate" | "baseline":
-            return find(r"quorate (.*)", run(path, "--version"))
+            return printed(r"quorate (.*)")
         case "quorate-etcd":
-            return find(r"quorate-etcd Version: (.*)", run(path, "--version"))
+            return printed(r"quorate-etcd Version: (.*)")
         case "etcd" | "z3":
-            return find(r"[Vv]ersion:? (\S+)", run(path, "--version"))
+            return printed(r"[Vv]ersion:? (\S+)")
         case "openraft":
             return find(r'name = "openraft"\nversion = "(.*)"', (ROOT / "benches/openraft/Cargo.lock").read_text())
         case "otelcol":

@@ -34,8 +34,12 @@ class Results:
     def load(cls, path: Path) -> Self:
         try:
             return cls(**json.loads(path.read_text()))
-        except (OSError, ValueError, TypeError) as error:
-            raise Failure(f"cannot read results from {path}: {error}") from error
+        except OSError as error:
+            raise Failure(f"cannot read results from {path}: {error.strerror}") from error
+        except ValueError as error:
+            raise Failure(f"{path} is not valid JSON: {error}") from error
+        except TypeError as error:
+            raise Failure(f"{path} is not a file of results from this command") from error
 
     def save(self, path: Path) -> None:
         temporary = path.with_suffix(".tmp")

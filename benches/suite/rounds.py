@@ -85,7 +85,7 @@ def observe(label: str, trial: Trial) -> Sample:
     begun, before = time.monotonic(), machine.Ticks.read()
     sample = trial()
     shares = machine.Ticks.read().shares_since(before)
-    figures = ", ".join(f"{name} {value:.5g}" for name, value in sample.items())
+    figures = ", ".join(f"{name} {value:.0f}" if value >= 1000 else f"{name} {value:.4g}" for name, value in sample.items())
     note = f"; disturbed: {shares['foreign']:.0%} foreign, {shares['stolen']:.0%} stolen" if machine.is_disturbed(shares) else ""
     print(f"{label}: {figures} ({time.monotonic() - begun:.0f} s{note})", flush=True)
     return sample | {name: shares[name] for name in ("foreign", "stolen")}

@@ -52,6 +52,8 @@ class Spread(Median):
 
     def cell(self, systems: Systems, system: str) -> str:
         samples = systems[system]
+        if len(samples) == 1:
+            return "unknown (1)"
         return f"{Figure.of(samples, self.name).spread * 100:.0f} % ({len(samples)})"
 
 
