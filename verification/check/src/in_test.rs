@@ -6,6 +6,7 @@ use quorate_model::{
     Counterexample, LivenessCheck, ModelScenario, Protocol, Replay, ReplayMismatch, SharedModel,
 };
 use std::env;
+use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 /// Folder of counterexamples in a package.
 const FOLDER: &str = "tests/counterexamples";
+/// The environment variable with the time limit of each search, in seconds.
+const TIMEOUT_VARIABLE: &str = "QUORATE_CHECK_TIMEOUT";
 /// Time between two lines of progress.
 const PROGRESS_SECONDS: u64 = 5;
 
@@ -112,6 +115,12 @@ fn folder() -> PathBuf {
 impl Settings {
     /// Limits for `cargo test`: a minute and 2 GiB for each search, and 100 simulated runs. Progress goes to standard error,
     /// which cargo shows with `--nocapture` or if the test fails.
+    ///
+    /// On a slow or busy machine, set the environment variable `QUORATE_CHECK_TIMEOUT` to a higher number of seconds.
+    ///
+    /// # Panics
+    ///
+    /// If that variable is not a whole number.
     pub fn for_tests() -> Self {
         let told = AtomicU64::new(0);
         let progress = move |progress: &Progress| {
@@ -121,12 +130,23 @@ impl Settings {
             }
         };
         Settings {
-            timeout: Some(Duration::from_secs(60)),
+            timeout: Some(time_limit(env::var_os(TIMEOUT_VARIABLE))),
             rss_max_bytes: Some(2 << 30),
             runs: 100,
             progress: Some(Arc::new(progress)),
             ..Settings::default()
         }
+    }
+}
+
+/// The time limit for this value of [`TIMEOUT_VARIABLE`].
+fn time_limit(value: Option<OsString>) -> Duration {
+    let Some(value) = value.filter(|value| !value.is_empty()) else {
+        return Duration::from_secs(60);
+    };
+    match value.to_str().map(str::parse) {
+        Some(Ok(seconds)) => Duration::from_secs(seconds),
+        _ => panic!("{TIMEOUT_VARIABLE} must be a whole number of seconds, but is {value:?}"),
     }
 }
 
@@ -386,6 +406,18 @@ mod tests {
             keep(folder.path(), &counterexample).unwrap();
         }
         assert_eq!(kept(folder.path()).unwrap().len(), 4);
+    }
+
+    #[test]
+    fn the_environment_replaces_the_time_limit() {
+        let seconds = |value: Option<&str>| time_limit(value.map(OsString::from)).as_secs();
+        assert_eq!([None, Some(""), Some("900")].map(seconds), [60, 60, 900]);
+    }
+
+    #[test]
+    #[should_panic = "QUORATE_CHECK_TIMEOUT must be a whole number of seconds, but is \"5m\""]
+    fn a_time_limit_with_a_unit_is_refused() {
+        time_limit(Some("5m".into()));
     }
 
     #[test]

@@ -119,7 +119,7 @@ fn advice() -> String {
     format!(
         "\
 A search in memory cannot be resumed. Only the safety search of a protocol's own model can keep its states on disk and
-continue later (--checkpoint DIR). Run it again with a higher limit (--timeout, --max-memory; in a test `check_in_test_within`),
+continue later (--checkpoint DIR). Run it again with a higher limit (--timeout, --max-memory; in a test QUORATE_CHECK_TIMEOUT or `check_in_test_within`),
 or make the model smaller: fewer clients and crashes (--bound NAME=LIMIT), a `bound` on every counter, `symmetric` nodes, `forget`
 for old answers, and timers armed only while they are needed, since they fire at any moment.{release} More: {TUTORIAL}\n"
     )
