@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use quorate_machine::NodeId;
 use quorate_replicated::wire::{
-    decode_entries, decode_part, decode_position, encode_part, write_entries,
+    decode_part, decode_position, encode_part, read_entries, write_entries,
 };
 use quorate_wire::protobuf::{missing, read, write, write_nested};
 use quorate_wire::{Malformed, Wire};
@@ -134,7 +134,7 @@ impl<C: Wire> Wire for Message<C> {
                 Kind::Append(append) => Message::Append {
                     term: Term(append.term),
                     prev: decode_position(append.prev)?,
-                    entries: decode_entries(append.entries)?,
+                    entries: read_entries(append.entries)?,
                     commit: Index(append.commit),
                     round: append.round,
                 },
@@ -220,7 +220,7 @@ impl<C: Wire> Wire for Record<C> {
                 },
                 RecordKind::Append(format::Splice { after, entries }) => Record::Append {
                     after: Index(after),
-                    entries: decode_entries(entries)?,
+                    entries: read_entries(entries)?,
                 },
                 RecordKind::SnapshotBegun(begun) => Record::SnapshotBegun {
                     at: decode_position(begun.at)?,
@@ -273,7 +273,7 @@ mod tests {
     use super::*;
     use crate::{Entry, Members, Part, Payload, SessionId};
     use proptest::prelude::*;
-    use quorate_replicated::wire::encode_entries;
+    use quorate_replicated::wire::{decode_entry, encode_entries, encode_entry};
     use quorate_wire::protobuf::encode;
     use std::sync::Arc;
 
@@ -396,7 +396,9 @@ mod tests {
         fn entries_that_are_written_in_place_have_the_bytes_that_prost_writes(
             term in numbers(), prev in positions(), entries in entries(), commit in numbers(), round in numbers(),
         ) {
-            let (mut expected, wired) = (BytesMut::new(), encode_entries(&entries));
+            let wired = encode_entries(&entries).into_iter();
+            let wired = Vec::from_iter(wired.map(|entry| Bytes::from(entry.encode_to_vec())));
+            let mut expected = BytesMut::new();
             let append = format::Append { term, prev: Some(prev.into()), entries: wired.clone(), commit, round };
             write(&format::Message { kind: Some(Kind::Append(append)) }, &mut expected);
             let (term, after) = (Term(term), Index(commit));
@@ -406,6 +408,25 @@ mod tests {
             let splice = format::Splice { after: commit, entries: wired };
             write(&format::Record { kind: Some(RecordKind::Append(splice)) }, &mut expected);
             prop_assert_eq!(encode(&Record::Append { after, entries }), expected);
+        }
+
+        /// Also if a byte is changed, the end is cut off, or the fields of another entry follow.
+        #[test]
+        fn entries_are_read_as_prost_reads_them(entries in entries(), byte: u8, cut in 0..16_usize) {
+            let encoded = Vec::from_iter(entries.iter().map(|it| encode_entry(it).encode_to_vec()));
+            let mut inputs = Vec::from_iter(encoded.windows(2).map(<[_]>::concat));
+            for bytes in encoded {
+                for at in 0..bytes.len().min(40) {
+                    for byte in [byte, bytes[at].wrapping_add(1), bytes[at] ^ 0x80] {
+                        inputs.push([&bytes[..at], &[byte], &bytes[at + 1..]].concat());
+                    }
+                }
+                inputs.push(bytes[..bytes.len().saturating_sub(cut)].to_vec());
+            }
+            for input in inputs.into_iter().map(Bytes::from) {
+                let expected = read(input.clone()).and_then(decode_entry::<Bytes>);
+                prop_assert_eq!(read_entries(vec![input]), expected.map(|entry| vec![entry]));
+            }
         }
 
         #[test]

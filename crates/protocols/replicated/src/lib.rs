@@ -27,6 +27,7 @@ pub mod repair;
 mod session;
 pub mod slow_disks;
 mod snapshot;
+mod sorted;
 pub mod transfer;
 mod types;
 #[cfg(feature = "wire")]

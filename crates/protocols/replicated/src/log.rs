@@ -160,12 +160,16 @@ impl<C: Clone + Eq> Log<C> {
         self.tail.truncate(place);
         let covered = self.base.index.0.saturating_sub(after.0);
         let covered = usize::try_from(covered).unwrap_or(usize::MAX);
-        for entry in entries.into_iter().skip(covered) {
-            self.tail.push(entry);
-            if self.place(self.last_index()).0 > self.full.len() {
-                let full = std::mem::replace(&mut self.tail, Vec::with_capacity(BLOCK));
-                self.full.push(full.into_boxed_slice());
+        let mut entries = entries.into_iter().skip(covered);
+        loop {
+            let room = BLOCK - (self.last_index() % BLOCK as u64) as usize;
+            let full_length = self.tail.len() + room;
+            self.tail.extend(entries.by_ref().take(room));
+            if self.tail.len() < full_length {
+                return;
             }
+            let full = std::mem::replace(&mut self.tail, Vec::with_capacity(BLOCK));
+            self.full.push(full.into_boxed_slice());
         }
     }
 

@@ -6,12 +6,12 @@
 //! it is built from the log alone, so every replica decides alike.
 
 use crate::parts::Parts;
+use crate::sorted::SortedMap;
 use crate::{
     Config, Index, Members, Output, Payload, Position, SessionId, Snapshot, SnapshotFormat,
 };
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_machine::Value;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -128,7 +128,7 @@ impl Hash for ExpiryOrder {
 pub struct Replicated<S: StateMachine> {
     /// The application.
     pub state: S,
-    sessions: BTreeMap<SessionId, Session<S::Response>>,
+    sessions: SortedMap<SessionId, Session<S::Response>>,
     /// The last configuration, with its entry; `None` if members have never changed.
     members: Option<(Index, Arc<Members>)>,
     expiry: ExpiryOrder,
@@ -149,7 +149,7 @@ impl<S: StateMachine> Replicated<S> {
     pub fn new(state: S) -> Self {
         Replicated {
             state,
-            sessions: BTreeMap::new(),
+            sessions: SortedMap::new(),
             members: None,
             expiry: ExpiryOrder::default(),
         }
@@ -213,7 +213,7 @@ impl<S: StateMachine> Replicated<S> {
 
     /// The index of the last entry that used or opened a session that is still open.
     pub fn latest(&self) -> Index {
-        let used = self.sessions.values().map(|session| session.used);
+        let used = self.sessions.iter().map(|(_, session)| session.used);
         used.max().unwrap_or_default()
     }
 
@@ -288,7 +288,7 @@ impl<S: StateMachine> Replicated<S> {
             }
         }
         out.put_u64_le(self.sessions.len() as u64);
-        for (id, session) in &self.sessions {
+        for (id, session) in self.sessions.iter() {
             out.put_u64_le(id.0);
             out.put_u64_le(session.used.0);
             out.put_u8(session.last.is_some().into());
@@ -322,7 +322,7 @@ impl<S: StateMachine> Replicated<S> {
             }
             _ => return None,
         };
-        let mut sessions = BTreeMap::new();
+        let mut sessions = SortedMap::new();
         for _ in 0..bytes.try_get_u64_le().ok()? {
             let id = SessionId(bytes.try_get_u64_le().ok()?);
             let used = Index(bytes.try_get_u64_le().ok()?);
@@ -350,7 +350,7 @@ impl<S: StateMachine> Replicated<S> {
     /// Feeds the sessions and the [state](StateMachine::write_checksum) to a checksum.
     pub fn write_checksum(&self, mut hasher: &mut dyn Hasher) {
         let (format, mut answer) = (S::snapshots(), BytesMut::new());
-        for (id, session) in &self.sessions {
+        for (id, session) in self.sessions.iter() {
             hasher.write(&id.0.to_le_bytes());
             hasher.write(&session.used.0.to_le_bytes());
             let Some((sequence, response)) = &session.last else {
@@ -410,8 +410,9 @@ mod tests {
         for index in 1..1000 {
             cold.expiry = ExpiryOrder::default();
             for replica in [&mut warm, &mut cold] {
-                match replica.sessions.keys().nth(index as usize * 7 % 13) {
-                    Some(&id) => drop(replica.write(Index(index), id, index, &1)),
+                let chosen = replica.sessions.iter().nth(index as usize * 7 % 13);
+                match chosen {
+                    Some((&id, _)) => drop(replica.write(Index(index), id, index, &1)),
                     None => drop(replica.open(Index(index), 8)),
                 }
             }

@@ -1,7 +1,8 @@
 //! The bytes of entries, snapshot parts and commands, for the messages and records of every protocol.
 
 use crate::{Entry, Index, Members, Part, Payload, Position, SessionId, StateMachine, Term};
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use prost::encoding::{WireType, decode_varint};
 use quorate_machine::NodeId;
 use quorate_wire::protobuf::{Fields, encode, missing, read, write};
 use quorate_wire::{Malformed, Wire};
@@ -201,6 +202,54 @@ pub fn decode_entries<C: Wire>(entries: Vec<format::Entry>) -> Result<Vec<Entry<
         decoded.push(decode_entry(entry)?);
     }
     Ok(decoded)
+}
+
+/// Like [`decode_entries`], for entries that are still encoded. Their commands are slices of these bytes.
+#[doc(hidden)]
+pub fn read_entries<C: Wire>(entries: Vec<Bytes>) -> Result<Vec<Entry<C>>, Malformed> {
+    let mut decoded = Vec::with_capacity(entries.len());
+    for mut bytes in entries {
+        let Some(([term, session, sequence], command_at)) = usual_write(&bytes) else {
+            decoded.push(decode_entry(read(bytes)?)?);
+            continue;
+        };
+        bytes.advance(command_at);
+        let payload = Payload::Write {
+            session: SessionId(session),
+            sequence,
+            command: C::decode(bytes)?,
+        };
+        let term = Term(term);
+        decoded.push(Entry { term, payload });
+    }
+    Ok(decoded)
+}
+
+/// The term, session and sequence of an entry with a command, and the offset of that command, which ends with the entry.
+/// `None` unless the fields are in the order of [`write_entries`]; prost reads everything else.
+#[inline]
+fn usual_write(entry: &[u8]) -> Option<([u64; 3], usize)> {
+    let rest = &mut &*entry;
+    let term = field(1, WireType::Varint, rest)?;
+    let write_bytes = field(4, WireType::LengthDelimited, rest)?;
+    if write_bytes == 0 || write_bytes != rest.len() as u64 {
+        return None;
+    }
+    let session = field(1, WireType::Varint, rest)?;
+    let sequence = field(2, WireType::Varint, rest)?;
+    let command_bytes = field(3, WireType::LengthDelimited, rest)?;
+    let command_at = entry.len() - rest.len();
+    (command_bytes == rest.len() as u64).then_some(([term, session, sequence], command_at))
+}
+
+/// Takes the number or the length of the field `tag` from the start of `rest`. Protobuf omits a field if that is 0.
+#[inline]
+fn field(tag: u8, kind: WireType, rest: &mut &[u8]) -> Option<u64> {
+    let Some(after) = rest.strip_prefix(&[tag << 3 | kind as u8]) else {
+        return Some(0);
+    };
+    *rest = after;
+    decode_varint(rest).ok()
 }
 
 /// For event logs only: commands travel inside entries.

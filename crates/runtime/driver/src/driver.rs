@@ -20,8 +20,8 @@ use quorate_transport::Wire;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -669,9 +669,18 @@ where
     }
 }
 
-/// The clock of the application's [`Allowance`].
+/// The clock of the application's [`Allowance`], which is read before every command. Linux's coarse clock is several times
+/// cheaper than the exact one, and is behind it by at most a tick of the kernel, which is not longer than [`LONG_TURN`].
+#[cfg(target_os = "linux")]
 fn uptime() -> Duration {
-    static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
+    Duration::try_from(now).unwrap_or_default()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn uptime() -> Duration {
+    use std::{sync::LazyLock, time::Instant};
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed()
 }
 

@@ -5,7 +5,7 @@
 //! whether or not its caller still waits for it. The machine holds it just as long.
 
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::hash::Hash;
 use tokio::sync::{Notify, oneshot};
 
@@ -84,18 +84,22 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         if waiting.is_paused {
             return Err(Rejected::Busy);
         }
-        if let Some((earlier, _)) = waiting.requests.get_mut(&request) {
-            *earlier = sender;
-            return Ok(Entered { answer, new: false });
-        }
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
-        if too_long || (waiting.is_congested && bytes > 0) || waiting.requests.len() >= self.limit {
-            return Err(Rejected::Busy);
+        let is_full =
+            too_long || (waiting.is_congested && bytes > 0) || waiting.requests.len() >= self.limit;
+        match waiting.requests.entry(request) {
+            Entry::Occupied(mut earlier) => {
+                earlier.get_mut().0 = sender;
+                Ok(Entered { answer, new: false })
+            }
+            Entry::Vacant(_) if is_full => Err(Rejected::Busy),
+            Entry::Vacant(place) => {
+                place.insert((sender, bytes));
+                waiting.bytes = waiting.bytes.saturating_add(bytes);
+                Ok(Entered { answer, new: true })
+            }
         }
-        waiting.bytes = waiting.bytes.saturating_add(bytes);
-        waiting.requests.insert(request, (sender, bytes));
-        Ok(Entered { answer, new: true })
     }
 
     /// While `is_congested`, rejects new requests that have contents as busy.

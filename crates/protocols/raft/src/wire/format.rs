@@ -2,7 +2,8 @@
 //!
 //! The bytes are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
 
-use quorate_replicated::wire::format::{Entry, Part, Position};
+use bytes::Bytes;
+use quorate_replicated::wire::format::{Part, Position};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Message {
@@ -73,8 +74,9 @@ pub(crate) struct Append {
     pub(crate) term: u64,
     #[prost(message, optional, tag = "2")]
     pub(crate) prev: Option<Position>,
-    #[prost(message, repeated, tag = "3")]
-    pub(crate) entries: Vec<Entry>,
+    /// Messages of the type `Entry`.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(crate) entries: Vec<Bytes>,
     #[prost(uint64, tag = "4")]
     pub(crate) commit: u64,
     #[prost(uint64, tag = "5")]
@@ -180,6 +182,7 @@ pub(crate) struct Vote {
 pub(crate) struct Splice {
     #[prost(uint64, tag = "1")]
     pub(crate) after: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub(crate) entries: Vec<Entry>,
+    /// Messages of the type `Entry`.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub(crate) entries: Vec<Bytes>,
 }
