@@ -13,8 +13,9 @@ use tokio::time::{Instant, sleep_until};
 /// How long spans wait for those of the node's other ledgers.
 const SPANS_DELAY: Duration = Duration::from_millis(2);
 
-/// A large entry has spans of several traces, so the other parts of its request are almost certainly on their way. It waits
-/// long enough for two hops between busy or distant nodes, which the request needs anyway.
+/// A large entry is usually one part of a request with many traces. It waits long enough for two hops between busy or distant
+/// nodes, which that request needs anyway. It may also be a single large trace, so it waits that long only if the entry
+/// before it had others near it.
 const LARGE_BYTES: usize = 8 << 10;
 const LARGE_SPANS_DELAY: Duration = Duration::from_millis(10);
 
@@ -27,6 +28,8 @@ pub(crate) struct Commits {
     /// The entries of spans that make a full round; 0 if no entry may wait.
     expected: usize,
     waiting: usize,
+    /// When the latest entry of spans came, and whether it followed another within [`LARGE_SPANS_DELAY`].
+    latest: Option<(Instant, bool)>,
     deadline: watch::Sender<Option<Instant>>,
 }
 
@@ -38,6 +41,7 @@ impl Commits {
             node,
             expected: 0,
             waiting: 0,
+            latest: None,
             deadline,
         };
         (commits, deadlines)
@@ -53,12 +57,17 @@ impl Commits {
 
     /// Notes a written entry, and returns whether it may wait. Otherwise the caller must sync the log.
     pub(crate) fn delay(&mut self, kind: Kind, bytes: usize, now: Instant) -> bool {
-        self.waiting += usize::from(kind == Kind::Spans);
+        let expects_parts = self.waiting > 0 || self.latest.is_some_and(|(_, followed)| followed);
+        if kind == Kind::Spans {
+            let is_near = |(then, _)| now < then + LARGE_SPANS_DELAY;
+            self.latest = Some((now, self.latest.is_some_and(is_near)));
+            self.waiting += 1;
+        }
         if self.waiting >= self.expected {
             return false;
         }
         let due = match kind {
-            Kind::Spans if bytes >= LARGE_BYTES => now + LARGE_SPANS_DELAY,
+            Kind::Spans if bytes >= LARGE_BYTES && expects_parts => now + LARGE_SPANS_DELAY,
             Kind::Spans => now + SPANS_DELAY,
             _ => now + REVISIONS_DELAY,
         };
@@ -140,10 +149,20 @@ mod tests {
     }
 
     #[test]
-    fn a_large_entry_waits_longer() {
-        let ((mut commits, deadline), now) = (in_ring(3), Instant::now());
-        assert!(commits.delay(Kind::Spans, LARGE_BYTES, now));
-        assert_eq!(*deadline.borrow(), Some(now + LARGE_SPANS_DELAY));
+    fn a_large_entry_waits_longer_only_after_a_request_with_several_parts() {
+        let ((mut commits, deadline), mut now) = (in_ring(3), Instant::now());
+        let mut request = |parts: usize| {
+            now += Duration::from_millis(50);
+            assert!(commits.delay(Kind::Spans, LARGE_BYTES, now));
+            let wait = deadline.borrow().unwrap() - now;
+            for _ in 1..parts {
+                commits.delay(Kind::Spans, LARGE_BYTES, now + Duration::from_millis(4));
+            }
+            commits.clear();
+            wait.as_millis()
+        };
+        let waits = [1, 1, 2, 2, 2, 1, 1].map(&mut request);
+        assert_eq!(waits, [2, 2, 2, 10, 10, 10, 2]);
     }
 
     #[test]
