@@ -1,5 +1,6 @@
 //! CPU time of processes, from Linux's `/proc`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -72,7 +73,8 @@ fn used_by_self() -> Option<Duration> {
 }
 
 fn used_by_all(pids: &[u32]) -> Result<Duration, Failure> {
-    pids.iter().map(|&pid| used_by(pid)).sum()
+    let distinct = BTreeSet::from_iter(pids);
+    distinct.into_iter().map(|&pid| used_by(pid)).sum()
 }
 
 fn used_by(pid: u32) -> Result<Duration, Failure> {
@@ -130,6 +132,13 @@ mod tests {
     fn this_process_can_be_read_by_its_id() {
         let before = used_by(std::process::id()).unwrap();
         assert!(used_by_self().unwrap() >= before);
+    }
+
+    #[test]
+    fn a_process_that_is_named_repeatedly_counts_once() {
+        let id = std::process::id();
+        while used_by(id).unwrap().is_zero() {}
+        assert!(used_by_all(&[id; 3]).unwrap() <= used_by(id).unwrap());
     }
 
     #[test]

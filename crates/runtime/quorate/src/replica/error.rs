@@ -110,7 +110,7 @@ pub enum SubmitError {
     /// Too many requests or bytes are pending, a command is too long, a query panicked, or a leadership transfer failed.
     /// The request had no effect and will have none.
     #[error(
-        "too many pending requests, a command that is too long, a query that panicked, or a failed leadership transfer"
+        "too many pending requests (see max_waiting and max_waiting_bytes), a command that is too long, a query that panicked, or a failed leadership transfer"
     )]
     Busy,
     /// Leadership was lost, or the replica stopped, while the request waited: it may or may not happen.
