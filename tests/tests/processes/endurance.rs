@@ -241,10 +241,10 @@ async fn misfortune(
             cut_log(&cluster.data(id), dice.random_range(4 << 10..64 << 10));
             let logged = cluster.log(id).len();
             cluster.start_member(id);
-            assert_eq!(cluster.ended(id).await.code, Some(4), "member {id}");
+            // The member answers only after it has repaired its log from the others.
+            cluster.caught_up(id, cluster.applied().await).await;
             let said = &cluster.log(id)[logged..];
-            assert!(said.contains("quorate member restore"), "{said}");
-            restore(cluster, id).await;
+            assert!(said.contains("has found damage in its log"), "{said}");
         }
         ("removed and added again", _) if is_raft() => {
             let number = id.to_string();
