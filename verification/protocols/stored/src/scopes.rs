@@ -183,6 +183,15 @@ fn ci() -> Vec<(&'static str, Limits)> {
         discards: 1,
         ..behind(Initial::CUT)
     };
+    let discard_and_crash = Limits {
+        duplications: 1,
+        crashes: 1,
+        ..damaged_store.clone()
+    };
+    let discard_and_loss = Limits {
+        lost_disks: 1,
+        ..damaged_store.clone()
+    };
     let new_member = Limits {
         fetches: 2,
         forgotten_offers: 1,
@@ -205,6 +214,8 @@ fn ci() -> Vec<(&'static str, Limits)> {
         ("two clients write and read", two_readers),
         ("a lost store", lost_store),
         ("a damaged store", damaged_store),
+        ("a discard, a duplicate and a crash", discard_and_crash),
+        ("a discard and a lost disk", discard_and_loss),
         ("a lost disk", lost_disk()),
         ("a member without notes", new_member),
         ("an image, a duplicate and a crash", every_fault),
