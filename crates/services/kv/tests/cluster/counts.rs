@@ -1,11 +1,17 @@
 //! The work of three members for a put or a get, in counts that do not depend on the machine's speed.
 
 use crate::support::Cluster;
+use bytes::Bytes;
 use futures_util::future::try_join_all;
+use quorate::Pending;
 use quorate_kv::proto::command::Kind;
 use quorate_kv::proto::{Command, GetRequest, OpenSessionRequest, Put, WriteRequest};
+use quorate_raft::{Entry, Index, Message, Payload, Position, SessionId, Term};
 use quorate_test_macros::simulated;
+use quorate_wire::Wire;
+use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::runtime::{Builder, Runtime};
 
 fn runtime() -> Runtime {
@@ -129,4 +135,53 @@ fn a_call_for_each_request_takes_little_memory_and_shares_its_writes() {
         assert!(work.writes > 0.0 && work.writes <= 0.25, "{work:?}");
     }
     members.block_on(cluster.stop());
+}
+
+#[test]
+fn a_follower_reads_entries_without_intermediate_messages() {
+    let entry = |sequence| Entry {
+        term: Term(1),
+        payload: Payload::Write {
+            session: SessionId(1),
+            sequence,
+            command: Bytes::from(vec![7; 256]),
+        },
+    };
+    let append = Message::Append {
+        term: Term(1),
+        prev: Position::default(),
+        entries: (1..=BATCH).map(entry).collect(),
+        commit: Index(0),
+        round: 1,
+    };
+    let bytes = quorate_wire::protobuf::encode(&append);
+    let mut decoded = None;
+    let allocated = allocation_counter::measure(|| decoded = Message::decode(bytes).ok());
+    assert_eq!(decoded, Some(append));
+    let for_each_entry = allocated.bytes_total / BATCH;
+    eprintln!("{for_each_entry} bytes for each entry");
+    assert!((1..=140).contains(&for_each_entry), "{for_each_entry}");
+}
+
+#[test]
+fn a_waiting_request_is_hashed_once_to_enter_and_once_to_answer() {
+    static HASHES: AtomicU32 = AtomicU32::new(0);
+
+    #[derive(PartialEq, Eq)]
+    struct Request;
+
+    impl Hash for Request {
+        fn hash<H: Hasher>(&self, _: &mut H) {
+            HASHES.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    let pending = Pending::new(8, 100);
+    // An empty map would not hash a key that it looks up.
+    let _first = pending.enter((1, Request), 1).unwrap();
+    let before = HASHES.load(Ordering::Relaxed);
+    let mut second = pending.enter((2, Request), 1).unwrap();
+    pending.answer(&(2, Request), 'a');
+    assert_eq!(second.answer.try_recv(), Ok('a'));
+    assert_eq!(HASHES.load(Ordering::Relaxed) - before, 2);
 }
