@@ -1,7 +1,7 @@
 //! Finds out which parts of a [`State`](crate::State) a function of a protocol reads.
 //!
 //! A property is a function of the state. If it has not read the network, it has the same result for every other network,
-//! and an engine need not evaluate it again. The public accessors of a state [`note`] what they return. A property that
+//! and an engine need not evaluate it again. The public accessors of a state `note` what they return. A property that
 //! this crate defines must therefore use them, and not the fields.
 
 use std::cell::Cell;

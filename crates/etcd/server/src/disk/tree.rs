@@ -183,7 +183,7 @@ impl Table for Reader {
         Ok(())
     }
 
-    /// Seeks over the known [`Gaps`], and reports the stretches without a present entry that took long.
+    /// Seeks over the known `Gaps`, and reports the stretches without a present entry that took long.
     fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
         let (gaps, generation) = (&self.0.tree.gaps, self.0.generation);
         let turns = &self.0.tree.turns;
