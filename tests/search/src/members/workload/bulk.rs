@@ -19,8 +19,13 @@ impl Workload {
     pub(in crate::members) fn load_stores(&self, rng: &mut Rng) {
         let count = CHECKPOINT_BYTES.div_ceil(KEYS * VALUE_BYTES_MAX);
         for length in vec![VALUE_BYTES_MAX; count].into_iter().chain([1]) {
-            self.world
-                .wait_for("a large transaction commits", || self.overwrite(length));
+            self.world.wait_for("a large transaction commits", || {
+                // A member that has given up its store never votes again.
+                match self.has_all_stores() {
+                    true => self.overwrite(length),
+                    false => Ok(()),
+                }
+            });
             // Without pauses, the load would be over before most faults begin.
             sleep(Duration::from_millis(rng.u64(0..300)));
         }
