@@ -3,6 +3,14 @@
 //! A machine has no clock, so it cannot know that applying a backlog takes longer than an election timeout. It
 //! [asks](crate::Effects::has_time_for) before each call instead. The answers are an input of the step, like its event:
 //! a driver takes them from its clock and records them, and a replay takes them from that record.
+//!
+//! The driver grants 10 ms for commands and 10 ms for queries in each turn, and always one call of each kind. When the time is
+//! used up, the protocol postpones the remaining calls and arms a timer of zero ticks. Heartbeats, acknowledgements and the
+//! answers so far leave before the next turn, so many slow calls cause no election. This also covers the replay of the log
+//! after a start.
+//!
+//! The model checker and the simulator grant every call, and `Raft.tla` applies an entry when it is committed. Postponed calls
+//! are therefore covered only by tests, and `quorate conform` skips the check against the specification for a run that has any.
 
 use std::hash::{Hash, Hasher};
 use std::time::Duration;

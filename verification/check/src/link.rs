@@ -8,7 +8,52 @@
 //! - that the machine takes every action, so that the mapping cannot pass by doing nothing.
 //!
 //! This is testing within the bounds of a model: it does not prove the machine. The manual has a tutorial,
-//! `docs/verification/proving.md`, and a reference, `docs/verification/linking.md`.
+//! `docs/checker/proving.md`.
+//!
+//! The search and the simulation are named `MODEL, linked to the rules`. The name ends in `(set 2)` for the second set of rules,
+//! and in `link 2` if another link has it already.
+//!
+//! # Sorts and fixed symbols
+//!
+//! | declared by | meaning | method of [`Mapping`] that defines or changes it |
+//! |---|---|---|
+//! | `nodes` | all nodes of the model | `values` |
+//! | `quorums`, `quorum_kind` | the majorities | `quorums` |
+//! | `total_order` | the order of the [values](Value) | `fixed` |
+//! | `logs` | lists of entries; the lowest term is 0 | `constant("zero", ..)` if terms are not numbers |
+//! | `sort` | the values that steps have mentioned so far; for a log, also its prefixes | `values` |
+//! | `constant`, `function`, `fixed` | none | the method of the same name |
+//!
+//! A symbol without a meaning breaks the link in its first state, and the reason names the method that is missing.
+//!
+//! # Registers
+//!
+//! This mapping follows a node whose disk has a term and a log. The rules have a register for each, whose old value the link
+//! finds:
+//!
+//! ```text
+//! Mapping::<Replica>::new()
+//!     .on_sync(|link, node, before, disk| {
+//!         if disk.term != before.term {
+//!             link.take("advance", (node, Any, disk.term));
+//!         }
+//!         if disk.log != before.log {
+//!             link.take("store", (node, Any, &disk.log));
+//!         }
+//!     })
+//!     .on_output(|link, node, applied| link.take("commit", (node, &applied.log, Any)))
+//! ```
+//!
+//! # Limits
+//!
+//! - The state of the rules is part of each state of the search, so a linked search is larger than the model's own. It has no
+//!   symmetry reduction, and the engine `actors` leaves it out.
+//! - A quantifier ranges over the values that its sort has so far. If a guard speaks of values that no step mentions, as in
+//!   "there is no term between these two", list them with [`Mapping::values`].
+//! - An axiom is evaluated on about 65 000 combinations of values at the start, and on about 4 000 as a run gains values. Beyond
+//!   that, the values are a sample. It is evaluated only in runs in which each of its sorts has a value, and the link fails if
+//!   no action can give a sort one.
+//! - Quorums are found among at most 12 nodes. For more nodes, list them with [`Mapping::values`].
 
 mod built_in;
 mod feed;

@@ -19,7 +19,7 @@
 //! | `outbox.rs` | `crates/runtime/handoff`, `Outbox` | drivers that send, an old and a new connection, a shutdown |
 //!
 //! Each test must be able to fail: `mutants/` has, as patches, the classical mistakes, and each says which test finds
-//! it.
+//! it. The tests also keep "get, then insert" as a known-bad design: a separate map that must lose a span.
 
 #[cfg(loom)]
 use loom::model::Builder;

@@ -10,6 +10,23 @@
 //! | [`liveness::Progress`] | [`liveness::Model`] | the search for fair cycles |
 //! | [`simulation::Simulate`] | [`simulation::Group`] | the simulator |
 //!
+//! # Checking your own protocol
+//!
+//! `tests/minimal.rs` runs the safety search, the liveness search and the simulation in about a hundred lines. Copy it, and
+//! replace `Raft` by your machine. `verification/protocols/raft` uses most of the optional methods.
+//!
+//! 1. Bound the terms in [`Safety::node_exceeds`], or the search does not end. [`Limits`] does not bound them, because
+//!    protocols count them differently. Bounds that are too small fail the check, because a search must reach an election,
+//!    all answers, and the reads, retries, expired sessions and snapshots that the limits allow.
+//! 2. Drop an assumption of [`liveness`] to show that it is necessary. The properties must then fail.
+//! 3. Run the simulation also with [`simulation::Mutant::LyingDisks`], and with [`simulation::Mutant::Amnesia`] after
+//!    implementing [`simulation::Simulate::forget`]. Both must fail.
+//! 4. If the protocol repairs its log, add damaged records with `Model::damaging_records`. `Group::drawn_with_damage`
+//!    damages records in half of the simulated runs.
+//! 5. For reports and the explorer, add the models to a `Checks`, and pass that to `quorate_commands::command_line`.
+//!
+//! The crate `quorate-scripts` adds golden scripts. A TLA+ specification and its comparison with the code are not shared.
+//!
 //! # The clients of the model
 //!
 //! The nodes replicate [`Digits`]: each command appends a digit, and is answered with all digits so far. An answer

@@ -20,6 +20,13 @@ pub const EARLIER_RESULT: &str = "has the result of an earlier run";
 ///
 /// Closures cannot be compared, so a model with other inputs is recognised only by its behaviour in a sample of the
 /// states. Put every input of the model into the [`label`](Checkpoint::label).
+///
+/// Of the free memory, up to 3/8 is a Bloom filter of the visited states, up to 1/4 holds new states until they are looked up,
+/// and 1/4 caches nodes and messages. New states are looked up in batches, so their count rises in jumps.
+///
+/// Among *n* values, two share a hash of *b* bits with a probability of about *n*² / 2^(*b*+1). A state on disk has 96 bits,
+/// which gives 6 in 10¹² for a billion states. But that hash is computed from 64-bit hashes of the nodes, messages and clients,
+/// which are usually the larger risk: 3 in 10⁸ for a million distinct nodes, and 3 in 10⁴ for 100 million.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Checkpoint {

@@ -2,6 +2,16 @@
 //!
 //! The *kind* of a message, timer or command is the name with which its debug output begins, which for an enum is the
 //! name of the variant.
+//!
+//! A step that changes nothing is not counted. Reports list these causes of a cut:
+//!
+//! | cut off by | counts |
+//! |---|---|
+//! | `crashes`, `duplications` | faults that were not tried because the budget was spent |
+//! | `messages in flight` | steps that overfill the network; a safety search counts each choice of losses as one step `loss` |
+//! | `unsynced batches a node`, or a bound of the protocol | steps that lead to a state beyond the bound |
+//! | `waiting promises before a step` | events that a node did not take while it waited for its disk |
+//! | `the rule for timer X` | armed timers that `Protocol::fires` or a timing assumption held back |
 
 mod kind;
 mod tally;

@@ -18,6 +18,25 @@
 //!
 //! After `open`, `write` and `read`, the node's timers of zero ticks fire. A final word `more` prevents that, so that
 //! several commands form one batch.
+//!
+//! With this crate as a dev-dependency and the scripts in `tests/scripts/NAME.txt`, a protocol needs only the code below.
+//! `repair_tests!(Mine)` adds the tests of a protocol that repairs damaged logs.
+//!
+//! ```text
+//! use quorate_scripts::consensus::{Register, Replicas, ScriptedConsensus};
+//!
+//! struct Mine;
+//!
+//! impl ScriptedConsensus for Mine {
+//!     type Machine = MyProtocol<Register>;
+//!
+//!     fn new(_members: &[NodeId]) -> Self {
+//!         Mine
+//!     }
+//! }
+//!
+//! quorate_scripts::scripts! { Replicas<Mine>: first_election split_vote }
+//! ```
 
 mod history;
 mod register;

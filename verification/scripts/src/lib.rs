@@ -4,6 +4,28 @@
 //! commands and compares the transcript. `UPDATE_GOLDEN=1 cargo test` rewrites the transcripts, to be reviewed in the
 //! diff. A failed `expect` or a violated invariant fails the test in either mode.
 //!
+//! Use a script for a scenario from a paper or a bug report. Write only its comments and commands, and state its point with
+//! `expect`, which no update of the transcript can hide.
+//!
+//! ```text
+//! # A message waits for the disk.
+//!
+//! > nodes 2
+//! > put n1 7
+//!   n1 writes 7
+//!   n1 holds -> n2 7
+//! > sync n1
+//!   n1 has on disk 7
+//!   n1 -> n2 7
+//! > deliver n1->n2
+//!   n2 <- n1 7
+//!   n2 says 7
+//! > expect n2 said 7
+//! ```
+//!
+//! After every event, the runner checks that each message in flight is backed by its sender's disk, and calls the protocol's
+//! own invariants. A [`Cluster`] can also run random schedules, as in `crates/protocols/raft/tests/raft/random.rs`.
+//!
 //! A protocol implements [`Scripted`], or [`consensus::ScriptedConsensus`] if it is a replicated log, and lists its
 //! scripts with [`scripts!`]. Nothing happens in a [`Cluster`] unless a command says so.
 //!

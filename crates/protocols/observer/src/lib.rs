@@ -18,6 +18,10 @@
 //! - The observer catches up as long as one of its sources has the entries and answers in time.
 //!
 //! `tests/model` checks these properties.
+//!
+//! The model has two members that commit, take snapshots, crash or are cut off, on a network that delays, loses and duplicates
+//! messages. It also checks that the parts of different snapshots are never mixed. It replaces consensus by its guarantee of
+//! one committed log, and has no TLA+ specification. Linearizable reads and forwarded commands are only tested, on clusters.
 
 #![warn(missing_docs)]
 

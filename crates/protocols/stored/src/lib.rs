@@ -18,6 +18,18 @@
 //! 2. **The store is durable before the log is cut.** A marker is saved only after a sync that has reached it.
 //! 3. **The image comes before the marker.** A leader's marker is dropped, like a lost message, until the store has
 //!    durably reached it. Otherwise a member without the data would acknowledge it and count for a majority.
+//!
+//! A store that is ahead of its own member's log is harmless, because it holds only committed commands.
+//!
+//! A restore copies a marker without passing the filter of the third rule, and a store can be lost while its log survives. A
+//! member whose store is behind its own marker therefore drops all messages of the protocol until it has an image. To the
+//! others it is still down.
+//!
+//! A store that is damaged or differs from the majority is *discarded*: the applier forgets its notes, and treats it like a
+//! lost store. The image must reach the old index, because the commands up to there have left the queue. The discarding is not
+//! durable: after a restart the fault is found again, or was not real.
+//!
+//! `verification/protocols/stored` checks the applier together with the production protocols.
 
 #![warn(missing_docs)]
 

@@ -2,6 +2,10 @@
 //!
 //! The log cannot do that: members with different data would apply the same commands and differ for ever, and an image of
 //! one would overwrite the data of another. Until they agree, a member writes nothing to its store or to its log.
+//!
+//! A member begins if all others agree or have no data, if a majority agrees and the others stay silent for a while, or if the
+//! group already runs with its backup. Only then does it write its first notes. So a store without notes is later known to lack
+//! the initial data, and its member accepts no entries until it has imported an image, even if the log is still complete.
 
 use quorate_machine::{NodeId, majority};
 use std::collections::BTreeMap;

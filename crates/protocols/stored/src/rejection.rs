@@ -3,6 +3,9 @@
 //! The decision cannot go through the log, because no store gets past that command. A member at which the command has failed
 //! durably *promises* never to apply it, and skips it once all members have promised. If any member has applied it, its
 //! caller may have the answer, so the others fetch an image instead.
+//!
+//! A majority of promises is not enough: the remaining member might apply the command, answer its caller, and differ for ever.
+//! Later images reach the index of the command, so no new member or observer meets it.
 
 use quorate_machine::NodeId;
 use quorate_replicated::Index;

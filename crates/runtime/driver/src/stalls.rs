@@ -3,6 +3,9 @@
 //! The driver can postpone the application's calls, but cannot interrupt one: a slow command or query, or the loading of
 //! a snapshot. No heartbeat or answer leaves meanwhile. The notices are carried by the network's own tasks, so they need
 //! a runtime with a second worker thread.
+//!
+//! The notices are those of a slow link, and end after 20 seconds; the peers then elect another leader. The node's own timers
+//! that wait for peers are postponed by the length of the turn.
 
 use crate::edge::Network;
 use quorate_machine::NodeId;

@@ -3,6 +3,9 @@
 //! A turn may call the application, which may take seconds. If such turns blocked every worker, neither the network's tasks
 //! nor the other drivers would run, and all groups would lose their leaders. So the last free worker passes its tasks to a new
 //! thread before a turn. That costs more than a short turn, so it is rationed while the other workers make progress.
+//!
+//! A single group never pays for a hand-off. Because of the ration, on a runtime that has been saturated for long, slow turns
+//! that begin on all workers within 20 ms can still cause elections.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -14,6 +14,26 @@
 //! `Server::replicate_stored` of the crate `quorate-server` adds a configuration file, TLS, a status, metrics and backups.
 //!
 //! `examples/sqlite` is a replicated SQLite, explained in `docs/library/stored.md`.
+//!
+//! # Resources
+//!
+//! - A batch has at most 1 024 commands, and ends after the command that exceeds 50 ms.
+//! - A member accepts no further entries while `log_bytes` of commands, and at least `max_waiting_bytes`, wait for its store.
+//!   If it is the leader, commands wait.
+//! - A member refuses an export that would leave less than 64 MiB free, by the estimate of [`Store::image_bytes`].
+//! - `Node::shutdown` waits for the present batch and for running reads, and then syncs and drops the store. It abandons an
+//!   export for another member after three seconds; that thread keeps its reader until it ends.
+//!
+//! # Comparisons
+//!
+//! - The members compare their checksums at most every five seconds. They pause a hundred times as long as a checksum takes,
+//!   and at most ten minutes. An unchanged store is read again only once an hour.
+//! - An imported store counts for no majority until it has matched another member than its source. If a majority is wrong in
+//!   the same way by itself, it replaces the right copy.
+//! - A checksum that fails is the finding `store_uncompared`. One that finds damage stops the member only if another member's
+//!   checksum succeeds.
+//! - A store that differs again is replaced after a pause, which doubles from ten seconds to an hour.
+//! - A store is not touched before the whole image has arrived and is verified, so the last copy is never overwritten.
 
 pub use crate::replica::stored::{
     Batch, CheckStoreError, Checksum, Damaged, Encoded, NoteChange, Ordered, Salvage, Salvaged,

@@ -2,6 +2,9 @@
 //!
 //! The engine has no configurations of its own. It takes those of the other two searches, so every protocol has it.
 //! The actor model is much slower than Quorate's, so a short search of Quorate's model first tells which are small enough.
+//!
+//! On the unordered network, the engine also searches Quorate's own model, and requires that both reach exactly the same machine
+//! and disk states. `cargo xtask mutants --actors` requires that both find a mutant.
 
 use crate::{CheckError, Checks, Engine, Evidence, Run, Settings, Task};
 use quorate_model::actors::ActorNetwork;

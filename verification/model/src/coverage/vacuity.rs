@@ -5,6 +5,9 @@
 //!
 //! Three kinds of restriction are taken as deliberate, and leave verdicts unchanged: the budgets of faults, a bound of
 //! the protocol's own whose limit is 0, and timers that [`Protocol::fires`](crate::Protocol::fires) holds back.
+//!
+//! A protocol should implement `exceeded` rather than `within`, so that a reason can name the bound. Otherwise the reason lists
+//! all of the protocol's bounds, and if one of them is 0, all their cuts count as deliberate.
 
 use super::kind::{Cause, MESSAGE};
 use super::tally::TIMER_RULE;

@@ -6,6 +6,16 @@
 //!
 //! The properties are stated on the disk, by definitions that know nothing of lifecycles
 //! ([`quorate_assembly::invariants`]), and on the answers to senders.
+//!
+//! Some configurations exist for one mutant. `complete-without-a-root` needs spans that refer to each other, because otherwise
+//! the topmost span refers to a missing parent. `two-seals-of-a-trace-in-flight` needs the eviction of a trace during its seal.
+//!
+//! Two changes look like bugs but are safe, and so have no patches:
+//!
+//! - A trace is sealed although spans have arrived between its becoming due and its judgement. The trace was quiet when it
+//!   became due, and the new spans form the next revision.
+//! - A span enters its trace before it is in the log. Records become durable in order, so its revision is never durable
+//!   before the span, and the sender is acknowledged later.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]

@@ -6,6 +6,9 @@
 //!
 //! Causality is derived from the applications alone: a message depends on every message delivered to its application
 //! before the broadcast request. The implementation's clocks are not trusted.
+//!
+//! Members that follow the protocol never reach the limit on the messages that are held for one sender. So a test of the
+//! protocol's crate floods a member to check that limit.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]

@@ -8,6 +8,9 @@
 //! Some configurations are for what the protocol cannot do: plain two-phase commit blocks, and that is found as a
 //! state. The non-blocking mode decides in the same situation, which is a question of liveness
 //! ([`liveness`]).
+//!
+//! A resource can vote again on a transaction that it has undone, here and in the specification. Otherwise the mutants
+//! `a-vote-that-a-crash-took-is-not-refused` and `the-resource-hears-of-a-refusal-before-the-disk` would do no harm.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]

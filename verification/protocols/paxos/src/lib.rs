@@ -4,6 +4,10 @@
 //! script of proposals and reads at one node of its own, one operation at a time, and, within `retries`, resends
 //! unanswered requests to other nodes. Invocations and answers take no time, which is the strictest case for
 //! linearizability: a slower network only allows more orders.
+//!
+//! Two changes violate no safety property, and so have no patches. A proposer may count its own acceptance before it is
+//! durable, because every message about the decision waits for that record. And a preempted proposer that starts too low a
+//! round, or never retries, loses only liveness.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]

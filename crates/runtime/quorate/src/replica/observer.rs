@@ -168,7 +168,8 @@ pub struct ObserverStatus {
 /// Members never wait for it. It stops when its last clone is dropped. A group with a store has
 /// [observers of its own](crate::stored::StoredObserver).
 ///
-/// `docs/library/observers.md` has an example.
+/// At most 1 024 of its commands are in progress, and each uses one of the group's `Tuning::max_sessions`.
+/// `docs/library/groups.md` has an example.
 pub struct Observer<S: StateMachine>(Arc<Owner<S>>);
 
 impl<S: StateMachine> Clone for Observer<S> {

@@ -1,4 +1,16 @@
 //! The way of a command or a query from its caller to the protocol.
+//!
+//! A caller waits for as long as its member has a leader and keeps applying commands, and for five election timeouts without
+//! such progress. Beyond `max_waiting` requests, callers get `Busy`.
+//!
+//! Only the member that was asked evaluates a query, so a slow query does not delay the leader. A follower asks the leader for
+//! a read index, once for all queries that wait, and evaluates them when it has applied that index. A leader without version 4
+//! of the members' protocol, or with a user's own `Consensus`, needs a query to confirm a read. The follower then sends it one
+//! of the waiting queries, or writes an entry to the log if none fits into a message.
+//!
+//! A panic in a query is caught, because a query cannot change the state. `Replica::query` returns `QueryPanicked`. The leader's
+//! own `read` and `read_at` return `SubmitError::Busy`, because that enum cannot gain a variant. The model checker does not catch
+//! the panic, and reports it.
 
 pub(super) mod announce;
 pub(super) mod anywhere;

@@ -18,6 +18,22 @@
 //! | `rejection`, `salvage` | the ways out after a command that fails everywhere, and after a lost majority |
 //! | `replay` | names a command that ends the process |
 //! | `observer`, `observed` | an observer with a store, and the member's side of it |
+//!
+//! # Members that cannot make progress
+//!
+//! A member with a broken store still answers heartbeats, so the protocol would wait for it, or keep it as the leader. In these
+//! cases the member therefore ends its lease and drops all messages of the protocol. To the others it is down.
+//!
+//! | cause | until |
+//! |---|---|
+//! | An attempt to fetch an image has failed at every source, for example because of a full disk. | three election timeouts have passed |
+//! | A batch or a sync has run for `stall_timeout`. | the call returns |
+//! | Reads have delayed an import for `stall_timeout`. | the reads end |
+//! | The store is damaged or differs, and the log has been cut. | an image is imported |
+//!
+//! A resting group has no messages to drop, so the node's heartbeats name such groups, and their leaders stay awake. A member
+//! also notifies its leader when its store lags by more than half a second. It then gets the leadership only on request, or if
+//! a leader stops and has no other successor.
 
 mod ahead;
 mod catch_up;

@@ -27,6 +27,22 @@ use std::time::Duration;
 /// everything that it needs inside it. The simulation needs Linux on x86-64 with glibc; elsewhere `test` runs once in real
 /// time, and a notice says so.
 ///
+/// A seed is valid for one build: a further system call, even for a line in a log, can give another run. The terminal, the
+/// locale and Cargo's search path for libraries have no influence. A run's output is shown at its end. After a minute of real
+/// time, a notice names the file in which you can follow it.
+///
+/// - A connection belongs to a member if the start function has opened it, or a task or thread that it has started. The test's
+///   own connections are never cut.
+/// - The temporary directory is new for each seed, and is in memory if `/dev/shm` has 1 GiB. `ClusterOptions::parent_dir` must
+///   stay below it. Writes to standard output and error are not tracked, and modification times are real.
+/// - A change of a file becomes durable by itself after about a minute. A `crash` or a `stop` makes the names of files durable,
+///   but not their contents.
+/// - In fjall's directories `keyspaces/*/blobs`, syncing a new file also makes its name durable. fjall never syncs them, and
+///   relies on ext4, XFS and btrfs for that.
+/// - A loop that waits for another thread without sleeping or yielding fails after two minutes, with a backtrace if `gdb` is
+///   installed.
+/// - `lose_power` does not stop threads that the service has started. They keep running on the old copy of the directory.
+///
 /// # Panics
 ///
 /// At the first seed with which the test fails, waits for ever, or takes more than an hour of virtual time.
@@ -64,7 +80,8 @@ impl<T: Send + 'static> Cluster<T> {
         self.end(id, copy, Process::lose_power).await
     }
 
-    /// Makes each sync of a member take `delay` longer, until the member next goes down. [`Duration::ZERO`] ends that.
+    /// Makes each sync of a member take `delay` longer, until the member next goes down. [`Duration::ZERO`] ends that,
+    /// and with [`Duration::MAX`] the disk is stuck.
     pub fn slow_disk(&self, id: NodeId, delay: Duration) {
         if let Some(host) = self.simulated_host(id, "slow_disk") {
             host.slow_disk(delay);
@@ -72,6 +89,7 @@ impl<T: Send + 'static> Cluster<T> {
     }
 
     /// Adds `time` to the latency of all connections between `a` and `b`, in each direction. [`Duration::ZERO`] ends that.
+    /// Restarts and `heal_all` do not.
     pub fn delay(&self, a: NodeId, b: NodeId, time: Duration) {
         if let Some(host) = self.simulated_host(a, "delay") {
             host.delay(self.member(b).host, time);
@@ -80,6 +98,7 @@ impl<T: Send + 'static> Cluster<T> {
     }
 
     /// Moves a member's wall clock by `seconds`, backwards if the number is negative. Its monotonic clock is not affected.
+    /// The wall clock stays wrong after a restart.
     pub fn jump_clock(&self, id: NodeId, seconds: i64) {
         if let Some(host) = self.simulated_host(id, "jump_clock") {
             host.jump_wall_clock(seconds.saturating_mul(1000));

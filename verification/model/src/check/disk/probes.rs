@@ -2,6 +2,14 @@
 //!
 //! Properties, bounds and clients are closures, and a configuration has no hash, so two models cannot be compared. Their
 //! behaviour can: each run evaluates the model on these states, and must get the result that the checkpoint has.
+//!
+//! The run compares the steps and successors of these states and of a few fixed walks, and the values of the properties,
+//! premises and bounds in them. A change that affects 1 % of the states is missed with a probability of 3 in 100 000, but one
+//! that affects a single state of a million is almost always missed. A stored violation is not sampled; its steps are taken
+//! again.
+//!
+//! The executable's size and checksum, the scope, the bounds, the program's own arguments, the nodes, the network, the
+//! symmetric groups and the names and kinds of the properties are compared exactly.
 
 use super::Fingerprint;
 use super::queue::ActionIndex;

@@ -3,6 +3,9 @@
 //! A model may have several initial states, and several actions with one text. The explorer makes each step unique: the
 //! choice of an initial state is a step, and equal texts get a number. A counterexample's file has neither, so a walk
 //! follows every path that fits its steps.
+//!
+//! For an invariant, the explorer shows a path that ends in the violation. For a liveness property it shows the first path, which
+//! may not be the cycle; a search gives the exact one.
 
 use crate::counterexample::line;
 use crate::explore::fields;

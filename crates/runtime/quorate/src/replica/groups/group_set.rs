@@ -27,6 +27,12 @@ const NAME_BYTES_MAX: usize = 1024;
 /// is [restored](Node::restore) or joins later starts and removes groups by itself. `R` is whatever your start function
 /// returns: usually a [`Replica`].
 ///
+/// While a group's store has failed or its start function fails on the leader of the first replica, a change of the members
+/// fails with `GroupFailed` after five to ten seconds. Restart the group or hand over, and repeat the change.
+///
+/// Requests to the replica of a removed group fail with `Stopped`; on other members they may succeed for a moment. A message
+/// for an unknown or removed group is dropped and counted in `PeerStats::unknown_group`, with at most one warning a second.
+///
 /// ```
 /// use quorate::replica::GroupSet;
 /// use quorate::{GroupId, Index, Node, NodeId, NodeOptions, Replica, StateMachine, Tuning};

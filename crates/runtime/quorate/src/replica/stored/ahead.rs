@@ -4,6 +4,9 @@
 //! the log must reach the store's last command before the member serves anything, and the applier
 //! [compares](quorate_stored::Applier::contradiction) each skipped entry with the store's answers. Sessions and their indices can
 //! repeat too, so the notes also have the checksum of one recent command.
+//!
+//! If the other members have since applied equal commands at those indices, only a store's own checksum reveals the rollback.
+//! The model checks that no contradiction occurs without a rollback.
 
 use super::progress::Progress;
 use super::{Ordered, Store, StoredReplica};

@@ -108,6 +108,10 @@ const FIRST_HINT: &str = "`apply` must return a refusal as a response, write eac
 /// The test cannot cut the power, so it does not notice a [`Store::sync`] that leaves data in the operating system's cache,
 /// and it cannot stop a store between two transactions that should have been one.
 ///
+/// An export from two transactions is found only if a commit falls between them. The test makes between 32 and 512 commits
+/// for that, as many as fit into two seconds. If a read during a batch takes over a second, the test assumes that readers
+/// wait for batches, and no longer looks for partial ones.
+///
 /// # Errors
 ///
 /// The first violation, or the reason why the test would prove nothing.

@@ -5,6 +5,10 @@
 //!
 //! Two rules keep one fault from spreading. An imported store has no vote until another member than its source has confirmed
 //! it. And damage that a checksum finds stops a member only if another member has an intact store.
+//!
+//! The reason for the first rule is that an image has the faults of its source, so one wrong store and one new member would make
+//! a majority. The rounds are those of replicas in memory, but a store cannot be cloned and brought forward, and pausing it
+//! would delay requests.
 
 use super::{Damaged, Store, StoredReplica};
 use crate::checksums::{Checksums, Compared, Sums};

@@ -1,4 +1,6 @@
 //! Exporting an image for another member or an observer.
+//!
+//! A node exports one image at a time, unless one has taken `stall_timeout`. Images are whole; there are no incremental ones.
 
 use super::image::Image;
 use super::{Damaged, Store, StoreError, StoredReplica};

@@ -1,4 +1,7 @@
 //! The receiver of a transfer: it fetches an image from another member, and hands it to the store's thread.
+//!
+//! Chunks travel one at a time on the members' own connection, which also serves groups that are created later. If an export has
+//! not ended after `stall_timeout`, the receiver asks the next member too, and uses the image that is ready first.
 
 use super::Store;
 use super::compared::Lineage;

@@ -3,6 +3,10 @@
 //! A leader's refusal to take a snapshot while it sends one is not enough. It lapses for a moment at each check of the
 //! quorum, ends before the member has the entries after the marker, and does not bind the next leader. So the member asks
 //! all others for a lease, which only ever delays a cut.
+//!
+//! The lease lasts five election timeouts. The member renews it until it has imported the image and applied the entries after
+//! it, so one image is enough although the leader changes. The price is that commands wait once the leader's log has
+//! `log_bytes_max`. A follower cannot refuse commands, so it cuts its log at that length.
 
 use super::messages::{Channel, Question};
 use super::{Store, StoredReplica};

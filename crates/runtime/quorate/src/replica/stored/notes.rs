@@ -8,6 +8,10 @@
 //! | 2<sup>62</sup> + 1 | 0, and the indices of the [rejected](super::rejection) commands |
 //!
 //! Release 0.4 reads the last two as answers to a command 0, which no caller asks for.
+//!
+//! The notes name the cluster and the group, because a store's index means nothing in another log: the first commands would be
+//! skipped. Likewise the group's protocol is recorded as, for example, `raft-stored`, so that neither a peer nor another program
+//! takes a marker for a state.
 
 use super::ahead::Witness;
 use super::store::transact;

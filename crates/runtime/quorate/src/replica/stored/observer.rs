@@ -34,7 +34,14 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 ///
 /// The observer follows any member that [allows observers](super::StoredReplica::allow_observers), and members never wait for it. After
 /// a restart it continues with its store, and fetches an image only if the members' logs no longer reach back to it. It stops
-/// when its last clone is dropped. `docs/library/observers.md` has an example.
+/// when its last clone is dropped. `docs/library/groups.md` has an example.
+///
+/// - It also fetches an image if its store reports damage, or if the members have rejected a command.
+/// - It gets a command only after its source's own store has applied it.
+/// - It reads its source's log from the beginning at each start, and skips what it has.
+/// - It buffers `log_bytes` of commands during the transfer of an image, and needs another image if the members write more than
+///   that and their own `log_bytes` meanwhile.
+/// - If the store belongs to another cluster, the observer stops and leaves it unchanged.
 pub struct StoredObserver<S: Store>(Arc<Inner<S>>);
 
 impl<S: Store> Clone for StoredObserver<S> {

@@ -33,6 +33,9 @@ pub struct StoreOptions {
     /// [backup](super::StoredReplica::backup) of another group or cluster. Set it on all first members. Those with an
     /// empty store fetch the data, and the group does not start while two have different backups.
     /// Has no effect once the group has run. Default: false, so that a store is not used with another log by mistake.
+    ///
+    /// Until the group has started, a member may still get a backup or another one, but then waits for all first members
+    /// instead of a majority.
     pub from_backup: bool,
     /// The directory of a [backup](super::StoredReplica::backup) that a new group begins with. A first member whose store has no
     /// notes imports a copy of it. Implies `from_backup`, and likewise has no effect once the group has run.

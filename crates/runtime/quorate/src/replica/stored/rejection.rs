@@ -1,4 +1,8 @@
 //! Carries out the [rejection](quorate_stored::rejection) of a command that fails on every member.
+//!
+//! A member writes the index to the file `images-GROUP/rejecting` before it tries the command again, and deletes the file only
+//! after a success is durable. The file is its promise. It skips the command when all others have promised or one has skipped
+//! it, and records that in its notes.
 
 use super::Encoded;
 use super::messages::{Channel, Question, Received, Reply};

@@ -1,7 +1,8 @@
 //! Names a command that ends the process, and so leaves no fault.
 //!
 //! Such a command is in the log at the next start. While the store applies that part of the log, a file has the index of the
-//! current command. The file needs no sync, because it only has to outlast the process.
+//! current command. The file needs no sync, because it only has to outlast the process. A power failure or a full disk can
+//! lose it.
 
 use crate::node::GroupFile;
 use crate::{GroupId, Index, Node};

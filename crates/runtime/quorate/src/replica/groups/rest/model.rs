@@ -2,6 +2,9 @@
 //!
 //! Raft is reduced to the length of each log, and node 0 leads until it stops. Time does not pass: an action stands for each
 //! timeout. The properties concern the state in which the nodes *settle* if no further fault occurs.
+//!
+//! The faults are lost heartbeats, cut links, stuck stores, stopped replicas, crashes, restarts and writes. A run has one of
+//! them, or two in `.ci/release`. Once the nodes have settled, only a group that works may rest, and a healthy one must.
 
 use super::rule::{Facts, Rule};
 use super::table::{Mark, Table};
