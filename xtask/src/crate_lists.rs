@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::children;
 
-const PAGE: &str = "docs/library/crates.md";
+const PAGE: &str = "docs/library/embedding.md";
 const TABLE: &str = "[workspace.metadata.crates]";
 
 /// The key of each list, and the heading of its section in [`PAGE`].
@@ -93,7 +93,7 @@ fn list<'a>(manifest: &'a str, key: &str) -> Vec<&'a str> {
 /// The table rows that name a crate, in the section with this heading.
 fn rows<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
     let section = page
-        .split("\n## ")
+        .split("\n### ")
         .find(|section| section.starts_with(heading));
     let lines = section.unwrap_or_default().lines();
     lines.filter(|line| line.starts_with("| `")).collect()
@@ -106,7 +106,7 @@ mod tests {
     const MANIFEST: &str =
         "[workspace.metadata.crates]\nmain = [\"a\"]\nspecialised = []\ninternal = [\n\"b\",\n]\n";
     const MANUAL: &str =
-        "# Crates\n## Main crates\n| `a` | `crates/a` | use |\n## Internal crates\n";
+        "## Crates\n### Main crates\n| `a` | `crates/a` | use |\n### Internal crates\n";
 
     fn complaints(names: &[&str], manifest: &str, page: &str) -> String {
         let crates = names

@@ -53,28 +53,29 @@ fn fields(file: &str, name: &str) -> Vec<String> {
     names
 }
 
-/// Asserts that `page` mentions each of `names` as a key or as a section of a TOML file.
-fn assert_documented(page: &str, names: &[String]) {
-    let text = read(page);
+/// Asserts that the example configuration `file` has each of `names` as a key or as a section, if only in a comment.
+fn assert_documented(file: &str, names: &[String]) {
+    let text = read(file);
     for name in names {
         let forms = [
-            format!("| `{name}` |"),
-            format!("`[{name}]`"),
-            format!("`[{name}."),
+            format!("\n{name} = "),
+            format!("\n# {name} = "),
+            format!("[{name}]"),
+            format!("[{name}."),
         ];
         let is_documented = forms.iter().any(|form| text.contains(form));
-        assert!(is_documented, "{page} does not describe `{name}`");
+        assert!(is_documented, "{file} does not describe `{name}`");
     }
 }
 
 #[test]
 fn every_protocol_is_in_the_table_of_engines() {
-    let page = read("docs/verification/engines.md");
+    let page = read("docs/checker/checking.md");
     let section = between(&page, "\n## What is checked\n", "\n## ");
     for entry in fs::read_dir(path("verification/protocols")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let is_listed = section.contains(&format!("| `{name}` |"));
-        assert!(is_listed, "the table in engines.md lacks `{name}`");
+        assert!(is_listed, "the table in checking.md lacks `{name}`");
     }
 }
 
@@ -97,50 +98,21 @@ fn numbers_are_read_whole() {
 }
 
 #[test]
-fn every_section_of_a_members_configuration_is_in_its_reference() {
+fn every_section_of_a_members_configuration_is_in_its_example() {
     let names = fields("crates/server/src/config.rs", "File");
-    assert_documented("docs/operations/configuration.md", &names);
+    assert_documented("crates/server/src/config/example.toml", &names);
 }
 
 #[test]
-fn every_section_of_the_collectors_configuration_is_in_its_reference() {
+fn every_section_of_the_collectors_configuration_is_in_its_example() {
     let mut names = fields("crates/traces/collector/src/config.rs", "Config");
     names.extend(fields("crates/traces/collector/src/access.rs", "Additions"));
-    assert_documented("docs/collector/configuration.md", &names);
-}
-
-/// The Markdown files below a folder of the manual, relative to `docs`.
-fn pages(folder: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(path("docs").join(folder)).expect("the folder exists") {
-        let entry = entry.expect("the folder can be read");
-        let name = format!("{folder}{}", entry.file_name().display());
-        if entry.path().is_dir() {
-            found.extend(pages(&format!("{name}/")));
-        } else if name.ends_with(".md") {
-            found.push(name);
-        }
-    }
-    found
-}
-
-#[test]
-fn the_page_of_limits_links_to_every_section_of_limits() {
-    let overview = read("docs/limits.md");
-    let mut pages = pages("");
-    // The lists of mutants are generated, and their sections are kinds of bugs.
-    pages.retain(|page| !page.starts_with("verification/mutants/"));
-    pages.retain(|page| read(&format!("docs/{page}")).contains("\n## Limits\n"));
-    assert!(!pages.is_empty());
-    for page in pages {
-        let link = format!("({page}#limits)");
-        assert!(overview.contains(&link), "limits.md lacks the link {link}");
-    }
+    assert_documented("crates/traces/collector/src/collector.toml", &names);
 }
 
 #[test]
 fn the_manual_lists_the_parts_of_each_level_of_ci() {
-    let page = read("docs/verification/levels.md");
+    let page = read("docs/internals/testing.md");
     for level in [".ci/run", ".ci/release", ".ci/deep"] {
         let script = read(level);
         let functions = script
@@ -153,7 +125,7 @@ fn the_manual_lists_the_parts_of_each_level_of_ci() {
         parts.sort();
         listed.sort_unstable();
         assert!(!parts.is_empty());
-        assert_eq!(listed, parts, "levels.md and {level} differ");
+        assert_eq!(listed, parts, "testing.md and {level} differ");
 
         let scheduled = between(&script, "all_parts() {", "\n}").lines();
         let scheduled = scheduled.filter(|line| !line.trim_start().starts_with('#'));

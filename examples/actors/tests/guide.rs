@@ -74,7 +74,9 @@ fn three_processes_keep_an_acknowledged_number_when_all_are_killed() {
 
 #[test]
 fn the_guide_quotes_this_example() {
-    let guide = include_str!("../../../docs/verification/stateright.md");
+    let guide = include_str!("../../../docs/checker/stateright.md");
+    // The section before this one quotes another example.
+    let (_, guide) = guide.split_once("\n## Check an `ActorModel`\n").unwrap();
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let source = words(concat!(
         include_str!("../src/lib.rs"),

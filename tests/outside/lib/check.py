@@ -12,7 +12,7 @@ import documents
 import workspace
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDES = ROOT / "docs/library"
+MANUAL = ROOT / "docs"
 
 
 class Crates:
@@ -81,14 +81,14 @@ def main(binary, reuse):
         # That test had all engines.
         crates.cargo("my-protocol", "run", "--", "check", "--list")
 
-        for page in ("embedding.md", "embedding-operations.md", "embedding-kv.md"):
-            documents.write_files(GUIDES / page, directory / "inventory")
+        documents.write_files(MANUAL / "library/embedding.md", directory / "inventory")
+        documents.write_files(MANUAL / "library/server.md", directory / "inventory", "Without the server")
         documents.declare_modules(directory / "inventory")
         crates.add("inventory")
         crates.cargo("inventory", "test")
         crates.cargo("inventory", "build")
 
-        documents.write_files(GUIDES / "tutorial.md", directory / "primary-backup")
+        documents.write_files(MANUAL / "checker/tutorial.md", directory / "primary-backup")
         crates.add("primary-backup")
         found = crates.cargo("primary-backup", "run", "--", "check", status=1, stdout=subprocess.PIPE)
         if "violated: a later primary has every acknowledged write" not in found:

@@ -3,28 +3,25 @@
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # The paragraph before a block ends with the file's name and a colon: "`src/lib.rs`:".
-NAMED = re.compile(r"`(Cargo\.toml|(?:src|tests|crates)/[\w/-]+\.rs)`[^`]*:\n\n\Z")
+NAMED = re.compile(r"`(Cargo\.toml|(?:src|tests)/[\w/-]+\.rs)`[^`]*:\n\n\Z")
 
 
-def write_files(document, directory):
+def write_files(document: Path, directory: Path, heading: str | None = None) -> None:
     """Writes the files that `document` quotes, and rejects code without a file name, because nothing would compile it.
 
-    A file below `crates/` is compiled by the workspace, so it is only compared with its quotation.
+    With `heading`, the page is read from that section on.
     """
     text = document.read_text()
-    for block in BLOCK.finditer(text):
+    start = text.index(f"\n## {heading}\n") if heading else 0
+    for block in BLOCK.finditer(text, start):
         language, content = block.groups()
         named = NAMED.search(text, 0, block.start())
         line = text.count("\n", 0, block.start()) + 1
         if not named:
             if language in ("rust", "toml"):
                 raise SystemExit(f"{document}:{line}: no file is named for this code")
-        elif named[1].startswith("crates/"):
-            if (ROOT / named[1]).read_text() != content:
-                raise SystemExit(f"{document}:{line}: this code differs from {named[1]}")
         else:
             file = directory / named[1]
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -32,7 +29,7 @@ def write_files(document, directory):
 
 
 def declare_modules(directory):
-    """Declares the crate's other source files in `src/lib.rs`, as the embedding guide tells its reader to."""
+    """Declares the crate's other source files in `src/lib.rs`, as the guide to the server tells its reader to."""
     sources = directory / "src"
     modules = sorted(file.stem for file in sources.glob("*.rs") if file.stem not in ("lib", "main"))
     with (sources / "lib.rs").open("a") as library:

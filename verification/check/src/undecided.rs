@@ -5,7 +5,7 @@ use crate::table::bounds;
 use crate::{Engine, Evidence, Finding, Run};
 use quorate_model::{CHECKPOINT, Stop, Verdict};
 
-const TUTORIAL: &str = "\"When a search does not end\" in Quorate's docs/library/tutorial.md";
+const ADVICE: &str = "\"When a search does not end\" in Quorate's docs/checker/larger-searches.md";
 
 /// Lines of one reason that are printed; a bound that removes one message also removes the answers to it.
 const REASON_LINES_MAX: usize = 4;
@@ -63,7 +63,7 @@ pub fn undecided(runs: &[Run]) -> String {
     }
     if is_stalled {
         text += "Either the protocol is stuck after these steps, or the bound ends a run that would reach the goal. Keep the bounded\n\
-                 number from growing in the model, or see \"Liveness and bounds\" in Quorate's docs/verification/passed.md.\n";
+                 number from growing in the model, or see \"Liveness and bounds\" in Quorate's docs/checker/verdicts.md.\n";
     }
     if is_vacuous {
         text += "Such a search cannot find a violation that needs the missing steps. Widen the bound (--bound NAME=LIMIT), or declare\n\
@@ -121,6 +121,6 @@ fn advice() -> String {
 A search in memory cannot be resumed. Only the safety search of a protocol's own model can keep its states on disk and
 continue later (--checkpoint DIR). Run it again with a higher limit (--timeout, --max-memory; in a test QUORATE_CHECK_TIMEOUT or `check_in_test_within`),
 or make the model smaller: fewer clients and crashes (--bound NAME=LIMIT), a `bound` on every counter, `symmetric` nodes, `forget`
-for old answers, and timers armed only while they are needed, since they fire at any moment.{release} More: {TUTORIAL}\n"
+for old answers, and timers armed only while they are needed, since they fire at any moment.{release} More: {ADVICE}\n"
     )
 }

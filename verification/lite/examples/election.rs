@@ -1,4 +1,4 @@
-//! The example of `docs/verification/proving.md`: an election with at most one leader in a term, for any number of nodes,
+//! The example of `docs/checker/proving.md`: an election with at most one leader in a term, for any number of nodes,
 //! and a machine that is linked to these rules.
 //!
 //! ```sh
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_tutorial_shows_this_program() {
-        let page = std::fs::read_to_string("../../docs/verification/proving.md");
+        let page = std::fs::read_to_string("../../docs/checker/proving.md");
         let page = page.expect("the tutorial exists");
         let blocks = page.split("```rust\n").skip(1);
         let blocks = blocks.filter_map(|block| block.split("```").next());

@@ -104,7 +104,7 @@ fn the_guide_shows_this_example_and_its_counterexample() {
     let run = |yields| checks("selfish", Peterson { yields }).run_all(&Settings::default());
     assert!(passed(&run(true)), "{}", Table(&run(true)));
 
-    let guide = include_str!("../../../docs/verification/models.md");
+    let guide = include_str!("../../../docs/checker/stateright.md");
     let words = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     let output = quorate_check::Summary(&run(false)).to_string();
     for (fence, source) in [

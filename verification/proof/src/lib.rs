@@ -12,7 +12,45 @@
 //! [`Rules::validate`] refuses rules whose guards read the state of other nodes, and rules outside the decidable
 //! fragment "stratified EPR" (Padon, Losa, Sagiv and Shoham, "Paxos Made EPR", 2017).
 //!
-//! The manual has a tutorial, `docs/verification/proving.md`.
+//! The manual has a tutorial, `docs/checker/proving.md`.
+//!
+//! # Verdicts
+//!
+//! The proof is an induction. Each *obligation* gets a z3 process of its own, and passes only if z3 answers `unsat` and
+//! exits normally. After `unknown`, z3 gets up to four more attempts with other options and random seeds.
+//!
+//! | verdict | meaning |
+//! |---|---|
+//! | proved | All obligations of all invariants have passed, and the proof is not vacuous. |
+//! | failed | The report has a smallest state and the step that breaks the invariant. The state need not be reachable. |
+//! | undecided | z3 answered `unknown`, crashed or reached a limit; a signal arrived; no run within the limit on rounds reaches an action or a premise; or the claim depends on one that is not proved. |
+//!
+//! # No vacuous proofs
+//!
+//! | a proof could pass because | check |
+//! |---|---|
+//! | the axioms contradict each other, or allow only one node | They must allow two values of every sort at once, seven nodes, seven values of each ordered sort, and two quorums of `Rules::quorums` with different members. Fewer than seven pass only if each has a constant, and the verdict then states a limit on nodes. |
+//! | an action never happens | A run from the start must take every action. |
+//! | a property cannot fail | It must be false in some state that uses only the relations that actions insert. |
+//! | a premise is never true | A run must reach the premise of each `implies` in a property, and `a` and `b` of `!(a & b)` if they are facts. |
+//! | a guard knows what no node can know | A guard may read only its own node's state, and messages that were sent. |
+//! | the invariants say too little | The proof must fail without each guard. A guard that is marked as not needed is left out of the proof. |
+//!
+//! A property counts as proved only if the first four checks pass. They accept rules that are narrower than intended,
+//! such as an axiom that lets one node own all ballots, or a guard with `&` in place of `implies`. A guard that seems not
+//! to be needed is often the only sign of that; a link to the code finds it if its model is large enough. No check finds
+//! a property that is weaker than intended. A guard counts as needed if any invariant needs it, even one that no property
+//! uses.
+//!
+//! **Runs.** In one *round*, every node may take every action once. The search begins with one round and three values of
+//! each sort, and by default grows to 8 rounds with four nodes and six other values. If the axioms allow it, a run has at
+//! least three nodes, and every quorum of `Rules::quorums` or `Rules::intersect` has at least two members. An action that
+//! needs a quorum of a single node is therefore undecided; declare such quorums by `Rules::quorum_kind` and an axiom.
+//!
+//! **Nodes.** The first parameter of an action is the node that takes it. If a term could take actions, "no node has won
+//! this term" would be a legal guard. So once the rules use `Rules::nodes`, only the sorts that it declares and the
+//! members of quorums may act. Without it, `prove` refuses actions of quorums and logs, of sorts with names such as
+//! `Term` or `Ballot`, and of any sort while the sort `Node` or the members of quorums take no action.
 
 #![warn(missing_docs)]
 

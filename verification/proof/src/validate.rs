@@ -68,7 +68,7 @@ pub enum RulesError {
     #[error(
         "the proof may be undecidable, because these functions and quantifiers form a cycle of sorts: {}. Remove one \
          of them: store the value that \"there is\" as a further argument of a relation, or record the whole condition \
-         with `Rules::history` (see \"A cycle of sorts\" in docs/verification/proving.md)",
+         with `Rules::history` (see \"A cycle of sorts\" in docs/checker/proving.md)",
         .0.join("; ")
     )]
     Cycle(Vec<String>),

@@ -1,7 +1,7 @@
 //! A protocol of your own: one deterministic step function, which is model-checked and then runs unchanged.
 //!
 //! Implement [`Machine`]. The module `checking` explores every order of its messages, timers, syncs and crashes, and
-//! [`Node::run`](crate::Node::run) runs the same machine in a real cluster. `docs/library/tutorial.md` builds one in an hour.
+//! [`Node::run`](crate::Node::run) runs the same machine in a real cluster. `docs/checker/tutorial.md` builds one in an hour.
 //! The crates below are the parts that a node consists of.
 
 pub use crate::pending::{Entered, Pending, Rejected};

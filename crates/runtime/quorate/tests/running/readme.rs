@@ -1,5 +1,5 @@
-//! The embedding guide and the tutorial in `docs/library` quote whole files of the examples. `tests/outside/check` builds
-//! and runs crates from the quoted files.
+//! The embedding guide and the tutorial quote whole files of the examples. `tests/outside/check` builds and runs crates
+//! from the quoted files.
 
 use std::path::Path;
 
@@ -29,8 +29,6 @@ fn embedding_guide_quotes_the_current_examples() {
     ] {
         assert_quoted(page, "rust", &read(file));
     }
-    let store = read("crates/services/kv/examples/embedded.rs");
-    assert_quoted("docs/library/embedding-kv.md", "rust", &store);
 }
 
 #[test]
@@ -41,7 +39,7 @@ fn server_guide_quotes_the_current_example() {
 
 #[test]
 fn tutorial_quotes_the_current_example() {
-    let page = "docs/library/tutorial.md";
+    let page = "docs/checker/tutorial.md";
     let example = "crates/runtime/quorate/examples/primary_backup";
     for file in ["register.rs", "model.rs"] {
         assert_quoted(page, "rust", &read(&format!("{example}/{file}")));

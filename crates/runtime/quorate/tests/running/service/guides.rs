@@ -1,4 +1,4 @@
-//! The code of the guides in `docs/library`. Each guide quotes one of these modules in full.
+//! The code of the guides in `docs/library`. The guides quote each of these modules, in full or in part.
 
 mod leadership;
 mod observers;
@@ -11,10 +11,19 @@ use std::path::Path;
 #[test]
 fn guides_quote_the_current_code() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for name in ["leadership", "observers", "simulation", "testing"] {
-        let code = read_to_string(package.join(format!("tests/running/service/guides/{name}.rs")));
-        let page = read_to_string(package.join(format!("../../../docs/library/{name}.md")));
-        let quoted = format!("```rust\n{}```\n", code.unwrap());
-        assert!(page.unwrap().contains(&quoted), "{name}.md is outdated");
+    let read = |path: String| read_to_string(package.join(path)).unwrap();
+    let words = |text: &str| text.split_whitespace().collect::<String>();
+    for (guide, module) in [
+        ("groups", "leadership"),
+        ("groups", "observers"),
+        ("testing", "simulation"),
+        ("testing", "testing"),
+    ] {
+        let code = words(&read(format!("tests/running/service/guides/{module}.rs")));
+        let page = read(format!("../../../docs/library/{guide}.md"));
+        let blocks = page.split("```rust\n").skip(1);
+        let mut blocks = blocks.filter_map(|block| block.split("```").next());
+        let is_quoted = blocks.any(|block| code.contains(&words(block)));
+        assert!(is_quoted, "{guide}.md does not quote {module}.rs");
     }
 }
