@@ -16,6 +16,11 @@
 //! what it has not is delivered again. That is: **at least once, always in the same order, and exactly once for an
 //! application that remembers the last position it has seen.**
 //!
+//! **Guarantees.** A member delivers every message, including its own, after all messages that the sender had delivered
+//! before it. Members may deliver concurrent messages in different orders. An application that never consumes its
+//! messages fills its node, and eventually stops the group. A message that is only [`Output::Accepted`] may be lost with
+//! its sender's disk. A message that is [`Output::Stable`] is on every disk.
+//!
 //! **Repair** (`repair.rs`). A member that delivers a message keeps it on disk until every member has it, and supplies
 //! it to members that lack it. So a message that one member delivered reaches all that are up or recover, even if its
 //! sender never does. Every message between members reports what its sender has received (a matrix clock: Wuu and

@@ -45,7 +45,7 @@ pub enum Refusal {
 /// An output to the application.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Output<P> {
-    /// The messages are durable here and will reach every member.
+    /// The messages are durable here. They reach every member, unless this disk is lost before another member has them.
     Accepted {
         /// The caller's id.
         id: u64,

@@ -5,6 +5,16 @@
 //! the outline confirms it. Otherwise the member delivers its messages again at new positions, as after a lost disk.
 //!
 //! A sender's numbers have no gaps, so the member cannot continue if one of its own messages has no copy.
+//!
+//! | damage | result |
+//! |---|---|
+//! | one gap before the outline, with messages of at most one sender | The member keeps all positions. Only a member with a copy of those messages has to answer. |
+//! | any other gap | The member may also repeat consumed messages. All members have to answer, unless the outline shows which messages the member had. |
+//! | a message without any intact copy | The repair names the sender and the numbers, and the member does not start. |
+//! | the same, but the message is stable and some member has consumed it | The member continues after it, and skips the earlier messages of that sender. |
+//!
+//! A gap after the outline can hide the member's own last messages. If they had reached no other member, nothing shows that
+//! they existed. They are lost, and their numbers are used again, as after a lost disk.
 
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,12 @@
 //!
 //! A lease cannot stop a client that has been paused from acting when it wakes up. So a resource refuses the token of an earlier
 //! holder: [`Claims::is_held`] where the resource is in the same log, [`Fence`] anywhere else.
+//!
+//! Every request may arrive twice, and may arrive late. Two rules make that harmless: the number of a released claim cannot
+//! be used again, and a party that arrives at a barrier names the last round that it has passed.
+//!
+//! The models run these rules on the Raft machine, in a loop of their own. The production clients, the server's loop and the
+//! saga worker are covered by tests over real processes, and not by the model checker.
 
 mod barrier;
 mod compat;

@@ -9,6 +9,12 @@
 //! records the deadlines of leases that have not been renewed in its epoch, on a clock that the log carries from leader
 //! to leader ([`Extension::Checkpoint`]). That clock omits the time between a leader's last checkpoint and the next
 //! epoch, so it never runs ahead. A recorded deadline is removed from the log before a renewal is confirmed.
+//!
+//! A lease therefore expires late rather than early. Time without a leader does not count, and neither does a leadership of
+//! less than half a second. Only the first renewal of a recorded lease under each leader writes to the log.
+//!
+//! An expiry names the leader epoch in which it was decided. One from an earlier epoch is ignored, because the new leader
+//! may have renewed the lease. For the same reason, a leader confirms no keep-alive until its epoch is in the log.
 
 use crate::{Claims, Extension, LeaseId};
 use std::collections::btree_map::Entry;

@@ -2,6 +2,9 @@
 //!
 //! A restored replica copies the disks of its peers before it starts. Any other replica that may lack data, such as a new
 //! member, receives it by anti-entropy, and [`Gossip::has_caught_up`] decides when it has enough.
+//!
+//! A member catches up after each start, and whenever its log defines an AP space. It serves a space only after it has caught
+//! up once since that definition, and records this in the file `key-spaces`.
 
 use crate::{Config, Gossip, Part, Record, Snapshot, Token};
 use quorate_machine::{NodeId, majority};

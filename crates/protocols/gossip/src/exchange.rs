@@ -2,6 +2,16 @@
 //!
 //! The receiver drives a transfer, one part at a time. Nothing is retransmitted by a timer: after a loss, the next
 //! digest starts another pull, which resumes after the last part that arrived.
+//!
+//! | message | contents | sent |
+//! |---|---|---|
+//! | `Digest` | the sender's vector | in each round to some members, in rotation; in answer to an older digest; when a suspected member returns |
+//! | `Pull` | the vector, and the position in an incomplete delta | to one peer at a time that has unknown writes |
+//! | `Part` | versions whose dots the receiver lacks | in answer to a pull; after local writes, to all reachable members |
+//! | `Ack` | the vector | after a complete delta |
+//!
+//! A merge keeps a local version unless the sender has seen it and no longer has it. It adds a version of the sender unless
+//! the receiver has seen it.
 
 use crate::{Config, Delta, Dot, Gossip, Message, Part, Record, Timer, Token};
 use quorate_machine::{Effects, NodeId};

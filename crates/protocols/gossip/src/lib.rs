@@ -13,6 +13,10 @@
 //! versions whose dots it lacks. New writes are also pushed at once. A delta takes effect atomically, even if it
 //! arrives in many parts, so a replica that has a write also has every write that happened before it.
 //!
+//! The vector says exactly which writes a replica lacks, so there is no Merkle tree, and no hashes can collide or cancel.
+//! Traffic is in proportion to the difference, and a value that was overwritten is not sent. The failure detector only
+//! chooses partners: a wrong suspicion delays replication, and cannot prevent it.
+//!
 //! # Sessions
 //!
 //! Every answer has a [`Token`], and a request can wait until the replica covers one. With the tokens of its writes, a
@@ -42,6 +46,15 @@
 //! assert_eq!(policy.resolve(entry), ["blue"]);
 //! # Ok::<(), quorate_gossip::NotAnObject>(())
 //! ```
+//!
+//! # Limits
+//!
+//! - A vector has an entry for each disk that has ever accepted a write, and entries are never removed.
+//! - Data is in memory. A delta is held aside until it is complete, so a transfer of the whole state can double the memory.
+//! - A removed member's concurrent put can survive a later delete, if it arrives after the tombstone was purged.
+//! - A replica that starts on an old copy of its disk can reuse dots until the first message from a peer that has its later
+//!   writes. Replicas then disagree about the keys of those writes, which their checksums show.
+//! - Convergence after a lost disk is simulated and tested, but not searched: the liveness engine loses no disks.
 
 #![warn(missing_docs)]
 

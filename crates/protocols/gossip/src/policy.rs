@@ -1,4 +1,8 @@
 //! Conflict policies, which turn the siblings of a key into what a client reads.
+//!
+//! A policy is applied when a key is read, so replicas with equal siblings converge under every policy. Timestamps are
+//! hybrid. A write is always stamped later than the siblings of its key, so it wins even if the clock went back. When fields
+//! are merged and their timestamps are equal, the greater value wins, and a removal loses.
 
 use crate::{Content, DeleteScope, Entry, Fields, NotAnObject, Object, Operation};
 use bytes::Bytes;

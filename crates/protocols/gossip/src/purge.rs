@@ -1,5 +1,12 @@
 //! The removal of tombstones that all members have.
 //!
+//! A replica purges a tombstone when every member has reported a vector that covers it, and the replica has all writes in
+//! those reports. The second condition ensures that no concurrent put is still on its way. A member that is down therefore
+//! holds tombstones back until it returns or is removed.
+//!
+//! A replica remembers a vector that covers its purged tombstones. A peer below that vector receives the whole state. That
+//! peer drops the keys that are missing there, and keeps its own writes that the sender has not seen.
+//!
 //! A tombstone that beats a concurrent value cannot simply be removed, because that value would return. The replica
 //! writes a new tombstone that replaces both, and purges that one later.
 

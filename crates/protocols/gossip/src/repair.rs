@@ -5,6 +5,20 @@
 //! each actor's first unknown dot, so it never claims a write that the replica lacks. Versions beyond that hole are written
 //! again under new dots, with their old timestamps. The replica continues as a new actor, because tokens may have dots
 //! that only the lost records had.
+//!
+//! The repair never waits for absent members. While one is absent, the replica writes again only its own versions that may
+//! not have reached all members, and pulls the rest later.
+//!
+//! # Limits
+//!
+//! - A write without an intact copy is lost, and a token that covers it is never satisfied. If the write had replaced a
+//!   value, the key has either that value or none.
+//! - If a lost record hides whether a write replaced a version, both stay as siblings. A version that is written again can
+//!   also become a sibling of its original, or of a later write or delete on an absent member. Timestamps resolve these for
+//!   last-writer-wins.
+//! - A replica can keep an old value that an absent member has removed. This needs a damaged compaction, and that no
+//!   answering member has an intact record of the removal. The checksums show the difference, and the next write of the key
+//!   ends it.
 
 use crate::dots::Dots;
 use crate::{Actor, Config, Delta, Dot, Item, Record, Snapshot, Store, Token, Version, compact};

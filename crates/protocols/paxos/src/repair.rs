@@ -6,6 +6,13 @@
 //!
 //! Lost promises need no such proof once all members have answered. A proposer with an intact log has its ballot there, and
 //! a proposer with a damaged log has stopped, which ends its attempts.
+//!
+//! If a node's digest shows that its gaps held only keys that are known to be decided, the repair needs no absent member. If
+//! all have answered and the proof fails, the node does not start, and the repair names the undecided keys that it knows of.
+//!
+//! A digest proves nothing about a gap that follows it, and logs of release 0.4 or earlier have none. It also does not match
+//! if the member has lost a value that only it had accepted. The check considers 144 keys that the member lacks, or 144 runs
+//! of them that are consecutive in another member's log.
 
 use crate::digest::{self, Digest, Vector};
 use crate::{Config, Durable, Instance, Paxos, Record, restore};

@@ -13,6 +13,14 @@
 //! - A member that has restarted does not know what it has promised: it keeps its vote for a whole promise ([`Promise::Forgotten`]).
 //! - A leader that hands over releases its followers from their promises, and so does not rely on them any more,
 //!   whether or not it goes on to lead.
+//!
+//! A replica uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by a quarter. The model represents
+//! these durations only by the order in which the timers fire, and the simulator uses clocks that drift.
+//!
+//! The driver reads its clock after it has taken the events of a turn. So a read is never answered under a lease that had
+//! expired when the read arrived, however long the process was paused. On Linux, the time of a suspended computer counts too.
+//! A virtual machine that is paused together with its clocks cannot detect the pause, and may give one stale answer. That is
+//! why leases are off by default. The leases of clients that hold locks are a separate mechanism, in `quorate-claims`.
 
 use crate::{Config, Durable, Leader, Members, Message, Raft, Role, StateMachine, Term, Timer};
 use quorate_machine::{Effects, NodeId};

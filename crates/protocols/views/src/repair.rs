@@ -1,4 +1,7 @@
 //! Recovery of a node whose log has gaps: the view comes from all logs, and the protocol repairs its own records.
+//!
+//! The node needs all members, unless its outline shows that no record of a view is lost. Members that have not entered the
+//! latest view count as damaged, unless an intact member has entered it.
 
 use crate::compact::view_records;
 use crate::{Config, Durable, Record, View, Views};

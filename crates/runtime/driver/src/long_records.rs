@@ -1,4 +1,11 @@
 //! Records that are too long for the log are split by their encoded length, which a machine does not know.
+//!
+//! A record holds at most 16 MiB, and a message 8 MiB. Raft, Multi-Paxos and ZAB batch entries by `StateMachine::size_bytes`.
+//! If a command owns memory and that function has its default, they count the bytes that the command feeds to a hasher. Both
+//! are only estimates. The pieces of a record become durable together, and a replay splits in the same way.
+//!
+//! The records of one step are one batch of at most 65 MiB. A snapshot rewrites the entries that follow it, so it does not
+//! begin while they have more than 32 MiB.
 
 use crate::edge::DrivenMachine;
 use bytes::{Bytes, BytesMut};

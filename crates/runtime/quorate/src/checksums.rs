@@ -11,6 +11,20 @@
 //!
 //! Each member judges the checksums that it receives by itself. Nothing is written to a log, and a round that loses a
 //! message only compares fewer members. Releases before 0.4 drop these messages.
+//!
+//! | data | what is compared |
+//! |---|---|
+//! | a replicated state | A CRC-32 of the state and the sessions, at the leader's commit index. `apply` runs twice for a few commands. |
+//! | AP key spaces | 1 024 buckets of keys, at the version vector of the store's leader. A bucket that a later write has touched is left out, so one with a busy key is rarely compared. |
+//! | registers | 256 buckets of decided keys. A member need not know every decision, so it compares the values of a bucket only if it knows the same keys as the leader. Promises and undecided values are not compared. |
+//! | the feed | A range of each sender's messages: all of them, or the newer half once old ones are discarded. Only a member that keeps a whole range compares it. |
+//!
+//! Registers and the feed are compared only while they have contents. Findings are not durable: after a restart, the next round
+//! makes them again, or the member learns from a peer that it is in the minority.
+//!
+//! Only the clone runs on the protocol's task. Its time counts ten times towards the pause between rounds, so a state machine
+//! with a slow clone is compared less often. `QUORATE_LOG=quorate::checksums=debug,quorate::replica::compared=debug` logs the
+//! times of each round and each clone. To measure their share of the CPU, add them up while `quorate bench kv` runs.
 
 mod findings;
 

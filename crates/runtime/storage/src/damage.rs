@@ -1,4 +1,7 @@
 //! Damage in an open log: groups that wait for their repair, scrubbing, and reading around unreadable batches.
+//!
+//! The scrubber drops the files from the kernel's cache, and reads every batch that is not released. Damage elsewhere costs
+//! nothing, and the next start removes it. If the engine cannot read a round, the log searches the files for its frames.
 
 use crate::log::Shared;
 use crate::salvage::{DAMAGED, OLD_SEGMENTS, Remainder, UNKNOWN};

@@ -46,7 +46,7 @@
 //!
 //! # Implementation
 //!
-//! The files are written by `raft-engine`, chosen by measurement; `docs/design/storage.md` has the reasons. This
+//! The files are written by `raft-engine`, chosen by measurement; `docs/internals/storage.md` has the reasons. This
 //! crate adds what it lacks: detection of damage that its recovery would cut away, a sync failure that
 //! is an error and not a panic, a synced directory, a lock that names its holder, and batches that are
 //! read back as slices of one buffer.

@@ -4,6 +4,8 @@
 //! numbers. A group with a gap gets a [file of pieces](crate::pieces) instead, and cannot be replayed until it is
 //! [repaired](crate::damage).
 //!
+//! If the new log is damaged too, a start salvages it again, and fails after three attempts.
+//!
 //! ```text
 //! DIR/salvage.new/        the new log and the files of pieces, while they are written
 //! DIR/segments.new/       the new log's files, once they are complete

@@ -6,6 +6,33 @@
 //! the key-value store.
 //!
 //! Each service is saved in a consistent state, one after the other. No order is defined between services.
+//!
+//! # Saving
+//!
+//! `save` first collects the AP writes of all members. If it cannot reach one, it warns that this member's latest writes may be
+//! missing, and the file records that. The file also records the number of keys that were left out for their leases.
+//!
+//! A symbolic link stays, and the file that it leads to is replaced. A named pipe, a device or standard output is written
+//! directly, so after a failure its reader has a truncated backup, which is refused later. A terminal is refused. A file of
+//! the store alone does not replace a backup of all services.
+//!
+//! # Restoring
+//!
+//! A restore reads its backup several times, so it needs a regular file. It writes nothing if the cluster has data that
+//! differs from the file, unless it is asked to replace that:
+//!
+//! | data | a restore that replaces |
+//! |---|---|
+//! | keys | deletes or overwrites them, including those with a time to live or a lease, which no file has |
+//! | registers and the feed | leaves those that differ as they are, and names them |
+//! | a key space that differs, or an AP space while a member cannot be reached | removes the space first, an AP space with its keys |
+//! | a program's state machine | overwrites it, or names and skips it if the members do not run it |
+//!
+//! A state machine that is not in the file stays as it is. An ordered space that the cluster cannot have, such as one whose
+//! quorum exceeds its members, is named and not defined, but its keys are restored.
+//!
+//! The feed's messages keep their authors, bodies and order. They are published again, so they get new senders and sequence
+//! numbers. Messages that only an absent member has are added to the feed when that member returns.
 
 mod file;
 mod keys;

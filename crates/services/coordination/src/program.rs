@@ -5,6 +5,27 @@
 //!
 //! The program is stopped when the session is lost. A process that is killed or stopped cannot do that, so each program
 //! has a watchdog process: see [`init`].
+//!
+//! On Linux, a descendant's group is found only if its parent process still runs when the program is stopped.
+//!
+//! # Signals
+//!
+//! | event | effect on the program |
+//! |---|---|
+//! | SIGINT, SIGTERM or SIGQUIT | All its processes get the signal. |
+//! | SIGHUP | With a terminal, all its processes get the signal. Otherwise only the first one does, so a server can reload. |
+//! | SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU or SIGIO | Its first process gets the signal. |
+//! | Its first process dies of a signal, or exits after a request to end | The others get SIGTERM, and SIGKILL 10 seconds later. |
+//! | The lease is lost | All get SIGTERM, and SIGKILL at most a tenth of the time to live later. That is before the cluster releases the lock. |
+//! | The supervisor dies | The watchdog sends SIGTERM, and SIGKILL 10 seconds later or before the lease expires, whichever is first. |
+//! | The supervisor is stopped until its lease runs out | The watchdog sends SIGKILL before the lease expires. |
+//!
+//! `quorate saga` passes no signals on. Each signal in the first three rows ends it: its programs get SIGTERM, and SIGKILL 10
+//! seconds later.
+//!
+//! On Linux, a signal that is ignored at the start stays ignored, also in the program. `nohup` and the background jobs of a
+//! shell script rely on this. The same holds for `quorate node`, `collector`, `demo` and `cluster local`, except that SIGHUP
+//! always makes a server reload.
 
 mod groups;
 mod terminal;

@@ -1,6 +1,16 @@
 //! The clients that sessions and leases belong to, in a cluster with access rules.
 //!
 //! Their ids are easy to guess, so the owners are a part of the replicated [`Map`]: every leader knows them.
+//!
+//! That costs one more log entry for each session. Three cases have no stored owner:
+//!
+//! - A session is older than the rules or the upgrade, or is not among its client's latest 65 536. A member that has not
+//!   checked it before answers `NOT_FOUND`, as for an expired session, and the client opens a new one.
+//! - A lease is older than the rules or the upgrade. At each leader, it goes to the first client that uses it and may write
+//!   all its keys, locks and barriers.
+//! - No owner was stored yet, and a member cannot read owners or has not connected since the leader started. Owners are then
+//!   only in the leader's memory. After a change of leader, a client that may write can take over an idle session, and
+//!   obtain the response to its last write.
 
 use crate::state::{Map, Response};
 use imbl::{OrdMap, OrdSet};

@@ -123,7 +123,7 @@ fn repair_loses_nothing_while_each_write_has_an_intact_copy() {
     }
 }
 
-/// With an absent member, about one seed in several thousand meets the limit that `docs/design/gossip.md` describes.
+/// With an absent member, about one seed in several thousand meets the last limit that `repair.rs` describes.
 #[test]
 fn replicas_converge_after_random_damage() {
     for seed in 0..400 {

@@ -2,6 +2,10 @@
 //!
 //! A running group has its state in memory, so it needs no peer. The log reports a group with an unreadable batch as holding
 //! back everything. The group then compacts itself or takes a snapshot, as it does for a long log, and releases that batch.
+//!
+//! A key-value store of more than 16 MiB heals by a snapshot, which needs at least one write since the previous snapshot. The
+//! first start after such a repair can report the same damage once more. A running node does not notice that its whole
+//! directory was deleted, until it needs a new file.
 
 use super::{Finding, Inner, Lifecycle, Node, Severity};
 use crate::{GroupId, NodeId};

@@ -1,4 +1,15 @@
 //! Stopping a node that has evidence of lost data.
+//!
+//! The checks run before a message is stepped, and do not change the machine. Each has limits:
+//!
+//! | evidence | who stops | limits |
+//! |---|---|---|
+//! | A follower refuses entries that it has acknowledged in the current term, and finds that its log lacks the position that the leader then sends. | The follower. It writes the file `incomplete`. | A later leader has no proof, and sends the follower the missing entries. |
+//! | A leader's message contradicts an entry that the receiver knows to be committed. | The receiver, before it changes its log. | The commit index is recorded in `committed-GROUP` every 200 ms and at a clean stop. Two leaders of one term that wrote different entries at the same indexes are not detected, nor is a snapshot that begins after the receiver's committed entries. |
+//! | For about a second, the leader's log ends before the last entry that a member has applied. | That member, with any protocol. | Once the leader's log has grown beyond that entry, only the checksums show the difference. With Raft and ZAB, a restarted member has applied only its snapshot. |
+//! | A peer holds more feed messages of a member than the member itself. | That member. It writes the file `incomplete`. | The member may publish under the lost numbers before a peer's message arrives. |
+//!
+//! Registers and transactions have no check of their own, and stop with the node.
 
 use crate::{GroupId, Index, Node, NodeId};
 use parking_lot::Mutex;

@@ -3,6 +3,13 @@
 //! A probe travels on the stream that carries the groups' messages. The probe and its answer are both longer than an Ethernet
 //! packet, because heartbeats alone still pass over a link that drops large packets. The answer also reports whether its
 //! sender can acknowledge writes, and which peers it reaches.
+//!
+//! A member whose log has been idle for two seconds syncs a small file, and that write counts like any other. The probes do
+//! not detect a path that drops only jumbo frames.
+//!
+//! A broken link makes one end unready if the peer is running: the follower if the other end leads, and otherwise the member
+//! with the higher id. So the ready members all reach each other, and a Kubernetes disruption budget does not allow a stop
+//! that would leave no majority. Leadership is never handed to a member with a stalled disk or a broken link to the leader.
 
 use super::findings::Severity;
 use super::{Inner, Node};

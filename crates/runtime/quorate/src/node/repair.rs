@@ -4,6 +4,21 @@
 //! only then is its machine known: [`Machine::repair`](crate::Machine::repair) decides whether the members that have answered
 //! suffice. Until the node connects, a thread of its own answers other members that are being repaired or restored, so that
 //! damaged members do not wait for each other.
+//!
+//! The exchange is that of a restore, for the damaged groups only, and the member keeps its incarnation. A running group sends
+//! no gaps, because it may act on records that it could not send: it heals first. Unlike a restore, a repair does not wait for
+//! the end of a membership change, which may need the damaged member. A voter that has left meanwhile counts as one whose
+//! records are unknown. The pieces stay until the new records are durable, so a crash at any point repeats the repair.
+//!
+//! # Limits
+//!
+//! - The unit of damage is the batch, so each entry needs one member on which its batch is intact. A batch has one entry on
+//!   a quiet cluster and after a repair, and up to 4 MiB under load. It is the whole log of a store that was compacted
+//!   without a snapshot. A repair writes the feed and the AP key spaces in parts of up to 1 MiB.
+//! - Each member takes its own snapshots, so one snapshot must be intact as a whole.
+//! - Damage that appears between the opening of the log and the start of a group makes that start fail. The next start
+//!   repairs it.
+//! - A damaged member that was removed from the cluster does not learn of that, and gives up after `WAIT_MAX`.
 
 use super::fetched::{self, Decoder};
 use super::restore::{self, Rewrite};

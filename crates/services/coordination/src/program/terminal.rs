@@ -3,6 +3,9 @@
 //! Only the terminal's foreground group can read it and gets Ctrl-C and Ctrl-Z. If this process is a whole job of a
 //! shell, the program becomes the foreground at once. Otherwise a script or the rest of a pipeline shares this process's
 //! group, and keeps the terminal until the program tries to use it. Either way, both groups stop and continue together.
+//!
+//! The program keeps the terminal until it exits. If another command of the pipeline reads the terminal meanwhile, the shell
+//! stops the job, and `fg` continues it. A program that ignores SIGTTIN cannot read the terminal in a script or a pipeline.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};

@@ -1,5 +1,8 @@
 //! Reads the store's files slowly in the background. They have no other copy, so damage can only be reported, but an
 //! operator can still save the keys that memory and the intact files hold.
+//!
+//! The scrub reads the tables and journals at up to 10 MiB/s, first 30 seconds after the start. It then pauses for 50 times as
+//! long as the pass took. It does not read the small files that list the tables, so their damage shows at the next start.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
