@@ -1,4 +1,4 @@
-// Package tests runs quorate-etcd with etcd's own client and programs, and with Kubernetes. See docs/etcd/verification.md.
+// Package tests runs quorate-etcd with etcd's own client and programs, and with Kubernetes. See README.md.
 package tests
 
 import (

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Scores the root cause analysis on labelled recordings, and fails if a score is worse than the recorded one.
 
-The recordings are not part of this repository; docs/collector/root-causes.md describes them. --data or
+The recordings are not part of this repository; README.md beside this script describes them. --data or
 QUORATE_ROOT_CAUSE_RECORDINGS names their folder. Without either, the script reports a skip and succeeds.
 """
 

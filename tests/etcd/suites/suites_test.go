@@ -1,4 +1,4 @@
-// Package suites runs etcd's own tests/common and tests/e2e against quorate-etcd. docs/etcd/suites.md lists the exceptions.
+// Package suites runs etcd's own tests/common and tests/e2e against quorate-etcd. README.md lists the exceptions.
 package suites
 
 import (
@@ -22,9 +22,9 @@ case ${1:-} in grpc-proxy | gateway) exec %q "$@" ;; esac
 exec -a etcd %q "$@"
 `
 
-// exceptions returns the patterns in the first column of the manual's table. One with a slash names subtests.
+// exceptions returns the patterns in the first column of the table in README.md. One with a slash names subtests.
 func exceptions() (patterns []string) {
-	for line := range strings.Lines(string(Must(os.ReadFile("../../../docs/etcd/suites.md")))) {
+	for line := range strings.Lines(string(Must(os.ReadFile("README.md")))) {
 		if strings.HasPrefix(line, "| `Test") {
 			for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(strings.Split(line, " | ")[0], -1) {
 				patterns = append(patterns, name[1])

@@ -9,6 +9,16 @@
 //!
 //! The crate does not depend on Quorate's model checker, so a program that only runs an actor does not build it.
 //! `quorate-model` uses these adapters to convert whole models: see `ActorScenario` and `ActorSystem` there.
+//!
+//! `ActorModel` does not suit protocols with a disk as it is, so the adapters make up for these properties:
+//!
+//! | `ActorModel` | the adapter |
+//! |---|---|
+//! | makes `save` atomic with the sends of its handler, so no crash can fall between them | keeps unsynced records in the actor's state, and saves them when a timer fires |
+//! | hashes timer sets without their lengths, so distinct states collide | keeps a copy of the timers in the actor's state |
+//! | bounds simultaneous crashes, not their total | counts crashes beside the model's state |
+//! | keeps the volatile state of crashed actors | replaces it |
+//! | gives an actor only its own state, whereas clients and bounds read the whole one | chooses requests and filters actions around the model |
 
 #![warn(missing_docs)]
 

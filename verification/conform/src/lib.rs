@@ -23,6 +23,15 @@
 //!
 //! Like the specification, the validation leaves out outputs to clients, timers, and the limit on the bytes of a
 //! message. A leader that cut an append short because of that limit would be found to differ.
+//!
+//! A check runs only if the earlier ones have found nothing, except that the invariants are checked on all steps that
+//! could be ordered. The proved rules follow changes of members; if a node without logs becomes a voter, they follow the
+//! run only up to that entry.
+//!
+//! TLC does not search. For each step it gets the action, its argument, the observed state and the messages that were
+//! sent, so there is either exactly one successor or a finding. It starts each window of 500 steps (`--window`) from the
+//! recorded state. The method follows Cirstea, Kuppe, Loillier and Merz, *Validating Traces of Distributed Programs
+//! Against TLA+ Specifications* (2024), who let TLC search for the values that a log omits.
 
 mod causal_replay;
 mod collectors;

@@ -3,6 +3,8 @@
 //! The rules end at a node's commit index. This mapping executes the entries that the rules have let a node apply on a
 //! state of its own, and compares each node's state with the result after every event. An entry that is executed too
 //! early, twice, out of order or not at all therefore fails at once, and so does a snapshot with the wrong contents.
+//!
+//! The comparison uses the production code for sessions, so it does not check that code.
 
 use crate::mapping::Mapped;
 use crate::{Departure, Mapping};

@@ -2,6 +2,17 @@
 //!
 //! It prints the first step that the rules refuse, or nothing. Any other failure of a run, such as a panic, does not
 //! count, because it is not the rules that have found it.
+//!
+//! It uses the simulated runs, the search with two nodes and the search in large steps. These miss some bugs within the
+//! proved part, because none of their runs reaches a step that the rules forbid:
+//!
+//! | protocol | examples |
+//! |---|---|
+//! | Raft | Logs are compared by length only. An acknowledgement from an earlier term is counted. A vote is forgotten within its term. A truncated configuration stays in effect. |
+//! | ZAB | A repeated TRUNC is applied again. |
+//! | Multi-Paxos | A ballot is reused after a restart. A vote overwrites the promise on disk. An acceptor answers a candidate that is behind its snapshot. |
+//! | Paxos | A ballot is used before it is durable. |
+//! | two-phase commit | A participant acknowledges a commit before it is durable. A vote that was lost in a crash is reported as aborted without a refusal. |
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 

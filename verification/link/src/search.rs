@@ -9,6 +9,13 @@
 //! - A large step is a timeout, a request or a crash at one node, after which that node and any subset of the others sync
 //!   and exchange messages in order until none is left. All other messages are lost. An election and a commit then take
 //!   one step, so the search reaches later leaders.
+//!
+//! Small steps try every order, but are shallow: Raft needs nine events for its first commit. Large steps try few orders,
+//! and take at most 1 000 events each. With its default bounds, a search in large steps fails unless a second leader
+//! commits after the first one has.
+//!
+//! Timers of zero ticks fire at once, and a crash loses all unsynced records. The replicated logs send one entry in a
+//! message, and take no snapshots. A violation is printed event by event, but has no diagram and no file for `--replay`.
 
 mod state;
 

@@ -14,6 +14,18 @@ pub const DAMAGE_REQUESTS: [&str; 2] = ["DamageRecords", "RepairRecords"];
 
 /// The cases in which [`Machine::repair`](quorate_machine::Machine::repair) must complete once all nodes have answered.
 /// In other cases it may report a loss, and the node then stays out.
+///
+/// Damage is turned on by `Scenario::damaging_records`, or by overriding `damaged_records` and `repairs` of `Protocol`. A
+/// `SimulatedModel` takes the setting from its protocol, and any other subject of the simulator overrides
+/// `damages_records`. Every search must then reach a repaired node.
+///
+/// Properties see a damaged node as one that is down, with its disk from before the damage. So a property of the disks
+/// fails if a repair loses a committed entry. Traces show damage and repair as requests of client 255.
+///
+/// The records of every step become part of the state, so the number of steps that write must be bounded. Each damaged
+/// record multiplies the states by about twice the number of steps on all disks. Initial disks need `Machine::compact`.
+/// Symmetry reduction does not apply, a liveness check has no damage, and the actor engine leaves such configurations
+/// out. The simulator does not check the further cases of `FromAnyCopy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Repairs {

@@ -30,6 +30,26 @@
 //! The result holds only within the bounds of the configurations in `specs/*/MC*Refine*.cfg`, which Rust and TLC read
 //! from one file. Rust states are told apart by 128 bits of hash, and TLC's by 64. Each abstraction documents what it
 //! leaves out.
+//!
+//! The network is the set of all messages ever sent. The reductions of `quorate check` only omit deliveries, so its runs
+//! are a subset of these. Timers are not part of the abstraction, but an extra timer causes a step that the specification
+//! lacks, and a missing one shows as a step that Rust never takes. Two Rust states count as one if they differ only in
+//! the order or number of promises for the same step.
+//!
+//! # Comparing another protocol
+//!
+//! Implement [`Subject`]: a protocol with the same environment as the specification, the name of the action for each
+//! step, and the abstraction. `tests/refinement/toy.rs` is a complete subject, and Paxos is an example that uses
+//! [`mapping`]. Then register it with the program `quorate-refinement`:
+//!
+//! 1. In the protocol's `refinement.rs`, define `pub static COMPARED: Compared` with the folder in `specs`, the
+//!    configurations that `.ci/release` compares (at least one), and the function `compare`.
+//! 2. In its `entry.rs`, set `refinement: Some(&crate::refinement::COMPARED)` if the feature `refinement` is enabled.
+//! 3. In its `Cargo.toml`, make that feature enable `dep:quorate-refinement` and `quorate-check/refinement`.
+//! 4. In `verification/suite/Cargo.toml`, add `quorate-verify-NAME/refinement` to the feature `refinement`.
+//!
+//! The module of a configuration is the one in its folder with the longest name that is a prefix of the configuration's
+//! name.
 
 mod bounds;
 mod compare;

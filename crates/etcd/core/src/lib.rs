@@ -13,6 +13,27 @@
 //!
 //! A compaction has two steps. The command `Compact` only refuses *new* reads and watches below its revision. `Sweep`
 //! deletes the history later, in slices. Running watchers and unfinished responses can read until then.
+//! Without that delay, a put and a compaction in one batch would cancel healthy watchers.
+//!
+//! # The table
+//!
+//! All state is in one table, whose layout has a version. Nothing that grows with the keys is kept in memory, so a start
+//! does not read them.
+//!
+//! - The *history* maps a position, which is a revision and a step within it, to the key and value that were put or
+//!   deleted there.
+//! - Each key points to its latest change. Counting, comparing and listing keys therefore read no values.
+//! - Each change points to the one that it has replaced. A read in the past takes one more lookup for each key that has
+//!   changed since.
+//!
+//! A range counts all its keys, as etcd's API requires. Listing a range in pages therefore takes quadratic time;
+//! `RangeStream` does not.
+//!
+//! # Writes
+//!
+//! Every write is one command of the log. Its stored result has only the revision, the branches taken and the numbers of
+//! deleted keys. The member that was asked then reads ranges and previous values from the history. So the other members
+//! do not compute them, and the answers that are kept for retries stay small.
 
 pub mod access;
 mod accounts;

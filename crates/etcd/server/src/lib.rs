@@ -13,6 +13,23 @@
 //! | `peers`, `alarms`, `metrics` | the condition of this member and of the others |
 //! | `chores` | background work |
 //! | `offline`, `refounding` | the commands `restore` and `save`, and `--force-new-cluster` |
+//!
+//! To build a service of your own on `StoredReplica`, read `disk.rs`, then `run.rs` and `server.rs`.
+//!
+//! | the library provides | this program uses it for |
+//! |---|---|
+//! | `apply` at any member, exactly once across changes of the leader | all writes |
+//! | `query`, `query_local` | linearizable and serializable reads |
+//! | images, and the comparison of stores | members that are new, far behind or damaged |
+//! | `StoredObserver` | learners |
+//! | `while_leader` | expiring leases, sweeping, automatic compaction, and adding members |
+//! | `change_members`, `hand_over`, TLS, further services on the peer port | `etcdctl member` and `move-leader` |
+//!
+//! Scans may use 16 of the 32 reads that run at a time, so a get never waits behind lists. A scan stops when its client
+//! has gone.
+//!
+//! After each batch, the store's thread fills the queues of the watchers' streams. A stream with 1 MiB in its queue gets
+//! nothing more: its watchers keep their position, and catch up from the disk later.
 
 mod alarms;
 mod api;

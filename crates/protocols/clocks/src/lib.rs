@@ -22,6 +22,22 @@
 //!
 //! The crate depends on the standard library alone, reads no clock and does no I/O: physical time is an
 //! argument.
+//!
+//! # What is checked
+//!
+//! Clocks have no state space to explore, so property tests compare them with their definitions:
+//!
+//! - Vector clocks report exactly the happens-before relation of random executions, in which messages arrive late, twice
+//!   or never. Lamport and hybrid clocks respect that relation, and (Lamport time, process) is a total order.
+//! - A hybrid clock never goes back, is never behind physical time, and is never ahead of it by more than its limit,
+//!   whatever physical clocks and peers report. Its timestamp is the greatest physical time among the events that
+//!   happened before (theorem 3 of Kulkarni et al.).
+//! - The siblings in a store are exactly the values that no write has overwritten.
+//! - If the error bounds of most time servers contain the true time, so do those of the estimate, whatever the others
+//!   report.
+//!
+//! These tests must detect the patches in `mutants`. `quorate check known-bad-designs` also refutes a hybrid clock that
+//! resets its counter, and a comparison that treats concurrent clocks as equal.
 
 mod causality;
 mod dotted;

@@ -2,6 +2,14 @@
 //!
 //! Safety needs none of the timers here. They keep a working leader in place, so that proposers do not preempt each
 //! other for ever ("Paxos Made Simple", section 2.4).
+//!
+//! A member first asks whether it could win (a pre-vote), and members that have a leader ignore other candidates. Members
+//! also refuse a pre-vote to a candidate that lacks more than one message of chosen values, because another member can
+//! serve sooner.
+//!
+//! A candidate makes its ballot durable before it asks for promises. A promise counts only with its last page. New
+//! commands wait in a queue until the reported slots are proposed again. If no vote is reported, the leader writes
+//! nothing.
 
 use crate::{Ballot, Leader, Message, MultiPaxos, Promise, Record, Role, Slots, Timer};
 use quorate_machine::{Effects, NodeId};

@@ -2,6 +2,10 @@
 //!
 //! The leader sends each member two streams. New proposals are pipelined, up to a window. If an answer reveals a hole,
 //! the missing slots are sent beside them, one batch at a time, or the snapshot if it has replaced those slots.
+//!
+//! A lagging member votes on new slots meanwhile, so it counts towards the majority before it has caught up. The leader
+//! remembers one run of such votes for each member. It sends a batch while it writes the batch to its own disk, and
+//! counts its own vote only after the sync.
 
 use crate::{Accept, Accepted, Ballot, Message, Run, Slots};
 use quorate_machine::{NodeId, committed_by_majority};

@@ -1,4 +1,7 @@
 //! The learner: which slots are chosen, and their execution in order.
+//!
+//! A member executes a slot of the leader's chosen prefix only if its vote there is of the leader's ballot. A vote of an
+//! earlier ballot may be for a value that has lost.
 
 use crate::{MultiPaxos, Timer};
 use quorate_machine::{Effects, Work};

@@ -25,6 +25,25 @@
 //!
 //! Caveats: the members are fixed, and there are no leases and no hand-over; these commands are refused. The slots after
 //! the last snapshot are kept in memory.
+//!
+//! # Differences from Raft
+//!
+//! | | Multi-Paxos | Raft |
+//! |---|---|---|
+//! | the log | a map from slots to votes, with holes, and with ballots in no order | a sequence whose terms ascend |
+//! | a conflict | A vote of a higher ballot replaces the vote in that slot only. | The follower truncates its log. |
+//! | an election | The candidate collects the votes that it lacks. Members own disjoint ballots, so votes cannot split. | Only a candidate with a recent log wins. |
+//! | earlier entries | The new leader proposes them again in its own ballot. | The first entry of the new term commits them. |
+//! | a commit | Each slot needs a majority, which may differ from slot to slot. | A majority has the whole prefix. |
+//!
+//! Two of the consequences concern applications:
+//!
+//! - **A command without an answer can take effect much later.** A vote that only a minority has may survive several
+//!   leaders, until one finds it in phase 1. Histories are still linearizable, because the outcome of such a command is
+//!   unknown. A session ignores it if a later command of that session has been applied, and a lock's expiry counts only
+//!   under the leader that issued it.
+//! - **A leader's commands can be chosen without its earlier ones,** whose slots then hold no-ops. A state machine must
+//!   not depend on a command that has not been answered. Raft and ZAB keep this order.
 
 mod acceptor;
 mod ballot;

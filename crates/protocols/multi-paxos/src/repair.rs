@@ -9,6 +9,17 @@
 //! - All members have answered, and each majority includes one that vouches for the slot.
 //!
 //! An acceptor votes in any order, so only an outline or a snapshot limits the slots that a gap can hold.
+//!
+//! A gap cannot hide a higher vote in a slot if one of these holds:
+//!
+//! - The slot is beyond the outline, or beyond a snapshot that began after the gap.
+//! - The member has an intact vote in the slot after the gap.
+//! - The member had voted in the slot, and knew it to be chosen, before the gap.
+//! - The merged vote has at least the ballot of the record that follows the gap.
+//!
+//! The last two rules rely on the order of the records. Releases up to 0.4 wrote a restored log in another order: the
+//! promise first, and the votes by slot. If a gap lies within such a restore, and the other copies of the chosen vote are
+//! damaged too, an outdated vote can be accepted. The member's next snapshot or compaction releases those records.
 
 use crate::restore::rewritten;
 use crate::snapshot::{checkpoint, position};

@@ -6,6 +6,10 @@
 //!
 //! A member that is removed without having emptied its queue takes spans with it. The barrier records that as a loss, and
 //! the hours concerned are marked as partial. The table has no clock: all hours come from the members' reports.
+//!
+//! A member may be at most 24 hours ahead of the markers, which limits the harm of a wrong clock. A member whose clock is
+//! set back writes into its first open hour, with the start of that hour as `sealed_at`. The barrier has unit tests and a
+//! test against S3, but no model or specification.
 
 use crate::{Health, Refusal, Response, Table};
 use quorate_ledger::LedgerId;

@@ -3,6 +3,15 @@
 //! The node asks all its seeds, and [`choose`] decides from their answers. Silence proves nothing, because a silent seed
 //! may be a member with data. A cluster is therefore founded only when every seed has answered that it is new too, and
 //! only by the seed with the lowest address.
+//!
+//! A new directory without seeds founds a cluster, unless a cluster with its name expects a node at its address. If that
+//! cluster appears only later, the node gives up the one that it has founded, provided that this has never been able to
+//! take a span. The id of a cluster without a name ends in a digest of its founder's host name and directory. So only the
+//! founder recognises such a cluster; if its host name or directory has changed, it exits and asks for `--cluster`.
+//!
+//! A node that joins at a member's address gets a *claim* on that member, with the number of its starts so far. The
+//! leader removes the member only while that number is unchanged, because a later start proves that the member has its
+//! disk. If several members last had the address, the node gets no claim.
 
 use std::collections::BTreeSet;
 

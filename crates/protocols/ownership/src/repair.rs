@@ -3,6 +3,12 @@
 //! A member that has lost stored traces reports their slots as [holes](crate::copies::Stock::holes), and asks the other members
 //! for the traces. A member that has lost its log knows only that its copies of all earlier ledgers are incomplete. In both cases
 //! silence proves nothing: the member that does not answer may have the last copy.
+//!
+//! - A store that cannot name its losses has holes in all slots. A copy of a slot takes the marks of lost traces along.
+//! - A store with holes may be copied while the other holder is down. The history may then forget that holder, so no
+//!   member is removed while another one has holes.
+//! - A member that has lost its log drops the fences of earlier ledgers, as a network might. Otherwise a successor could
+//!   take its empty copy for the whole ledger. It answers only if all holders have lost theirs.
 
 use crate::{Slot, Table};
 use quorate_ledger::LedgerId;

@@ -10,6 +10,9 @@
 //!   leader was elected in a higher term if each majority includes a member whose term is known. The same holds if every
 //!   member's last position is known: the latest leader appends only entries of its own term, so its log shows either
 //!   its vote or such an entry.
+//!
+//! The majorities are those of the voters in the last two configurations of the rebuilt log. An entry that only a
+//! minority had may be dropped.
 
 use crate::replication::batch;
 use crate::{Config, Index, Payload, Position, Raft, Record, Replicated, StateMachine, Term};

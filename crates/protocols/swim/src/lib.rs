@@ -19,6 +19,39 @@
 //!
 //! The verdicts are hints. No safety property of another protocol may depend on them, because a slow member cannot be
 //! told from a crashed one.
+//!
+//! # Lifeguard
+//!
+//! Three refinements keep a slow member from declaring healthy ones dead. The times are the defaults for a period of one
+//! second.
+//!
+//! | refinement | here |
+//! |---|---|
+//! | local health | A member's *strain* rises, up to 8, if its helpers do not answer or if it must refute. Each answered probe lowers it. Probes take `strain + 1` times as long. |
+//! | dynamic suspicion | A suspicion lasts 24 s. Each further accuser shortens it, down to 4 s with three of them, or with all that a small cluster has. |
+//! | buddy system | Every message has the sender's belief about its receiver, so a suspect learns of the suspicion from any message. |
+//!
+//! # Differences from the papers
+//!
+//! - **Every second probe goes to a suspect, or else to the next member by id.** With the paper's pseudo-random order
+//!   alone, some crashes are noticed and confirmed late.
+//! - **A reported death counts only as a fully confirmed suspicion.** A member that was cut off has declared all others
+//!   dead. When it returns, they have 4 s to refute that.
+//! - **The generation is durable, and rises at every start,** so suspicions of a crashed process do not apply to its
+//!   successor. The paper calls it the incarnation number. A member with a lost or damaged log learns its old generation
+//!   from the first message and continues above it, so its repair needs no other member.
+//! - **There is no exchange of the whole state.** A member that misses a change learns it from its own probe of that
+//!   peer, within `2 * members` probes. Peers report the dead members to one that has just started.
+//! - **A timeout waits while messages are known to be delayed** by a slow link or a slow disk.
+//!
+//! A dead member cannot reappear after its entry was garbage-collected (quickwit-oss/chitchat#155), because an entry is
+//! deleted only when its member leaves the roster.
+//!
+//! # What is checked
+//!
+//! `quorate check swim` searches two and three members with crashes, a lost disk, a broken link and a change of the
+//! roster, and simulates up to five. Liveness assumes that only a bounded number of messages is lost and of timers fires
+//! early. The model has no durations, so `tests/swim/scenarios.rs` checks the timeouts.
 
 #![warn(missing_docs)]
 

@@ -19,14 +19,26 @@
 //! [`Consensus`] protocol does. `snapshot.rs` compacts the log, `restore.rs` recovers a lost disk, `repair.rs` a
 //! damaged one, and [`invariants`] has the properties of the paper.
 //!
+//! Synchronizing first costs more round trips after an election than Raft needs. It gives *primary order*: before a
+//! leader proposes anything, it has delivered everything that earlier leaders will ever deliver.
+//!
+//! Traces and the explorer write epoch 2 as `e2`, and its zxid with the counter 3 as `e2:3`. Outputs and the raw state
+//! use types that are shared with Raft, and show the same numbers as `t2` and `i3`.
+//!
 //! # Differences from ZooKeeper
 //!
-//! - The counter of a [`Zxid`] does not restart in a new epoch, because it is also the index of the log.
-//! - Messages may be lost, duplicated or reordered. So every message names the history that it applies to, and a
-//!   follower that cannot apply one is synchronized again.
+//! - The wire protocol is not ZooKeeper's.
+//! - The counter of a [`Zxid`] does not restart in a new epoch. It is also the index of the log, because revisions and
+//!   fencing tokens must be dense.
+//! - Support names the candidate's accepted epoch instead of an election round, and is discarded once the candidate has
+//!   accepted another.
+//! - Messages may be lost, duplicated or reordered. So every message names the history that it applies to, and a follower
+//!   that cannot apply one is synchronized again.
+//! - A commit is an index in the next proposal or heartbeat, and not a message for each transaction.
 //! - Reads are linearizable.
 //!
-//! The members are fixed. Membership changes and leadership transfer are refused, and there are no read leases.
+//! The members are fixed. Membership changes and leadership transfer are refused, and there are no read leases. A leader
+//! whose disk is much slower than those of the others steps down, and stays out of the next election.
 
 #![warn(missing_docs)]
 

@@ -3,6 +3,11 @@
 //! Messages to one peer keep their order, so heartbeats and answers wait behind a long message. The transport reports
 //! such links, and the machine says which timers [wait for](quorate_machine::Machine::waits_for) delayed nodes. Only
 //! durations change by this, so whatever a model checker has explored stays true.
+//!
+//! In Raft, these timers are a follower's election timer, if the link is that to its leader, and the leader's check for a
+//! quorum. Heartbeats do not overtake long messages instead, because a follower would refuse them and the leader would
+//! send the data again. A leader that vanishes in the middle of a message is noticed later by one election timeout, or by
+//! one second if that is longer.
 
 use quorate_machine::NodeId;
 use std::time::Duration;

@@ -40,8 +40,17 @@
 //!
 //! # Slow links
 //!
-//! Messages wait behind a long one. While that one makes progress, both ends [report the link](Transport::slow_links),
-//! so that neither treats the other as failed.
+//! Members work on links of 1 Mbit/s and more. At that rate a value of 1 MiB takes 8.4 seconds, and all other messages
+//! wait behind it. While it makes progress, both ends [report the link](Transport::slow_links), so that neither treats
+//! the other as failed:
+//!
+//! 1. HTTP/2 carries the message in pieces of 32 KiB, each of which shows the receiver that its peer is alive.
+//! 2. After 100 ms, the receiver sends notices to the sender, at most ten a second.
+//! 3. For one second after a piece or a notice, the link counts as slow.
+//!
+//! Neither side sends a ping while pieces or notices arrive, so no ping waits behind the data. A member that is being
+//! restored sends an empty request every second for the same reason. At 1 Mbit/s, the election timeout must be at least
+//! 0.4 seconds. Reads, lease renewals and small writes are still delayed if every majority includes a slow link.
 //!
 //! # Speed
 //!

@@ -1,6 +1,10 @@
 //! When mimalloc returns freed memory to the system.
 //!
 //! This is the only crate with unsafe code: calls of mimalloc's C interface, which take no pointers.
+//!
+//! The programs use mimalloc 2, without huge pages. A request is allocated by one thread and freed by another, and both
+//! mimalloc 3 and glibc retain such memory after a peak. Freed memory is kept for a second, because the next request
+//! needs it again. `MIMALLOC_PURGE_DELAY` in the environment sets another time, in milliseconds.
 
 use std::ffi::{c_int, c_long};
 use std::time::Duration;

@@ -14,6 +14,10 @@
 //!
 //! Of the offsets that are possible the smallest is chosen, zero if it is one of them: times are moved no
 //! further than what was seen demands, and not at all for a difference within the clocks' resolution. Along a chain of calls offsets and uncertainties add up.
+//!
+//! A span that is later than its parent is corrected only if the parent is known to have waited. That is so if the parent
+//! is a client span or the child is a server span, unless the parent has no duration, or the child is a consumer or
+//! follows from it.
 
 use std::collections::VecDeque;
 

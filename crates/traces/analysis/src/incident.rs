@@ -21,6 +21,22 @@
 //!     println!("{}: {}", suspect.service, suspect.findings[0].message);
 //! }
 //! ```
+//!
+//! # Scores
+//!
+//! Significance is decided by a G-test. A service's score, from 0 to 1, adds up these contributions:
+//!
+//! | change | contribution |
+//! |---|---|
+//! | delays | The share of each trace's duration that was added, averaged over the traces. |
+//! | errors | The square root of the added error rate. An error that was handled counts a quarter. |
+//! | shape | The share of traces with the largest change, times 0.25 for an early end and 0.125 otherwise. Added calls count by their time if that is more. |
+//!
+//! A span is slow if it exceeds a high percentile of its normal self times by a quarter, and by 5 ms (less where traces
+//! are shorter than 100 ms). If a failed call has no callee span, the normal traffic shows which service usually serves
+//! it. For an early end, the service of the last call ranks higher if several calls were skipped, because a wrong
+//! response is then the likelier cause. Numbers and UUIDs in span names are replaced by `*`, and calls with the same name
+//! are told apart by their target.
 
 mod change;
 mod errors;

@@ -13,6 +13,20 @@
 //! another trace. Origins are scored by the faults that they explain.
 //!
 //! Unusually slow spans that did not delay their request have no root cause.
+//!
+//! # Imperfect instrumentation
+//!
+//! | what is recorded | rule |
+//! |---|---|
+//! | a timeout | The cause is the span that used up the time, not the one that was running at the deadline. A response with HTTP 4xx is no timeout. |
+//! | missing spans between two failures | The error is followed to the orphaned span, if that ran during the failed call. |
+//! | a link to a slow span | A slow span does not explain an error. |
+//! | a call more than twice as long as its callee's span | The link and the callee are named. If calls to several services were delayed, the caller is named. |
+//! | several slow calls, or a few long calls to one service | The longest is followed. Many short calls are the fault of their caller. |
+//! | a call beside the span that waits for it, as in reactive frameworks | The call is followed. |
+//! | spans without kinds | A call is recognised by the change of service. |
+//! | start times in whole milliseconds, as from Node.js | Differences below a millisecond are neither clock skew nor an order. |
+//! | a child that overlaps its parent's end or its next sibling | It stays on the critical path if the overlap is within the clock's resolution or 2 % of its duration. |
 
 use quorate_trace::wire::{SpanKind, Value};
 use quorate_trace::{SpanId, TraceId};

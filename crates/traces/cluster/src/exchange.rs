@@ -2,6 +2,11 @@
 //!
 //! The stream is opened by the first call, and again by the first one after a failure. A failure concerns only the calls
 //! that are under way, so it has no effect on an idle node.
+//!
+//! Parts of requests share one stream to each node, and probes share another. Unanswered parts are sent again after a
+//! failure. A part of more than 1 MiB is a call of its own, so that it delays no other. The messages of the ledgers use a
+//! stream that ends when they pause for a quarter of a second, or after 30 seconds: a failure of that stream closes the
+//! ledger, so an idle node should have none.
 
 use crate::peers::CallError;
 use crate::proto::Envelope;

@@ -1,6 +1,12 @@
 //! Nodes that answer, but should not hold ledgers as long as others can take their place.
 //!
 //! Every node derives this from the same reports. The leader acts on it, and the others show it in their status.
+//!
+//! An owner gives up its ledger when a call to a holder fails, when no commit advances for 10 seconds, or when a holder
+//! stores nothing for 60 seconds. The leader then suspends that holder if it can. Nodes also report the duration of their
+//! syncs and their failed probes, from which the leader finds slow disks and broken links before an owner gives up. Nodes
+//! are not left out for slow disks if most are slow. Of the two ends of a broken link, the one that cannot be reached is
+//! left out, or the one with more broken links.
 
 use crate::{NodeId, Shared, Table};
 use std::collections::BTreeMap;

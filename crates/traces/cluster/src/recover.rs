@@ -3,6 +3,10 @@
 //! The result is the directory of a single collector: its store has all sealed traces of the survivors, and its log has
 //! their unsealed spans as requests. Every step can be repeated, and the directory stays bound to the old cluster until the
 //! last one.
+//!
+//! A survivor that had stopped before the others contributes its traces, but its slots do not count as whole. A damaged
+//! store contributes the traces that it can read. A damaged log is set aside, and contributes no open traces. The open
+//! traces wait in an outbox until they have reached their new owners, and answers have a warning meanwhile.
 
 use crate::call::Introduction;
 use crate::contact::{Contact, Holding};

@@ -1,4 +1,19 @@
 //! The memory budget of the process: one total, divided among open traces, requests, the cache and queries.
+//!
+//! The budget counts the data of each part, and estimates the copies that are made of it. These have limits of their own,
+//! but are not in it:
+//!
+//! | memory | limit |
+//! |---|---|
+//! | what a connection has received before its request is read | 8 MiB for each of `intake.connections` over HTTP/2 |
+//! | compiled regular expressions | 64 of 2 MiB for each query |
+//! | unread responses over gRPC, except those of `GetTrace` | one response for each call |
+//! | calls from other regions | 8 at once; usually 1 MiB each, and 68 MiB at most |
+//! | an export | about 8 MiB for its queue, its requests in flight, and for an archive a row group of 32 MiB |
+//! | copies between the nodes of a cluster | the windows and batches of each peer |
+//!
+//! `tests/overload/queries.py` runs three nodes in cgroups of 512 MiB each, under more spans and wide queries than they
+//! accept. It fails if a node is killed.
 
 use std::sync::OnceLock;
 

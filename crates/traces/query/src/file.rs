@@ -4,6 +4,23 @@
 //! unpack.rs ─► protobuf ─────────────────────────────────────► Batch
 //!           └► json.rs ─► OTLP, jaeger/import.rs or zipkin.rs ─┘
 //! ```
+//!
+//! # Conversions
+//!
+//! In a Zipkin file, annotations become events, the tag `error` becomes the status, and the remote service becomes
+//! `peer.service`, or `messaging.system` for a producer or consumer. Parts of a span that were reported separately are
+//! merged.
+//!
+//! In a Jaeger file, the first `CHILD_OF` reference within the trace is the parent, or else the first `FOLLOWS_FROM`.
+//! Other references become links. A parent by `FOLLOWS_FROM` is also recorded as a link with the attribute
+//! `opentracing.ref_type=follows_from`, so that it is exported in the same form. Such a span is not on its parent's
+//! critical path, and does not explain its failure.
+//!
+//! # Damage
+//!
+//! Everything that is whole is read, and warnings name the rest: cut lines, lines in an unknown format, Jaeger documents
+//! with a syntax error, spans with a value that cannot be understood, and the end of a cut protobuf or compressed file.
+//! OTLP's logs and metrics are skipped without a warning. A file with more than 100 damaged places is refused.
 
 mod json;
 pub(crate) mod lenient;

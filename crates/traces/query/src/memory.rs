@@ -12,6 +12,11 @@
 //! that part too is left out with a warning. An answer therefore depends on the query and the data, but not on the load.
 //!
 //! The parts are taken in the order of the table, and a share never waits for another node, so there is no deadlock.
+//!
+//! Of the whole budget, the large query may use 1/8 for series, listed spans or tags, and 1/12 for the spans behind one
+//! response or for an uploaded file. In a cluster the nodes share the first of these, and each uses at most 1/36. A query
+//! is refused if it waits for more than half of its time limit, or for 5 seconds if it asks for a trace or a file. While
+//! the last part of the table is full, further responses above 64 KiB are refused.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};

@@ -96,6 +96,18 @@
 //!   processor uses the order of the list and gives such a policy nothing.
 //! - `not` negates inverted sub-policies as well.
 //! - `cache_max_size` is not an option: patterns match in linear time. There is no `ottl_condition`.
+//!
+//! # Thresholds of kept spans
+//!
+//! | the trace was kept by | its thresholds are |
+//! |---|---|
+//! | a policy that does not depend on chance, even if `probabilistic` also sampled it | unchanged |
+//! | `probabilistic`, alone or within `and` | raised: `th:0` becomes `th:c` at 25 %. Of several policies, the highest percentage counts. |
+//! | a rate limit that has refused a trace in the last 10 seconds | removed, because the probability is unknown |
+//! | `probabilistic` within `not` or `drop`, or in a `composite` policy with a sub-policy after it | removed |
+//!
+//! Late spans get the threshold of the earlier spans of their trace, or lose theirs if they are kept although their trace
+//! was dropped. A span that arrives without a threshold never gets one.
 
 mod config;
 mod error;

@@ -1,4 +1,4 @@
-//! The procedure "A lost majority" of `docs/collector/cluster-repair.md`.
+//! The procedure "A lost majority" of `docs/collector/recovery.md`.
 
 use super::Collectors;
 use crate::world::Node;

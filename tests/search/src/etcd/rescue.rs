@@ -1,4 +1,4 @@
-//! The procedure "After the loss of a majority" of `docs/etcd/moving.md`.
+//! The procedure "After the loss of a majority" of `docs/etcd/operating.md`.
 
 use super::Etcd;
 use crate::deployment::Check;

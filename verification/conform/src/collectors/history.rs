@@ -2,6 +2,13 @@
 //!
 //! Event logs have no payloads, so these are the rules about positions from which the model derives that no span is
 //! lost. Each rule looks only at steps that causally precede the present one, so it holds in every valid order.
+//!
+//! - Only the holders of a ledger write it, and only entries that its owner has appended.
+//! - A holder writes no entry of a ledger after a fence or a restart.
+//! - An entry is committed only when it is on the disks of all holders, and its revisions are stored only afterwards.
+//! - Marks advance, and an adoption is reported, only when all holders have stored the revisions.
+//! - An owner seals only after the table has recorded its adoption.
+//! - A start finds every durable entry that was not released.
 
 use super::steps::Step;
 use quorate_ledger::{

@@ -1,4 +1,10 @@
 //! Compares `prove` with a brute-force search, on random rules and on rules with a slip of one line.
+//!
+//! A property must not be proved if the search refutes it, never reaches an action or a premise, or finds no state in
+//! which it is false. In turn, `prove` must not call anything unreachable that the search reaches.
+//!
+//! The search visits up to 1 500 states with two nodes and 150 with three, and then continues with random walks. It calls
+//! an action unreachable only if it has visited every state with two nodes.
 
 // The source is compiled again, so that the tests can change the insides of its rules.
 #[path = "../../../rules/src/lib.rs"]

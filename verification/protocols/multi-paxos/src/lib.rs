@@ -5,6 +5,9 @@
 //!
 //! Members are not interchangeable, because each owns other ballots. The bound on ballots takes the place of symmetry:
 //! with two ballots, only `n1` and `n2` become candidates, once each.
+//!
+//! A search from empty disks needs dozens of steps to reach gaps or rival votes, so several configurations start with
+//! them. Random simulation reaches holes often but gaps rarely, so the evidence for the no-ops is in those searches.
 
 #[cfg(feature = "entry")]
 mod entry;

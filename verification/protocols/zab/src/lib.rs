@@ -5,6 +5,10 @@
 //!
 //! Establishing a leader takes about ten steps, so three epochs from empty disks are out of reach. The configurations
 //! about synchronization therefore begin with [disks](Disks) that two earlier epochs have left behind.
+//!
+//! The safety searches have at most three nodes and three new epochs. In many, a node takes no event while its disk
+//! syncs; reports print that bound as `events during a sync`. Only groups of more than three wait briefly for a better
+//! candidate, so that wait is simulated but not searched.
 
 mod disks;
 #[cfg(feature = "entry")]

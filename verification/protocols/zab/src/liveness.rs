@@ -11,6 +11,10 @@
 //! Epochs only grow, so elections that fail for ever are not a cycle, but a run that exceeds the bound `new epochs`. If
 //! any run exceeds it, the properties without a counterexample are reported as undecided. A property that holds
 //! therefore holds for any number of epochs.
+//!
+//! The bound is eight. With three nodes and empty disks, one premature election timeout can cost five epochs, because two
+//! candidates can depose each other while the member that timed out supports both. A premature timeout together with a
+//! command or a crash is searched only with two nodes, and one with diverged disks is not searched.
 
 use crate::safety::EPOCHS;
 use crate::{Disks, NOTATION, ZabProtocol, display};

@@ -2,6 +2,9 @@
 //!
 //! A damaged node first tries a repair with some of its peers. Otherwise it asks all of them twice, as after a lost disk.
 //! Each peer answers at another time, and may be damaged or repaired in between.
+//!
+//! Unlike in the model, a gap can cover several steps or a whole log, and released records can be left over. After a
+//! reported loss, the simulator undoes the damage and continues.
 
 use super::{Step, World};
 use crate::node::{Repairing, Returning};

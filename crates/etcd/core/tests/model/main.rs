@@ -1,7 +1,21 @@
-//! Model-checks the history, watches, compaction and leases together. `docs/etcd/verification.md` lists the properties.
+//! Model-checks the history, watches, compaction and leases together.
 //!
 //! The model runs the crate's own `Writer`, `View`, `Watches` and `Deadlines`. Each test explores all states of one scope,
 //! first for safety, and then for liveness under weak fairness.
+//!
+//! Every answer is compared with a naive store that keeps a copy of each revision. All scopes have at most three keys and
+//! one lease.
+//!
+//! | topic | properties |
+//! |---|---|
+//! | events | They are ordered, unique, complete, filtered, atomic for each revision, and resumable. Each has the right type and previous value. |
+//! | progress | It never overtakes an event, and never goes back. |
+//! | watchers | `created` comes first, and nothing follows `canceled`. A watch below the compaction gets only an error. A running watcher is canceled only by the sweep. |
+//! | reads | A read in the past never changes, and is refused exactly if it is compacted. Counts, headers, streams and the responses of transactions are right, also after a snapshot is restored. |
+//! | space | A sweep deletes exactly what can no longer be read. |
+//! | leases | No lease ends before its last renewal plus its time. |
+//! | rights | In a model of their own: a user reads, writes and watches only what the accounts allow at that point of the log. |
+//! | liveness | Every event arrives, a request for progress is answered, and a silent lease ends. |
 
 mod client;
 mod log;

@@ -3,6 +3,9 @@
 //! Two logs that share a position are equal up to it. So a log can be rebuilt backwards from its last position, with
 //! entries from any member, as long as the term of each predecessor is known. That term is never guessed: a gap may hide
 //! the entry that replaced the one that looks right.
+//!
+//! Between two terms, some member must therefore have written both entries without a gap in between. In ZAB, a member's
+//! history at the end of its synchronization gives that link too.
 
 use super::{Missing, Snapshots, salvage};
 use crate::{Config, Entry, Index, Log, Part, Payload, Position, Snapshot, StateMachine, Term};

@@ -1,4 +1,8 @@
 //! A valid log from what is left when some entries have no copy.
+//!
+//! A lost entry becomes a no-op. If later writes show that it opened a session, it opens that session again, so that
+//! those writes still take effect. More than 65 536 lost entries in a row, as after a lost snapshot, are skipped by a
+//! snapshot of the state before them. A *possible* loss is an entry that has a copy, but that a gap may have replaced.
 
 use super::{History, Snapshots};
 use crate::{Config, Entry, Index, Log, Payload, Position, Replicated, Snapshot, StateMachine};

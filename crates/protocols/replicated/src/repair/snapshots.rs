@@ -1,4 +1,7 @@
 //! The latest snapshot that can be assembled from the parts in damaged logs.
+//!
+//! A snapshot covers only committed entries, so that of any member will do. Copies that lack different parts are combined
+//! if they have an intact part in common, agree in all such parts, and the result can be decoded.
 
 use crate::{Index, Part, Position, Replicated, Snapshot, StateMachine};
 use bytes::Bytes;

@@ -2,6 +2,11 @@
 //!
 //! An attempt that times out is not cancelled. On a slow link its request or answer is still on its way, and a new
 //! attempt would send the same bytes behind it and time out as well. So it continues while other members are asked.
+//!
+//! The first answer counts. The request is repeated at the same member only after five attempt timeouts.
+//!
+//! The timeout of the whole operation must be long enough for the transfer. Uploads may occupy a connection for 5 to 10
+//! seconds without any answer, which is one value of 1 MiB at 1 Mbit/s.
 
 use std::future::poll_fn;
 use std::pin::Pin;

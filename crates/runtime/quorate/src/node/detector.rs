@@ -2,6 +2,12 @@
 //!
 //! Members of releases without SWIM must not get its messages. They are left out of the machine's roster, and judged by
 //! their connection instead.
+//!
+//! A peer that has not connected within two seconds is probed like any other, until it announces its version.
+//!
+//! The period is one second, and is not configurable. The verdicts appear in the status, in the metrics and in
+//! `Node::peer_states`, and a collector cluster places its copies by them. A dead member keeps its vote, and elections
+//! use their own timeouts.
 
 use super::{Inner, Node};
 use crate::{GroupError, GroupId, NodeId, NodeOptions};

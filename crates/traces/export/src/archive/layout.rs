@@ -1,4 +1,7 @@
 //! The names of the archive's objects.
+//!
+//! The partition of a service has its name in UTF-8, with ASCII characters other than letters, digits, `-`, `_` and `.`
+//! in percent-encoding. A name of more than 240 bytes is cut, and ends in a checksum.
 
 use std::fmt::Write;
 use std::io;

@@ -1,4 +1,8 @@
 //! Lists of services and operations.
+//!
+//! A query adds the names of open traces to the store's table of names, and those of the stored traces that it can read
+//! in 100 ms. A list is partial if it has 2000 names or more. It is also partial if the table has left out a name that
+//! may belong in it, and the query could not read all stored traces; this lasts until the trace with that name expires.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

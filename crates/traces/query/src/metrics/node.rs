@@ -3,6 +3,15 @@
 //! A name alone does not identify a node. Services in two namespaces can have one name, a database is often named after
 //! its service, and every Redis server has a database 0. A node therefore also has a kind and qualifiers. Reports show
 //! the plain name unless it is ambiguous.
+//!
+//! | node | distinguished by | example |
+//! |---|---|---|
+//! | service | `service.namespace` | `shop/api` |
+//! | database | product, server and port | `stock (postgresql)`, `0 (redis at carts)` |
+//! | queue | product, server and port; a Kafka topic only by its name | `jobs (rabbitmq at mq1)` |
+//! | host | port; a loopback address also by the caller's host or service | `gateway:8080` |
+//!
+//! A host or a `peer.service` with the name of exactly one service is that service.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

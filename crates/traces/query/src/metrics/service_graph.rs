@@ -1,4 +1,11 @@
 //! The service graph: edges between services, from the spans of whole traces.
+//!
+//! | a call is | edge |
+//! |---|---|
+//! | a span whose parent is in another service | from the parent's service |
+//! | a client or producer span without children | to the service, database, queue or host that its attributes name |
+//! | a link of a consumer span, or a consumer span without parent and links | from the queue that the span names |
+//! | a link of a consumer span that names no queue | from the producer's service, if this collector seals the two spans within about 8000 messages of each other |
 
 use ahash::{AHashMap, RandomState};
 use parking_lot::Mutex;

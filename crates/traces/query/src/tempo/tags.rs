@@ -2,6 +2,9 @@
 //!
 //! The parameters are `q` (TraceQL, which may be unfinished), `start`, `end`, `since`, `limit` and `maxStaleValues`. Lists
 //! of names also have `scope`.
+//!
+//! Without `q`, a list may include entries of traces that were stored shortly before or after the time range.
+//! `search/tags` without any parameter lists only the scopes `resource` and `span`; `scope=none` lists all.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,9 @@
-//! The search index. `docs/design/trace-index.md` describes the format and its limits.
+//! The search index, with which a scan skips the traces that cannot match. It never decides that a trace matches: the
+//! query engine does that, on the spans or on the columns.
 //!
-//! A *segment* indexes consecutive blocks of one partition. Its keys are in the partition's keyspace, so they expire
-//! with the blocks, and releases without an index ignore them.
+//! A *segment* indexes consecutive blocks of one partition. It ends with the block that takes it to 4096 spans or 1024
+//! revisions, so its size does not depend on the traffic. Its keys are in the partition's keyspace, so they expire with
+//! the blocks and count towards the store's size. A release ignores segments of other versions, and builds its own.
 //!
 //! ```text
 //! j, version, h, first block → header: the blocks, and bounds of times and durations; kept in memory
@@ -10,12 +12,18 @@
 //! j, version, n, first block → notes: the rows that amend a trace, and the rows that are not indexed
 //! ```
 //!
-//! The index is derived data. A block that no segment covers is searched by reading its spans, so the index may lag
-//! behind, and a crash may lose the segment that was being built.
+//! The index is derived data. A block that no segment covers is searched by reading its spans, with the same results. A
+//! segment is built in memory, and written in the same atomic batch as its last block. A restart or a failed put
+//! therefore loses the unfinished segment, but no traces. `TraceStore::build_index` indexes uncovered blocks, newest
+//! partition first; the collector calls it for up to 200 ms each second.
 //!
 //! An amendment is indexed with all spans of its trace, and its note supersedes the trace's earlier rows. A condition is
-//! thus always compared with a whole trace. If the trace is too large for that, the note says that the row is not indexed,
-//! and scans read the trace.
+//! thus always compared with a whole trace, and a count includes the trace once. Beyond 8 revisions or 1 MiB, that would
+//! make a late span as expensive as its trace. The note then says that the row is not indexed, and scans read the trace.
+//!
+//! No limit of the index changes a result: beyond a limit, scans read more spans. Attributes have no columns, so a
+//! metrics query that filters or groups by one reads the spans of all candidates. `tests/store/equivalence.rs` compares
+//! the results with a plain evaluation of random histories; `QUORATE_SEEDS` sets their number.
 
 mod backfill;
 mod builder;

@@ -6,6 +6,11 @@
 //!
 //! A scan holds one segment, one chunk and one trace in memory, and the ids of the amended traces of the partitions that
 //! it is working on.
+//!
+//! A scan lists the segments and blocks when it starts, and visits each trace of that moment once, even if the trace is
+//! amended meanwhile. A condition that names trace ids is a direct lookup. A search for the newest traces ends when no
+//! remaining segment has a newer one. The result is partial at the deadline, and if a trace exceeds the limit on bytes
+//! (256 MiB unless the caller sets less).
 
 mod prune;
 mod reuse;

@@ -3,6 +3,10 @@
 //! A dashboard asks the same query over a moving time range, and so passes over the same segments again and again. If
 //! they do not all fit, evicting the least recently used table would evict each one just before it is needed. A full
 //! cache therefore takes no new tables until some have not been used for a while.
+//!
+//! The key is the text of the query, the node's share of the slots, and the steps that divide the segment. A segment
+//! within one step has the same table for any step, so instant queries use the cache too. A segment is read again while
+//! one of its traces has open late spans. The cache is empty after a restart.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

@@ -2,6 +2,13 @@
 //!
 //! The Bloom filter holds a hash of each key with each value as text, regardless of the scope. It also holds the services
 //! and the span names. The description of a key has the range of its numbers and, if there are few, all its values.
+//!
+//! So `200` finds the integer, the floating-point number and the string. Each element of an array is a value of its own;
+//! a whole array or map is compared in every segment in which the key has such a value. About 0.3 % of the segments are
+//! false positives.
+//!
+//! A segment with too many or too long keys is skipped only by its Bloom filter. If the values of a key are not listed,
+//! regular expressions and lists of tag values read the segment's spans.
 
 use std::hash::{BuildHasher, Hasher};
 use std::io::Write;

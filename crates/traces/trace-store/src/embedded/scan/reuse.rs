@@ -3,6 +3,13 @@
 //! A segment holds traces that arrived together, so their times are close unless a clock is wrong. One such trace stretches the
 //! segment beyond the time range of every query. The segment is then divided: the caller may skip its *core*, and the
 //! outliers are visited each time.
+//!
+//! An *outlier* lies beyond the quartiles of the segment's times by more than the distance between them, and by a second
+//! at least.
+//!
+//! The store records in memory which blocks have had a trace amended. That gives each segment a version, and a kept
+//! result is valid only for the version from which it was computed. A segment is visited every time if it has an earlier
+//! revision of an unindexed trace, or a span that begins after all its spans have ended.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
