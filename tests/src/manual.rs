@@ -10,8 +10,8 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The path and the text of every page.
-pub fn pages() -> Vec<(PathBuf, String)> {
+/// The files of the repository, without build output and data directories.
+fn files() -> Vec<PathBuf> {
     let (mut found, mut folders) = (Vec::new(), vec![root()]);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).expect("a folder of the repository") {
@@ -20,16 +20,28 @@ pub fn pages() -> Vec<(PathBuf, String)> {
                 entry.path(),
                 entry.file_name().to_string_lossy().into_owned(),
             );
-            let is_generated = ["target", "node_modules", "report"].contains(&name.as_str());
-            if path.is_dir() && !is_generated && !name.starts_with('.') {
+            let is_generated = ["target", "node_modules", "report"].contains(&name.as_str())
+                || path.ends_with("released/data")
+                || path == root().join("data");
+            let is_hidden = name.starts_with('.') && ![".ci", ".cargo"].contains(&name.as_str());
+            if !path.is_dir() {
+                found.push(path);
+            } else if !is_generated && !is_hidden {
                 folders.push(path);
-            } else if name.ends_with(".md") {
-                let text = fs::read_to_string(&path).expect("a page in UTF-8");
-                found.push((path, text));
             }
         }
     }
     found
+}
+
+/// The path and the text of every page.
+pub fn pages() -> Vec<(PathBuf, String)> {
+    let is_page = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
+    let read = |path: PathBuf| {
+        let text = fs::read_to_string(&path).expect("a page in UTF-8");
+        (path, text)
+    };
+    files().into_iter().filter(is_page).map(read).collect()
 }
 
 fn events(page: &str) -> Parser<'_> {
@@ -94,12 +106,17 @@ fn links(path: &Path, page: &str) -> Vec<(PathBuf, String)> {
     targets.filter_map(resolve).collect()
 }
 
+/// Whether the file exists, and has the anchor unless that is empty.
+fn exists(file: &Path, anchor: &str) -> bool {
+    match anchor {
+        "" => file.exists(),
+        _ => fs::read_to_string(file).is_ok_and(|page| anchors(&page).contains(anchor)),
+    }
+}
+
 /// A message for each link of a page that leads to no file or no heading.
 pub fn broken_links(path: &Path, page: &str) -> Vec<String> {
-    let is_broken = |(file, anchor): &(PathBuf, String)| match anchor.as_str() {
-        "" => !file.exists(),
-        _ => !fs::read_to_string(file).is_ok_and(|target| anchors(&target).contains(anchor)),
-    };
+    let is_broken = |(file, anchor): &(PathBuf, String)| !exists(file, anchor);
     let broken = links(path, page).into_iter().filter(is_broken);
     let describe =
         |(file, anchor): (PathBuf, _)| format!("{}: {}#{anchor}", path.display(), file.display());
@@ -119,22 +136,78 @@ mod tests {
         assert_eq!(broken.collect::<Vec<_>>().join("\n"), "");
     }
 
+    /// The canonical path of the manual's folder, and its pages.
+    fn manual() -> (PathBuf, Vec<(PathBuf, String)>) {
+        let folder = root().join("docs");
+        let mut pages = pages();
+        pages.retain(|(path, _)| path.starts_with(&folder));
+        assert!(!pages.is_empty());
+        (folder.canonicalize().unwrap(), pages)
+    }
+
+    /// The canonical paths of the existing files to which a page links.
+    fn targets(path: &Path, page: &str) -> BTreeSet<PathBuf> {
+        let files = links(path, page).into_iter();
+        files
+            .filter_map(|(file, _)| file.canonicalize().ok())
+            .collect()
+    }
+
+    /// The book has only the manual's own files.
     #[test]
-    fn every_page_of_the_manual_is_linked_from_another_one() {
-        let pages = pages();
-        let linked = pages.iter().flat_map(|(path, page)| {
-            let others = links(path, page)
-                .into_iter()
-                .filter(move |(file, _)| file != path);
-            others.filter_map(|(file, _)| file.canonicalize().ok())
-        });
-        let linked: BTreeSet<PathBuf> = linked.collect();
-        let manual = pages
-            .iter()
-            .filter(|(path, _)| path.starts_with(root().join("docs")));
-        let paths = manual.map(|(path, _)| path.canonicalize().unwrap());
-        let orphans: Vec<_> = paths.filter(|path| !linked.contains(path)).collect();
-        assert!(orphans.is_empty(), "{orphans:?}");
+    fn no_link_leaves_the_manual() {
+        let (folder, pages) = manual();
+        for (path, page) in &pages {
+            for target in targets(path, page) {
+                assert!(target.starts_with(&folder), "{path:?} links to {target:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_page_of_the_manual_is_in_its_summary() {
+        let (folder, pages) = manual();
+        let summary = folder.join("SUMMARY.md");
+        let listed = targets(&summary, &fs::read_to_string(&summary).unwrap());
+        for (path, _) in &pages {
+            let path = path.canonicalize().unwrap();
+            let is_listed = listed.contains(&path) || path == summary;
+            assert!(is_listed, "SUMMARY.md lacks {path:?}");
+        }
+    }
+
+    /// The paths into the manual that a text names, with their anchors. Parts of URLs do not count.
+    fn named_paths(text: &str) -> Vec<&str> {
+        let is_outside = |c: char| !c.is_ascii_alphanumeric() && !"/._-#".contains(c);
+        let lines = text.lines().filter(|line| line.contains("docs/"));
+        let words = lines.flat_map(|line| line.split(is_outside));
+        let paths = words.map(|word| word.trim_start_matches(['.', '/']).trim_end_matches('.'));
+        paths.filter(|path| path.starts_with("docs/")).collect()
+    }
+
+    #[test]
+    fn paths_of_the_manual_in_comments_messages_and_scripts_exist() {
+        let (mut missing, mut count) = (Vec::new(), 0);
+        for file in files() {
+            // A file that is not text names no path.
+            let text = fs::read_to_string(&file).unwrap_or_default();
+            for named in named_paths(&text) {
+                let (path, anchor) = named.split_once('#').unwrap_or((named, ""));
+                if !exists(&root().join(path), anchor) {
+                    missing.push(format!("{}: {named}", file.display()));
+                }
+                count += 1;
+            }
+        }
+        assert_eq!(missing.join("\n"), "");
+        assert!(count > 50, "only {count} paths were found");
+    }
+
+    #[test]
+    fn paths_are_found_in_prose_and_code_but_not_in_urls() {
+        let text = "See docs/limits.md. (\"../../docs/README.md#protocols\") https://example.com/docs/a.md";
+        let expected = ["docs/limits.md", "docs/README.md#protocols"];
+        assert_eq!(named_paths(text), expected);
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! `cargo xtask dist`: packs one program as an archive for any Linux and as a Debian package.
 //!
-//! Both contain the program, its licenses, its installation guide and the files that [`programs`] lists for it.
+//! Both contain the program, its licenses, its installation guide, the manual as a book, and the files that [`programs`] lists for it.
 
 mod programs;
 
+use crate::children;
 use programs::{PROGRAMS, Program};
 use std::ffi::OsStr;
 use std::fs;
@@ -18,6 +19,9 @@ const MAINTAINER_ADDRESS: &str = "maintainers@quorate.example";
 const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
 const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+
+/// The folder of the book, beside `README.md`.
+const BOOK: &str = "manual";
 
 /// What to pack, and where to.
 pub(crate) struct Options {
@@ -56,6 +60,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
     let out = out.unwrap_or_else(|| root.join("target/dist"));
     fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
     let stage = Stage::new(&root)?;
+    build_book(&root, &stage.0.join(BOOK))?;
     let program = options.program;
     let built = match &options.binary {
         Some(binary) => binary.clone(),
@@ -119,11 +124,20 @@ fn build(root: &Path, program: &Program) -> Result<PathBuf, String> {
     Ok(target.join("production").join(program.name))
 }
 
+fn build_book(root: &Path, folder: &Path) -> Result<(), String> {
+    if !is_there("mdbook") {
+        return Err("mdbook is missing: run `cargo install --locked mdbook`".to_owned());
+    }
+    let mut mdbook = Command::new("mdbook");
+    mdbook.arg("build").arg(root).arg("--dest-dir").arg(folder);
+    check(mdbook.env("MDBOOK_LOG", "warn"))
+}
+
 struct Dist<'a> {
     program: &'a Program,
     files: Vec<programs::File>,
     root: &'a Path,
-    /// Contains the stripped program and the files that it has generated.
+    /// Contains the book, the stripped program and the files that it has generated.
     stage: &'a Path,
     out: &'a Path,
     version: &'a str,
@@ -262,13 +276,11 @@ impl Dist<'_> {
         for license in LICENSES {
             install("644", &self.root.join(license), &folder.join(license), &[])?;
         }
-        let manual = self.program.manual;
-        let guide = fs::read_to_string(self.root.join(manual).join("install.md"))
-            .map_err(|error| format!("{manual}/install.md: {error}"))?;
-        write(
-            &self.stage.join("README.md"),
-            &without_relative_links(&guide, manual, REPOSITORY),
-        )?;
+        install_folder(&self.stage.join(BOOK), &folder.join(BOOK))?;
+        let page = self.program.guide;
+        let guide = fs::read_to_string(self.root.join("docs").join(page))
+            .map_err(|error| format!("{page}: {error}"))?;
+        write(&self.stage.join("README.md"), &linked_to_book(&guide, page))?;
         self.staged_file("README.md", &folder.join("README.md"))
     }
 
@@ -291,25 +303,24 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Rewrites the relative links of a page in `folder`, because their targets are not in the packages. They point at
-/// `repository`, or become the names of source files if that is empty.
-fn without_relative_links(page: &str, folder: &str, repository: &str) -> String {
-    let mut parts = page.split("](");
-    let mut text = parts.next().unwrap_or_default().to_owned();
+/// Points the relative links in `text` at the book. `page` is the text's path within the manual.
+fn linked_to_book(text: &str, page: &str) -> String {
+    let folder = Path::new(BOOK).join(page).with_file_name("");
+    let mut parts = text.split("](");
+    let mut linked = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let is_relative = !["#", "http://", "https://"]
             .iter()
             .any(|start| part.starts_with(start));
-        match (text.rfind('['), part.split_once(')')) {
-            (Some(bracket), Some((target, rest))) if is_relative && repository.is_empty() => {
-                text.remove(bracket);
-                text += &format!(" (`{folder}/{target}` in the source){rest}");
+        linked += &match part.split_once(')') {
+            Some((target, rest)) if is_relative => {
+                let target = folder.join(target.replace(".md", ".html"));
+                format!("]({}){rest}", target.display())
             }
-            _ if is_relative => text += &format!("]({repository}/blob/HEAD/{folder}/{part}"),
-            _ => text += &format!("]({part}"),
-        }
+            _ => format!("]({part}"),
+        };
     }
-    text
+    linked
 }
 
 /// Copies a file, makes the folders that it needs, and sets the modes of all whatever the umask.
@@ -317,6 +328,18 @@ fn install(mode: &str, from: &Path, to: &Path, options: &[&str]) -> Result<(), S
     let mut install = Command::new("install");
     install.args(["-D", "-m", mode]).args(options);
     check(install.arg(from).arg(to))
+}
+
+/// Copies a folder with all its files, as [`install`] does.
+fn install_folder(from: &Path, to: &Path) -> Result<(), String> {
+    for child in children(from) {
+        let copy = to.join(child.file_name().unwrap_or_default());
+        match child.is_dir() {
+            true => install_folder(&child, &copy)?,
+            false => install("644", &child, &copy, &[])?,
+        }
+    }
+    Ok(())
 }
 
 /// Replaces a file with a `.gz` file, as Debian expects of man pages and changelogs.
@@ -416,12 +439,12 @@ mod tests {
     fn only_relative_links_are_rewritten() {
         let page = "[a](#a), [b](b.md#c), [d](https://example.org)";
         assert_eq!(
-            without_relative_links(page, "docs", "https://example.org/q"),
-            "[a](#a), [b](https://example.org/q/blob/HEAD/docs/b.md#c), [d](https://example.org)"
+            linked_to_book(page, "install.md"),
+            "[a](#a), [b](manual/b.html#c), [d](https://example.org)"
         );
         assert_eq!(
-            without_relative_links(page, "docs/etcd", ""),
-            "[a](#a), b (`docs/etcd/b.md#c` in the source), [d](https://example.org)"
+            linked_to_book(page, "etcd/README.md"),
+            "[a](#a), [b](manual/etcd/b.html#c), [d](https://example.org)"
         );
     }
 }

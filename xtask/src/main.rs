@@ -3,9 +3,8 @@
 //! - `tidy` checks the rules that the compiler cannot check, including those in `crate_lists` and `test_rules`.
 //! - `mutants` inserts known bugs and checks that each is detected.
 //! - `link_mutants` (`mutants --link`) counts the bugs that the proved rules detect alone.
-//! - `mutant_pages` (`mutants --pages`) generates the manual's lists of these bugs.
+//! - `mutant_pages` (`mutants --pages`) writes lists of these bugs into `target`.
 //! - `simulate` searches for faults of the real programs in the simulation.
-//! - `table` copies the results of the checks into the manual.
 //! - `dist` builds the archive and the Debian package of a program.
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
@@ -16,7 +15,6 @@ mod link_mutants;
 mod mutant_pages;
 mod mutants;
 mod simulate;
-mod table;
 mod test_rules;
 mod tidy;
 
@@ -30,7 +28,6 @@ usage: cargo xtask tidy
        cargo xtask mutants --link [PROTOCOL] [--quick] [--only PART-OF-A-NAME]
        cargo xtask mutants --pages
        cargo xtask simulate [DEPLOYMENT]... [--seed N] [--seeds COUNT | --minutes M] [--help]
-       cargo xtask table TABLE.md
        cargo xtask dist [--program quorate | quorate-etcd] [--binary FILE] [--out DIR]";
 
 fn main() -> ExitCode {
@@ -38,11 +35,8 @@ fn main() -> ExitCode {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     match arguments.split_first() {
         Some((task, [])) if task == "tidy" => tidy::run(&root),
-        Some((task, [table])) if task == "table" || task == "readme" => {
-            finish(table::update(&root, Path::new(table)))
-        }
         Some((task, [flag])) if task == "mutants" && flag == "--pages" => {
-            finish(mutant_pages::write(&root))
+            finish(mutant_pages::write(&root).map(|folder| println!("{}", folder.display())))
         }
         Some((task, which)) if task == "mutants" => match mutants::Selection::parse(which) {
             Some(selection) => mutate(&root, &selection),

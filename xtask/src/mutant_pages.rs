@@ -1,71 +1,42 @@
-//! `cargo xtask mutants --pages`: generates the manual's lists of mutants from the headers of their patches.
+//! `cargo xtask mutants --pages`: writes a list of each protocol's mutants, from the headers of their patches.
 
-use crate::children;
 use crate::mutants::{self, Finding, Mutant};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folder of the generated pages. It contains nothing else.
-const FOLDER: &str = "docs/verification/mutants";
+const FOLDER: &str = "target/mutant-pages";
 
 /// The relative link from [`FOLDER`] to the root of the workspace.
-const TO_ROOT: &str = "../../..";
+const TO_ROOT: &str = "../..";
 
-/// The hand-written page that must link to every generated one.
-const OVERVIEW: &str = "docs/verification/mutants.md";
+const COLUMNS: &str = "\
+- *detected by* is the violated property, the `sometimes` property that is no longer reached, or the failing test. \
+\"(step)\" marks a property of a step. A model that does not list it in `step_properties` reports it as \
+\"no step panics or goes on for ever\".
+- *configuration* is the model, or the module of a loom test.
+- *steps* is the length of the shortest counterexample or lasso, in a breadth-first search with one thread.
+- *link* says whether the link to the proved rules detects the bug alone.
+";
 
-const COMMAND: &str = "cargo xtask mutants --pages";
-
-/// Writes a page for each protocol, and removes the pages of protocols that have no mutants.
-pub(crate) fn write(root: &Path) -> Result<(), String> {
+/// Replaces the folder of pages, and returns its path.
+pub(crate) fn write(root: &Path) -> Result<PathBuf, String> {
     let (mutants, invalid) = mutants::all(root);
     if !invalid.is_empty() {
         return Err(invalid.join("\n"));
     }
     let failed = |path: &Path, error| format!("{}: {error}", path.display());
     let folder = root.join(FOLDER);
-    fs::create_dir_all(&folder).map_err(|error| failed(&folder, error))?;
-    let pages = pages(root, &mutants);
-    for file in obsolete(root, &pages) {
-        fs::remove_file(&file).map_err(|error| failed(&file, error))?;
+    if folder.exists() {
+        fs::remove_dir_all(&folder).map_err(|error| failed(&folder, error))?;
     }
-    for (name, text) in pages {
+    fs::create_dir_all(&folder).map_err(|error| failed(&folder, error))?;
+    for (name, text) in pages(root, &mutants) {
         let file = folder.join(name);
         fs::write(&file, text).map_err(|error| failed(&file, error))?;
     }
-    Ok(())
-}
-
-/// Reports pages that differ from what [`write()`] would produce, or that the overview does not link to.
-pub(crate) fn check(root: &Path, complaints: &mut Vec<String>) {
-    // `mutants::apply_to` reports invalid headers.
-    let (mutants, _) = mutants::all(root);
-    let pages = pages(root, &mutants);
-    let read = |file: PathBuf| fs::read_to_string(file).unwrap_or_default();
-    let overview = read(root.join(OVERVIEW));
-    for (name, text) in &pages {
-        if read(root.join(FOLDER).join(name)) != *text {
-            complaints.push(format!("{FOLDER}/{name}: out of date; run `{COMMAND}`"));
-        }
-        if !overview.contains(&format!("(mutants/{name})")) {
-            complaints.push(format!("{OVERVIEW}: no link to mutants/{name}"));
-        }
-    }
-    for file in obsolete(root, &pages) {
-        let name = file.strip_prefix(root).unwrap_or(&file).display();
-        complaints.push(format!("{name}: has no mutants; run `{COMMAND}`"));
-    }
-}
-
-/// The existing pages that are not among `pages`.
-fn obsolete(root: &Path, pages: &BTreeMap<String, String>) -> Vec<PathBuf> {
-    let mut files = children(&root.join(FOLDER));
-    files.retain(|file| {
-        let is_page = file.extension().is_some_and(|extension| extension == "md");
-        is_page && !pages.keys().any(|name| file.ends_with(name))
-    });
-    files
+    fs::canonicalize(&folder).map_err(|error| failed(&folder, error))
 }
 
 /// The text of every page, by file name.
@@ -88,10 +59,9 @@ fn page(root: &Path, protocol: &str, mutants: &[&Mutant]) -> String {
         topics.entry(topic).or_default().push(mutant);
     }
     let mut text = format!(
-        "<!-- Generated from the patches by `{COMMAND}`. Do not edit. -->\n\n\
-         # Mutants: {protocol}\n\n\
+        "# Mutants: {protocol}\n\n\
          `cargo xtask mutants {protocol}` tries the mutants on this page ({} in total). Each row links to its patch.\n\
-         [Mutants](../mutants.md) explains the method and the columns.\n",
+         The [manual]({TO_ROOT}/docs/internals/evidence.md) explains the method.\n\n{COLUMNS}",
         mutants.len()
     );
     for (topic, mutants) in topics {
@@ -164,36 +134,21 @@ mod tests {
         let page = &pages(root, &[mutant])["toy.md"];
         assert!(page.contains("\n## Votes\n"), "{page}");
         let row = format!(
-            "| [A bug](../../../{PATCH}) | Uses `\\|` for `&`. | safety (step) | two nodes | 4 |\n"
+            "| [A bug](../../{PATCH}) | Uses `\\|` for `&`. | safety (step) | two nodes | 4 |\n"
         );
         assert!(page.ends_with(&row), "{page}");
     }
 
     #[test]
-    fn check_reports_missing_stale_unlinked_and_obsolete_pages() {
+    fn the_page_of_a_protocol_goes_with_its_last_mutant() {
         let root = std::env::temp_dir().join(format!("xtask-pages-{}", std::process::id()));
-        let complaints = || {
-            let mut complaints = Vec::new();
-            check(&root, &mut complaints);
-            complaints.join("\n")
-        };
         let file = root.join(PATCH);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, patch(HEADER)).unwrap();
-        assert!(complaints().contains("toy.md: out of date"));
-
-        write(&root).unwrap();
-        assert!(complaints().contains("no link to mutants/toy.md"));
-        fs::write(root.join(OVERVIEW), "[Toy](mutants/toy.md)").unwrap();
-        assert_eq!(complaints(), "");
-
-        fs::write(&file, patch(&HEADER.replace("steps: 4", "steps: 5"))).unwrap();
-        assert!(complaints().contains("toy.md: out of date"));
+        assert!(write(&root).unwrap().join("toy.md").exists());
 
         fs::remove_file(&file).unwrap();
-        assert!(complaints().contains("toy.md: has no mutants"));
-        write(&root).unwrap();
-        assert_eq!(complaints(), "");
+        assert!(!write(&root).unwrap().join("toy.md").exists());
         fs::remove_dir_all(&root).unwrap();
     }
 }

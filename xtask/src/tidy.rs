@@ -1,12 +1,12 @@
 //! `cargo xtask tidy`: checks the rules of the workspace that the compiler cannot check.
 
-use crate::{children, crate_lists, mutant_pages, mutants, test_rules};
+use crate::{children, crate_lists, mutants, test_rules};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// The page that lists faults and the tests that inject them.
-const FAULTS: &str = "docs/verification/faults.md";
+const FAULTS: &str = "tests/faults.md";
 
 /// The maximum length of a source file. A longer file should be split.
 const LINES_MAX: usize = 800;
@@ -54,7 +54,6 @@ pub(crate) fn run(root: &Path) -> ExitCode {
     profiles(&manifest, &mut complaints);
     crate_lists::check(root, &mut complaints);
     mutants::apply_to(root, &mut complaints);
-    mutant_pages::check(root, &mut complaints);
     let sources = sources(root);
     named_tests(root, &sources, &mut complaints);
     assertions(root, &sources, &mut complaints);

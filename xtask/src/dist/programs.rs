@@ -12,7 +12,7 @@ pub(super) static PROGRAMS: [Program; 2] = [
         // Parquet export is not a default feature, because it slows down the first build.
         cargo_options: &["--package", "quorate-cli", "--features", "parquet"],
         version_prefix: "quorate ",
-        manual: "docs",
+        guide: "install.md",
         debian: "packaging/debian",
         files: quorate_files,
     },
@@ -21,7 +21,7 @@ pub(super) static PROGRAMS: [Program; 2] = [
         cargo_options: &["--package", "quorate-etcd"],
         // The first line has the version of etcd's API.
         version_prefix: "quorate-etcd Version: ",
-        manual: "docs/etcd",
+        guide: "etcd/README.md",
         debian: "packaging/etcd/debian",
         files: etcd_files,
     },
@@ -65,8 +65,8 @@ pub(super) struct Program {
     pub(super) cargo_options: &'static [&'static str],
     /// The text before the version, at the start of a line that `--version` prints.
     version_prefix: &'static str,
-    /// The directory of the guide `install.md`, which becomes the packages' `README.md`.
-    pub(super) manual: &'static str,
+    /// The page of the manual that becomes the packages' `README.md`.
+    pub(super) guide: &'static str,
     /// The directory of the control file, the list of conffiles and the maintainer scripts.
     pub(super) debian: &'static str,
     /// Lists the files other than the executable and the documents. `stage` contains the executable, and takes

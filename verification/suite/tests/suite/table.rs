@@ -1,4 +1,4 @@
-//! The table of protocols is complete, and the documents agree with it.
+//! The table of protocols is complete, and the manual agrees with it.
 
 mod steps;
 
@@ -56,17 +56,10 @@ fn every_mapping_to_a_specification_is_in_the_table_with_configurations_for_ci()
 }
 
 #[test]
-fn the_documents_list_every_protocol() {
-    let page = |path: &str| std::fs::read_to_string(format!("../../{path}")).unwrap();
-    let overview = page("docs/protocols.md");
-    let mutants = page("docs/verification/mutants.md");
-    let results = page("docs/verification/results.md");
+fn the_manual_lists_every_protocol() {
+    let overview = std::fs::read_to_string("../../docs/README.md").unwrap();
     for name in PROTOCOLS.iter().map(|protocol| protocol.name) {
-        assert!(results.contains(&format!("\n| {name} |")), "{name}");
-        if name != "known-bad-designs" {
-            let mut rows = overview.lines().filter(|line| line.starts_with("| ["));
-            assert!(rows.any(|row| row.contains(&format!("/{name}"))), "{name}");
-            assert!(mutants.contains(&format!("(mutants/{name}.md)")), "{name}");
-        }
+        let is_listed = overview.contains(&format!("\n| `{name}` |"));
+        assert!(is_listed || name == "known-bad-designs", "{name}");
     }
 }
