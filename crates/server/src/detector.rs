@@ -36,6 +36,7 @@ fn peer_metrics(node: &Node, metrics: &mut Metrics) {
             (labels, u64::from(state == actual))
         })
     });
-    let help = "1 for the state in which the failure detector sees the peer";
+    let help =
+        "1 for the state in which the failure detector sees the peer: alive, suspected, dead";
     metrics.gauges("quorate_peer_state", help, values);
 }

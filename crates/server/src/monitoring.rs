@@ -67,8 +67,7 @@ impl Monitored for Monitoring {
         let lags = self.services.iter().filter_map(|(name, lag, _)| {
             Some(([("service", name.clone())], lag.as_ref()?().as_secs()))
         });
-        let help =
-            "Time for which the replica has been trying to reach a position of its leader's log";
+        let help = "Time for which the replica has been trying to reach a position of its leader's log; up to 1 is normal";
         metrics.gauges("quorate_replica_lag_seconds", help, lags);
         let certificates = self.certificates.iter();
         metrics.certificates(certificates.flat_map(|(port, tls)| {
@@ -147,7 +146,7 @@ fn peers(node: &Node, metrics: &mut Metrics) {
     );
     let silences = node.peer_silences().into_iter();
     let silences = silences.map(|(id, time)| ([("peer", id.0.to_string())], time.as_secs()));
-    let help = "Time since the peer has last answered a probe";
+    let help = "Time since the peer has last answered a probe; up to 1 is normal";
     metrics.gauges("quorate_peer_silence_seconds", help, silences);
     let dropped = stats.iter().flat_map(|(id, peer)| {
         let labels = |reason: &str| [("peer", id.0.to_string()), ("reason", reason.to_owned())];
@@ -157,14 +156,14 @@ fn peers(node: &Node, metrics: &mut Metrics) {
             (labels("too_large"), peer.dropped_oversize),
         ]
     });
-    let help = "Messages that were not sent; protocols retransmit what they need";
+    let help = "Messages that were not sent, by reason: queue_full, disconnected, too_large; protocols retransmit what they need";
     metrics.counters("quorate_peer_messages_dropped", help, dropped);
 }
 
 /// The record log, which all services share.
 fn log(node: &Node, metrics: &mut Metrics) {
     let log = node.log();
-    let help = "Records on the disk";
+    let help = "Size of the record log, which all services share";
     metrics.gauge("quorate_log_size_bytes", help, log.retained_bytes());
     let help = "1 if the backlog of disk writes puts backpressure on the protocols";
     metrics.gauge("quorate_log_congested", help, log.is_congested());
@@ -194,7 +193,7 @@ fn damage(node: &Node, metrics: &mut Metrics) {
         ("members", stats.peer_repairs),
     ];
     let repairs = repairs.map(|(source, count)| ([("source", source.to_owned())], count));
-    metrics.counters("quorate_repairs", "Repairs of damaged data", repairs);
+    metrics.counters("quorate_repairs", "Repairs of damaged data, by source: local (memory, or an intact copy on the same disk) or members", repairs);
     let help = "Bytes of records that repairs have fetched from other members";
     metrics.counter("quorate_repair_fetched_bytes", help, stats.fetched_bytes);
 }

@@ -45,7 +45,7 @@ async fn collect(spaces: Spaces, mut metrics: Metrics) -> Metrics {
     });
     metrics.gauges(
         "quorate_kv_spaces",
-        "Key spaces that this member knows",
+        "Key spaces that this member knows, by kind: cp, ap, single-site",
         counts,
     );
     if let Some(status) = spaces.status().await {
@@ -55,14 +55,18 @@ async fn collect(spaces: Spaces, mut metrics: Metrics) -> Metrics {
 }
 
 fn available_metrics(status: &AvailableStatus, metrics: &mut Metrics) {
-    metrics.gauge("quorate_kv_ap_keys", "Keys of AP spaces", status.keys);
+    metrics.gauge(
+        "quorate_kv_ap_keys",
+        "Keys of AP spaces, including deleted ones that still have a tombstone",
+        status.keys,
+    );
     let help = "Deletions in AP spaces that are kept until all members have them";
     metrics.gauge("quorate_kv_ap_tombstones", help, status.tombstones);
-    let help = "Size of all versions in AP spaces";
+    let help = "Size of all versions in AP spaces; writes are refused at 1 GiB";
     metrics.gauge("quorate_kv_ap_size_bytes", help, status.size_bytes);
     let help = "Requests that wait for writes that their session depends on";
     metrics.gauge("quorate_kv_ap_waiting", help, status.waiting);
-    let help = "Writes in AP spaces that only this member is known to have";
+    let help = "Writes in AP spaces that only this member is known to have, and that would be lost with its disk";
     metrics.gauge(
         "quorate_kv_ap_unreplicated_writes",
         help,
@@ -70,7 +74,7 @@ fn available_metrics(status: &AvailableStatus, metrics: &mut Metrics) {
     );
     let lags = status.peers.iter();
     let lags = lags.map(|peer| ([("peer", peer.id.0.to_string())], peer.lag));
-    let help = "Writes of this member in AP spaces that a peer has not confirmed";
+    let help = "Writes of this member in AP spaces that a peer has not confirmed; the maximum lag of a space applies to it";
     metrics.gauges("quorate_kv_ap_lag_writes", help, lags);
 }
 

@@ -110,7 +110,7 @@ impl Metrics {
         );
         registry.register(
             "spans_refused",
-            "Spans that break the rules or a limit, by reason",
+            "Spans that break the rules or a limit, by reason: invalid_id, utf8, too_many_attributes, too_deep, repeated",
             self.spans_refused.clone(),
         );
         registry.register(
@@ -136,7 +136,7 @@ impl Metrics {
         );
         registry.register(
             "traces_sealed",
-            "Revisions sealed, by verdict",
+            "Revisions sealed, by verdict: complete, incomplete, evicted",
             self.traces_sealed.clone(),
         );
         registry.register(
@@ -154,7 +154,11 @@ impl Metrics {
             "Spans written to the store",
             self.spans_stored.clone(),
         );
-        registry.register("faults", "Faults found, by severity", self.faults.clone());
+        registry.register(
+            "faults",
+            "Faults found, by severity: info, warning, critical",
+            self.faults.clone(),
+        );
         registry.register_with_unit(
             "seal",
             "Time from the first span of a trace's revision until the revision is stored",

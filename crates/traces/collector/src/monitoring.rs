@@ -130,7 +130,7 @@ fn exports(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
     metric(
         "failing",
         "gauge",
-        "1 while the latest attempt to export has failed",
+        "1 while the latest attempt of an export (forward, archive) has failed",
         |state| u64::from(state.problem.is_some()),
     )?;
     metric(
@@ -148,7 +148,7 @@ fn exports(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
 }
 
 fn budget(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
-    text.push_str("# HELP quorate_memory_budget_bytes The parts of the memory budget.\n");
+    text.push_str("# HELP quorate_memory_budget_bytes The parts of the memory budget: open_traces, requests, metrics_and_logs, cache, queries.\n");
     text.push_str("# TYPE quorate_memory_budget_bytes gauge\n");
     for (part, bytes) in [
         ("open_traces", pipeline.config.assembly.memory.as_u64()),
@@ -202,7 +202,7 @@ fn relayed(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
 }
 
 fn requests(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
-    text.push_str("# HELP quorate_requests_total Requests by transport and outcome.\n");
+    text.push_str("# HELP quorate_requests_total Requests by transport (grpc, http/protobuf, http/json) and outcome (accepted, invalid, busy, unavailable).\n");
     text.push_str("# TYPE quorate_requests_total counter\n");
     for transport in Transport::ALL {
         let snapshot = pipeline.intake.of(transport);
@@ -216,7 +216,7 @@ fn requests(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
         }
     }
     text.push_str(
-        "# HELP quorate_requests_dropped_total Requests with a signal that has no destination.\n",
+        "# HELP quorate_requests_dropped_total Requests with a signal that has no destination: metrics, logs, profiles.\n",
     );
     text.push_str("# TYPE quorate_requests_dropped_total counter\n");
     for (signal, requests) in pipeline.intake.dropped() {
