@@ -17,7 +17,7 @@ WARM_UP_SECONDS = 8
 # Longer than a cluster takes to slow its probes down.
 REST_SECONDS = 13
 
-# docs/benchmarks/collector.md explains these limits.
+# benches/README.md explains these limits.
 FAULTS_PER_SPAN_MAX = 0.15
 IDLE_WAKE_UPS_MAX = 380
 

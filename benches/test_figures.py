@@ -56,13 +56,13 @@ class Statistics(unittest.TestCase):
         self.assertEqual(spread([0, 0, 0]), 0)
         self.assertEqual(spread([0, 0, 1]), math.inf)
 
-    def test_numbers_have_three_significant_digits(self) -> None:
+    def test_numbers_have_two_significant_digits(self) -> None:
         texts = [tables.number(value) for value in (0, 0.004321, 1, 9.996, 817.4, 25_862, 1_276_000)]
-        self.assertEqual(texts, ["0", "0.00432", "1.00", "10.0", "817", "25 900", "1 280 000"])
+        self.assertEqual(texts, ["0", "0.0043", "1.0", "10", "820", "26 000", "1 300 000"])
 
-    def test_an_unstable_peer_marks_its_figure_and_the_ratio(self) -> None:
+    def test_each_row_has_the_range_of_its_rounds(self) -> None:
         text = tables.Table("", "system", tables.rate("puts", "peer")).render({"1": {"peer": rates(80, 100, 101), "own": rates(199, 200, 201)}})
-        self.assertEqual(text.splitlines()[2:], ["| own | 200 | 1 % (3) | 2.00 † |", "| peer | 100 † | 21 % (3) | |", "", "† " + tables.NOTES["†"]])
+        self.assertEqual(text.splitlines()[2:], ["| own | 200 | 1 % (3) | 2.0 |", "| peer | 100 | 21 % (3) | |"])
 
     def test_one_disturbed_round_marks_a_figure(self) -> None:
         samples = [*rates(100, 100), {"rate": 100, "foreign": 0, "stolen": 0.2}]

@@ -12,12 +12,12 @@ from .results import Results
 # The regions of each page, in their order.
 REGIONS = {
     "README.md": ["headline"],
-    "docs/benchmarks.md": ["run", "puts", "collector"],
-    "docs/benchmarks/checkers.md": ["symmetry", "actors", "proofs"],
-    "docs/benchmarks/collector.md": ["searches", "cluster"],
-    "docs/benchmarks/etcd.md": ["etcd-transactions", "etcd-watchers"],
-    "docs/benchmarks/openraft.md": ["openraft-disk", "openraft-memory"],
-    "docs/benchmarks/services.md": ["levels", "restart", "locks", "transactions", "feed"],
+    "docs/benchmarks.md": [
+        "run",
+        *("puts", "levels", "restart", "locks", "transactions", "feed"),
+        *("openraft-disk", "openraft-memory", "etcd-transactions", "etcd-watchers"),
+        *("collector", "searches", "cluster", "symmetry", "actors", "proofs"),
+    ],
 }
 BEGIN = re.compile(r"^<!-- figures: (\S+) -->$", re.MULTILINE)
 REGION = re.compile(rf"{BEGIN.pattern}\n(?:(?!<!-- figures:).*\n)*?<!-- end -->$", re.MULTILINE)

@@ -4,29 +4,25 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from .results import SPREAD_MAX, Figure, Results, Sample
+from .results import Figure, Results, Sample
 
-UNSTABLE, DISTURBED = "†", "‡"
-NOTES = {
-    UNSTABLE: f"The rounds differ by more than {SPREAD_MAX * 100:.0f} %.",
-    DISTURBED: "Other programs or the hypervisor have disturbed a round.",
-}
+DISTURBED = "‡"
+DISTURBED_NOTE = f"{DISTURBED} Other programs or the hypervisor have disturbed a round."
 
 # The samples of each system under one load.
 Systems = Mapping[str, Sequence[Sample]]
 
 
 def number(value: float) -> str:
-    """Three significant digits, with a space between thousands."""
+    """Two significant digits, with a space between thousands."""
     if value == 0:
         return "0"
-    rounded = float(f"{value:.3g}")
-    return f"{rounded:,.{max(0, 2 - math.floor(math.log10(abs(rounded))))}f}".replace(",", " ")
+    rounded = float(f"{value:.2g}")
+    return f"{rounded:,.{max(0, 1 - math.floor(math.log10(abs(rounded))))}f}".replace(",", " ")
 
 
 def marked(text: str, *figures: Figure) -> str:
-    marks = UNSTABLE * any(not one.is_stable for one in figures) + DISTURBED * any(one.is_disturbed for one in figures)
-    return f"{text} {marks}".rstrip()
+    return f"{text} {DISTURBED}" if any(one.is_disturbed for one in figures) else text
 
 
 @dataclass(frozen=True)
@@ -48,7 +44,7 @@ class Highest(Median):
 
 @dataclass(frozen=True)
 class Spread(Median):
-    title: str = "spread (rounds)"
+    title: str = "range (rounds)"
 
     def cell(self, systems: Systems, system: str) -> str:
         samples = systems[system]
@@ -66,7 +62,8 @@ class Ratio(Median):
             return ""
         own, peers = (Figure.of(systems[one], self.name) for one in (system, self.peer))
         ratio = own.value / peers.value
-        return marked(f"{ratio:.2f}" if ratio >= 0.1 else f"{ratio:.2g}", own, peers)
+        # Two builds often differ by a few percent.
+        return marked(f"{ratio:.2f}" if self.peer == "baseline" else number(ratio), own, peers)
 
 
 def ratio(name: str, peer: str) -> Ratio:
@@ -74,15 +71,14 @@ def ratio(name: str, peer: str) -> Ratio:
 
 
 def markdown(titles: Sequence[str], text_columns: int, rows: Iterable[Sequence[str]]) -> str:
-    """A table, followed by the explanation of each mark in it."""
+    """A table, followed by the explanation of the mark if it has one."""
 
     def line(cells: Sequence[str]) -> str:
         return "|" + "".join(f" {cell} |" if cell else " |" for cell in cells) + "\n"
 
     rule = "|" + "---|" * text_columns + "--:|" * (len(titles) - text_columns) + "\n"
     table = line(titles) + rule + "".join(map(line, rows))
-    notes = " ".join(f"{mark} {note}" for mark, note in NOTES.items() if mark in table)
-    return f"{table}\n{notes}\n" if notes else table
+    return f"{table}\n{DISTURBED_NOTE}\n" if DISTURBED in table else table
 
 
 @dataclass(frozen=True)
@@ -111,22 +107,18 @@ def rate(unit: str, peer: str | None = None) -> list[Median]:
     return [Median("rate", f"{unit}/s"), Spread("rate"), *([ratio("rate", peer)] if peer else [])]
 
 
-def cpu(title: str, peer: str) -> list[Median]:
-    return [Median("cpu", title), ratio("cpu", peer)]
-
-
 def cpu_with_spread(title: str, *peers: str) -> list[Median]:
     return [Median("cpu", title), Spread("cpu"), *(ratio("cpu", peer) for peer in peers)]
 
 
 P50, P99, MEMORY = Median("p50", "p50, ms"), Median("p99", "p99, ms"), Median("memory", "peak memory, MiB")
 PER_PUT, PER_SPAN = "CPU per put, µs", "CPU per span, µs"
-WRITES = [*rate("writes", "openraft"), *cpu("CPU per write, µs", "openraft")]
+WRITES = [*rate("writes", "openraft"), Median("cpu", "CPU per write, µs")]
 LOST = [Highest("spans", "acknowledged spans"), Highest("lost", "lost")]
 
 TABLES = {
-    "puts": Table("clients", "system", [*rate("puts", "etcd"), *cpu(PER_PUT, "etcd"), P50, P99]),
-    "etcd-transactions": Table("", "server", [*rate("transactions", "etcd"), *cpu("CPU for each, µs", "etcd"), P50, P99, MEMORY]),
+    "puts": Table("clients", "system", [*rate("puts", "etcd"), Median("cpu", PER_PUT), P50, P99]),
+    "etcd-transactions": Table("", "server", [*rate("transactions", "etcd"), Median("cpu", "CPU for each, µs"), P50, P99, MEMORY]),
     "etcd-watchers": Table("load", "server", [P50, Spread("p50"), ratio("p50", "etcd"), P99, ratio("p99", "etcd"), MEMORY]),
     "openraft-disk": Table(
         "clients", "system", [*WRITES, Median("syncs", "syncs per write"), Median("bytes", "disk bytes per write"), P50, P99]
@@ -137,10 +129,10 @@ TABLES = {
         "fault", "setup", [*LOST, *cpu_with_spread(PER_SPAN, "one node", "two tiers"), P50, Highest("longest", "longest request, ms"), MEMORY]
     ),
     "searches": Table("query", "system", [Highest("spans", "stored spans"), *cpu_with_spread("CPU, ms", "DuckDB"), Median("time", "time, ms")]),
-    "locks": Table("locks", "system", [*rate("cycles", "etcd"), *cpu("CPU per cycle, µs", "etcd")]),
+    "locks": Table("locks", "system", [*rate("cycles", "etcd"), Median("cpu", "CPU per cycle, µs")]),
     "transactions": Table("clients", "", [*rate("transactions"), P50, P99, Median("syncs", "syncs per transaction")]),
     "feed": Table("", "", [*rate("deliveries"), P50, P99]),
-    "levels": Table("", "level", [*rate("puts", "linearizable"), *cpu(PER_PUT, "linearizable"), P50, P99]),
+    "levels": Table("", "level", [*rate("puts", "linearizable"), Median("cpu", PER_PUT), P50, P99]),
     "restart": Table("puts", "", [Median("seconds", "time until the first read, s"), Spread("seconds"), MEMORY]),
     "symmetry": Table("", "search", [Highest("states", "states"), Median("rate", "states/s"), *cpu_with_spread("CPU, s", "without symmetry")]),
     "actors": Table("", "engine", cpu_with_spread("CPU, s", "`safety`")),
@@ -152,21 +144,24 @@ TABLES = {
 
 
 def headline(results: Results) -> str:
-    """The README's figures. Each is a cell of another table."""
+    """The README's figures. Each is also in another table."""
     puts, own = results.samples["puts"], Median("rate", "")
+
+    def cell(systems: Systems, system: str) -> str:
+        return f"{own.cell(systems, system)} ({Figure.of(systems[system], 'rate').spread * 100:.0f} %)"
 
     def row(load: str, clients: str, system: str) -> list[str]:
         systems = puts[clients]
-        return [load, own.cell(systems, system), own.cell(systems, "etcd"), ratio("rate", "etcd").cell(systems, system)]
+        return [load, cell(systems, system), cell(systems, "etcd"), ratio("rate", "etcd").cell(systems, system)]
 
-    spans = own.cell(results.samples["collector"]["closed loop"], "Quorate")
+    spans = cell(results.samples["collector"]["closed loop"], "Quorate")
     rows = [
         row("puts from 1 client", "1", "Raft"),
         row("puts from 64 clients", "64", "Raft"),
         row("the same, with a gRPC call for each put", "64", "Raft, a call for each put"),
         ["spans that one collector logs, assembles, analyses and stores", spans, "", ""],
     ]
-    return markdown(["per second", "Quorate", f"etcd {results.facts['`etcd`']}", "ratio"], 1, rows)
+    return markdown(["per second (range of the rounds)", "Quorate", f"etcd {results.facts['`etcd`']}", "ratio"], 1, rows)
 
 
 def render(results: Results, name: str) -> str:

@@ -1,4 +1,4 @@
-//! Writes through Quorate or openraft, for `benches/figures.py`. See docs/benchmarks/openraft.md.
+//! Writes through Quorate or openraft, for `benches/figures.py`. See benches/README.md.
 //!
 //! ```text
 //! quorate-bench-openraft SYSTEM THREADS CLIENTS SECONDS                   three members in this process

@@ -169,7 +169,7 @@ async fn client_writes_and_reads_a_long_value_on_a_slow_link() {
     linked.cluster.finish().await;
 }
 
-/// The figures of docs/benchmarks/services.md. A log of more than 8 MiB is replaced by a snapshot.
+/// The figures of benches/README.md. A log of more than 8 MiB is replaced by a snapshot.
 #[simulated]
 #[ignore = "a measurement"]
 async fn catch_up_rates() {
