@@ -53,6 +53,7 @@ mod packaging;
 mod process;
 mod python_client;
 mod rebuilt;
+mod reference;
 mod registers;
 mod restores;
 mod retention;
