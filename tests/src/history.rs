@@ -4,6 +4,7 @@ use crate::linearizability::{Answer, Operation, Recorded, Value};
 use bytes::Bytes;
 use quorate_kv::client::Swapped;
 use quorate_kv::{Client, ClientError, Expected, Item};
+use quorate_process::task;
 use rand::Rng;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,7 +49,7 @@ impl Recording {
                 written: 0,
                 seen: vec![None; keys],
             };
-            tokio::spawn(worker.work(progress.clone()))
+            task::spawn(worker.work(progress.clone()))
         };
         let clients = clients.into_iter().enumerate().map(spawn).collect();
         Recording {

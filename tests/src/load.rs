@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv::{Client, ClientError};
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinHandle;
@@ -24,7 +25,7 @@ impl Load {
         let progress = Arc::new(Progress::default());
         let writer = |number| {
             let prefix = format!("{name}/{number}");
-            tokio::spawn(write(client.clone(), prefix, progress.clone()))
+            task::spawn(write(client.clone(), prefix, progress.clone()))
         };
         let writers = (0..writers).map(writer).collect();
         Load { progress, writers }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_history::Step;
+use quorate_process::task;
 use quorate_register::{Client, ClientError, Held};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -59,7 +60,7 @@ impl Recording {
             shared: shared.clone(),
         };
         let workers = (1..).zip(clients).map(worker);
-        let clients = workers.map(|worker| tokio::spawn(worker.work())).collect();
+        let clients = workers.map(|worker| task::spawn(worker.work())).collect();
         Recording { shared, clients }
     }
 

@@ -1,5 +1,6 @@
 //! Serving until the member is asked to stop or fails, and the graceful shutdown.
 
+use quorate_process::task::{self, SpawnBoxed};
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
@@ -104,7 +105,7 @@ impl Server {
             routes = routes.merge(std::mem::take(&mut service.routes).reset_fallback());
             if let Some(stopped) = service.stopped.take() {
                 let name = service.name.clone();
-                stopped_services.spawn(async move {
+                stopped_services.spawn_boxed(async move {
                     stopped.await;
                     name
                 });
@@ -123,10 +124,10 @@ impl Server {
         let mut background = JoinSet::new();
         if let Some(port) = self.monitoring_port {
             let routes = exposition::router(monitoring.clone());
-            background.spawn(http::serve(port, None, routes));
+            background.spawn_boxed(http::serve(port, None, routes));
         }
         let (stop_clients, clients_stopped) = oneshot::channel::<()>();
-        let mut client_port = tokio::spawn(serve_clients_with(
+        let mut client_port = task::spawn(serve_clients_with(
             Routes::from(routes),
             self.client_port,
             self.client_tls,
@@ -134,7 +135,7 @@ impl Server {
             async { clients_stopped.await.unwrap_or_default() },
         ));
         let (stop_worker, worker_stopped) = oneshot::channel::<()>();
-        let worker = tokio::spawn(run_sagas(self.worker, node.clone(), worker_stopped));
+        let worker = task::spawn(run_sagas(self.worker, node.clone(), worker_stopped));
         let report = self.report;
         report(self.config.ready_event());
 

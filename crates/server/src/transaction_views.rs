@@ -4,6 +4,7 @@
 //! that group would never end, and the other services could not be repaired. The registers need the same majorities, so
 //! the time counts only from the moment at which they have settled.
 
+use quorate_process::task;
 use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl TransactionViews {
     ) -> Self {
         let (own, goal, kv) = (transactions.settled(), registers.settled(), kv.clone());
         let (pass, passed) = watch::channel(0);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let report = |is_lagging: bool| {
                 let why = is_lagging.then(|| TRANSACTIONS_LACK_MAJORITY.to_owned());
                 kv.node().set_stalled("transactions", why);

@@ -2,6 +2,7 @@
 
 use crate::backups::run;
 use quorate::{GroupId, Index, NodeId, Replica, StateMachine};
+use quorate_process::task;
 use quorate_server::{Config, Server};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
@@ -80,7 +81,7 @@ impl Program {
                 .unwrap();
             let (stop, stopped) = oneshot::channel();
             let serving = server.run_until(async { stopped.await.unwrap_or_default() });
-            running.push((stop, tokio::spawn(async { serving.await.unwrap() })));
+            running.push((stop, task::spawn(async { serving.await.unwrap() })));
         }
         let works = || run(&cluster, &cluster, "cluster status").0 == 0;
         until("the cluster works", works).await;

@@ -2,6 +2,7 @@
 
 use quorate::NodeId;
 use quorate::driver::event_logs;
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::progress::Progress;
 use rustix::process::Signal;
@@ -19,7 +20,7 @@ const RECORDING: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/conform");
 fn start_writer(cluster: &Cluster) -> Arc<Progress> {
     let (client, progress) = (cluster.retrying_client(), Arc::<Progress>::default());
     let counted = progress.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         while counted.proceed().await {
             let number = counted.count();
             let key = format!("key {}", number % 5);

@@ -12,6 +12,7 @@ use quorate_kv::proto::Seen;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_kv::{Client, ClientOptions, Guard, WriteOptions};
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
 use quorate_tests::wait::{eventually, until};
@@ -88,9 +89,7 @@ async fn a_holder_that_was_paused_changes_nothing_when_it_wakes_up() {
     assert_eq!(store.get("version").await.unwrap().unwrap().value, "8");
 
     kill_process(pid, Signal::CONT).unwrap();
-    let status = tokio::task::spawn_blocking(move || holder.wait())
-        .await
-        .unwrap();
+    let status = task::spawn_blocking(move || holder.wait()).await.unwrap();
     assert_eq!(status.unwrap().code(), Some(3));
     cluster.finish().await;
 }
@@ -120,7 +119,7 @@ async fn an_office_goes_to_the_next_and_observers_see_it() {
 
     let waiting = {
         let second = second.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             second
                 .hold(LockRequest::exclusive("office").with_value("berta"))
                 .await

@@ -7,6 +7,7 @@ use crate::monitoring::scrape;
 use quorate_kv::client::refusals;
 use quorate_kv::spaces::{Kind, Settings};
 use quorate_kv::{Client, ClientOptions, Credentials, Level};
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::move_data;
 use quorate_tests::simulated;
@@ -245,7 +246,7 @@ async fn equal_copies_agree_while_clients_write(consensus: &'static str) {
     }
 
     let available = [1, 2].map(|id| client_of(&cluster, &[id], DEADLINE).at(Level::Eventual));
-    let writing = tokio::spawn(async move {
+    let writing = task::spawn(async move {
         for number in 0_usize.. {
             let (key, at) = (format!("cart/{}", number % 7), &available[number % 2]);
             let _ = tokio::join!(client.put("key", key.clone()), at.put(key, "value"));

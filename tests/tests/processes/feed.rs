@@ -2,6 +2,7 @@
 //! order in which causes come first.
 
 use quorate_feed::{Client, ClientOptions, Follow, From};
+use quorate_process::task;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::feed::{Heard, Said, check};
@@ -71,8 +72,8 @@ impl Publisher {
         let read = Arc::default();
         let dice = StdRng::seed_from_u64(seed ^ (number as u64 + 1));
         Publisher {
-            reading: tokio::spawn(reading(follow, number, Arc::clone(&read), shared.clone())),
-            speaking: tokio::spawn(speaking(
+            reading: task::spawn(reading(follow, number, Arc::clone(&read), shared.clone())),
+            speaking: task::spawn(speaking(
                 client,
                 number,
                 dice,

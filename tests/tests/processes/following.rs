@@ -2,6 +2,7 @@
 
 use quorate::NodeId;
 use quorate_feed::From;
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::progress::Progress;
 use quorate_tests::simulated;
@@ -18,7 +19,7 @@ async fn quorate(cluster: &Cluster, words: &[&str]) -> (bool, String) {
     let mut command = Cluster::quorate();
     command.env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
     command.args(words);
-    let run = tokio::task::spawn_blocking(move || command.output());
+    let run = task::spawn_blocking(move || command.output());
     let output = run.await.unwrap().unwrap();
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said).into_owned();
@@ -59,8 +60,8 @@ impl Load {
         let feed = quorate_feed::Client::new(cluster.endpoints(), options).unwrap();
         let (stores, counted) = (stores(cluster), committed.clone());
         Load {
-            runner: tokio::spawn(run(stores, participants, counted)),
-            publisher: tokio::spawn(publish(feed, published.clone())),
+            runner: task::spawn(run(stores, participants, counted)),
+            publisher: task::spawn(publish(feed, published.clone())),
             committed,
             published,
         }
@@ -251,7 +252,7 @@ async fn a_dead_coordinator_that_is_replaced_blocks_nothing() {
         cluster.signal(2, Signal::STOP);
         let running = {
             let client = client.clone();
-            tokio::spawn(async move { client.run(id, &shares, Mode::Blocking).await })
+            task::spawn(async move { client.run(id, &shares, Mode::Blocking).await })
         };
         // Or the coordinator has given up, because this took too long.
         eventually("member 1 has voted", || async {

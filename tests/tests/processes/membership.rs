@@ -1,5 +1,6 @@
 //! Members that come and go, by the commands of an operator.
 
+use quorate_process::task;
 use quorate_register as register;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::{Load, all_there};
@@ -16,7 +17,7 @@ async fn member(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
     let mut command = Cluster::quorate();
     command.env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
     command.arg("member").args(line.split(' '));
-    let run = tokio::task::spawn_blocking(move || command.output());
+    let run = task::spawn_blocking(move || command.output());
     let output = run.await.unwrap().unwrap();
     let said = [output.stdout, output.stderr].concat();
     (
@@ -154,7 +155,7 @@ async fn an_operators_mistakes_are_refused() {
         let mut send = Cluster::quorate();
         send.env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
         send.args(["broadcast", "send", "hello"]);
-        let sent = tokio::task::spawn_blocking(move || send.output()).await;
+        let sent = task::spawn_blocking(move || send.output()).await;
         assert!(sent.unwrap().unwrap().status.success());
         done(&cluster, removed).await;
     }

@@ -8,6 +8,7 @@ use quorate::{
 use quorate_coordination::saga;
 use quorate_kv::backup::RESTORING;
 use quorate_kv::{Level, Map};
+use quorate_process::task::{self, SpawnBoxed};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::free_addresses;
 use quorate_tests::simulated;
@@ -107,7 +108,7 @@ async fn sagas_wait_until_an_interrupted_restore_is_complete() {
     let url = format!("http://{}", participant.local_addr().unwrap());
     let counted = calls.clone();
     let agrees = async move || counted.fetch_add(1, Ordering::SeqCst).to_string();
-    tokio::spawn(async { axum::serve(participant, axum::Router::new().fallback(agrees)).await });
+    task::spawn(async { axum::serve(participant, axum::Router::new().fallback(agrees)).await });
 
     let old = Cluster::start(Setup::default());
     let steps = saga::parse_steps(&format!("[[step]]\ndo = '{url}/do'\nundo = '{url}/undo'"));
@@ -119,7 +120,7 @@ async fn sagas_wait_until_an_interrupted_restore_is_complete() {
     let mut puts = tokio::task::JoinSet::new();
     for number in 0..300 {
         let client = client.clone();
-        puts.spawn(async move { client.put(format!("user/{number}"), "").await.unwrap() });
+        puts.spawn_boxed(async move { client.put(format!("user/{number}"), "").await.unwrap() });
     }
     puts.join_all().await;
     done(&old, "kv put zone/last 1");

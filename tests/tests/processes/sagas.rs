@@ -10,6 +10,7 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use quorate_coordination::saga::{End, Part, StoredSaga, begin, list};
 use quorate_kv::Client;
+use quorate_process::task;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::nemesis::{FAULTS, Nemesis};
@@ -64,7 +65,7 @@ impl Shop {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
         let router = Router::new().route("/", routing::post(handler));
-        tokio::spawn(axum::serve(listener, router.with_state(shop.clone())).into_future());
+        task::spawn(axum::serve(listener, router.with_state(shop.clone())).into_future());
         (shop, url)
     }
 

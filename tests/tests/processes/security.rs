@@ -4,6 +4,7 @@ mod access;
 
 use quorate_certificates::{Authority, Purpose};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
 use quorate_tests::simulated;
@@ -330,10 +331,10 @@ async fn certificates_and_their_ca_are_replaced_under_load() {
 /// Passes on what comes to `address`, as a router with a port mapping does.
 async fn map_port(address: &str, to: String) {
     let listener = TcpListener::bind(address).await.unwrap();
-    tokio::spawn(async move {
+    task::spawn(async move {
         while let Ok((mut outer, _)) = listener.accept().await {
             let to = to.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 // A member that does not run yet is tried again by the others.
                 if let Ok(mut inner) = TcpStream::connect(to).await {
                     let _ = copy_bidirectional(&mut outer, &mut inner).await;

@@ -3,6 +3,7 @@
 use quorate_kv::proto::GetRequest;
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::{Client, ClientOptions};
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::history::{Recording, key, value};
 use quorate_tests::linearizability::{Answer, Operation, Recorded, check};
@@ -69,7 +70,7 @@ async fn reads_around_stops(cluster: Cluster) {
 
         // The read lies in the stopped leader's inbox when it goes on, as the first it hears of.
         let called = recording.clock.now();
-        let read = tokio::spawn(read(stub, at));
+        let read = task::spawn(read(stub, at));
         tokio::time::sleep(Duration::from_millis(50)).await;
         cluster.signal(leader.id, Signal::CONT);
         if let Some(got) = read.await.unwrap() {

@@ -1,5 +1,6 @@
 //! `cluster status` beside members that answer but do not count, and errors that name their cause.
 
+use quorate_process::task;
 use std::fs;
 
 use quorate::{
@@ -83,7 +84,7 @@ async fn a_voter_that_another_replica_has_removed_is_reported() {
         let start = |group| {
             quorate_kv::start(&node, GroupId(group), Tuning::default(), Reads::Confirmed).unwrap()
         };
-        tokio::spawn(serve_clients(
+        task::spawn(serve_clients(
             quorate_kv::routes(start(1)),
             client,
             std::future::pending(),

@@ -4,6 +4,7 @@
 //! Every transaction moves an amount between accounts and leaves a mark at each of its participants. So afterwards it
 //! can be read at every store by itself whether the transaction has taken effect there, whatever anybody was told.
 
+use quorate_process::task::SpawnBoxed;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
@@ -69,7 +70,7 @@ async fn killed_coordinators_and_participants_never_disagree_and_the_money_stays
     let mut callers = JoinSet::new();
     for caller in 0..CALLERS {
         let seed = random.random();
-        callers.spawn(call(client(&cluster), caller, seed, begun.clone(), most));
+        callers.spawn_boxed(call(client(&cluster), caller, seed, begun.clone(), most));
     }
     let kills = kill_again_and_again(&mut cluster, &mut random, &begun, most).await;
     let mut ran = Vec::new();

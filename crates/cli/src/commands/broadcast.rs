@@ -4,6 +4,7 @@
 
 mod print;
 
+use quorate_process::task;
 use std::io;
 use std::time::Duration;
 
@@ -181,7 +182,7 @@ async fn join(
         "quorate: joined as {author}; what you type is published line by line, Ctrl-D leaves"
     );
     let typed = lines();
-    let speaking = tokio::spawn(speak(client.clone(), author, typed));
+    let speaking = task::spawn(speak(client.clone(), author, typed));
     let listening = async {
         loop {
             show(&mut follow, printer).await?;

@@ -2,6 +2,7 @@
 
 mod cluster;
 
+use quorate_process::task;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
@@ -180,7 +181,7 @@ impl CollectorArgs {
         }
         let runtime = Runtime::on_all_cores()?;
         runtime.block_on(async {
-            tokio::spawn(quorate_allocator::release_unused_memory());
+            task::spawn(quorate_allocator::release_unused_memory());
             serve(settings).await
         })
     }

@@ -11,6 +11,7 @@ use bytes::{Buf, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use quorate::task;
 use quorate::transport::Gathering;
 use quorate::transport::tls::{HandshakeError, common_name};
 use quorate::{process, transport};
@@ -128,7 +129,7 @@ impl Listener {
         // The number of handshakes is limited by that of the file descriptors.
         let greetings = self
             .accepted()?
-            .map(move |io| tokio::spawn(greet(handle.clone(), io, modes, Arc::clone(&warned))));
+            .map(move |io| task::spawn(greet(handle.clone(), io, modes, Arc::clone(&warned))));
         let connections = (greetings.buffer_unordered(usize::MAX))
             .filter_map(|it| async { it.ok()?.map(Gathering::new).map(io::Result::Ok) });
         let builder = transport::server_for_clients().accept_http1(true);
@@ -218,7 +219,7 @@ pub(crate) async fn relay(listener: TcpListener, node: String) {
     let mut incoming = transport::incoming_peers(listener);
     while let Some(Ok(mut peer)) = incoming.next().await {
         let node = node.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut node = TcpStream::connect(node).await?;
             node.set_nodelay(true)?;
             tokio::io::copy_bidirectional(&mut peer, &mut node).await

@@ -9,6 +9,7 @@ use crate::role::Role;
 use crate::server::{Phase, Queues, READS_MAX, Server};
 use crate::{Fatal, chores, dispatcher, peers, refounding, renewals};
 use quorate::stored::{StoreOptions, StoredObserver, StoredReplica};
+use quorate::task::{self, SpawnBoxed};
 use quorate::{GroupId, MembershipStatus, Network, Node, NotReady, process, transport};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
@@ -66,13 +67,13 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
     for url in &config.listen_peers[1..] {
         let listener = process::bind(&url.address).await;
         let listener = listener.map_err(|why| format!("cannot listen on {url}: {why}"))?;
-        tokio::spawn(ports::relay(
+        task::spawn(ports::relay(
             listener,
             config.listen_peers[0].address.clone(),
         ));
     }
     if let Some(tls) = config.client_tls.clone() {
-        tokio::spawn(async move { tls.watch().await });
+        task::spawn(async move { tls.watch().await });
     }
     refounding::run(&config.data, config.forces_new_cluster)?;
     let mut is_promoted = false;
@@ -98,13 +99,13 @@ async fn live(
 ) -> Result<bool, Fatal> {
     let (mut tasks, services) = (JoinSet::new(), Port::all(&server));
     let [first, second, third, fourth] = [(); 4].map(|()| server.clone());
-    tasks.spawn(async move { dispatcher::run(&first, queues.watches).await });
-    tasks.spawn(async move { renewals::run(&second, queues.renewals).await });
-    tasks.spawn(async move { peers::keep_track(&third).await });
-    tasks.spawn(async move { peers::keep_probing(&fourth).await });
+    tasks.spawn_boxed(async move { dispatcher::run(&first, queues.watches).await });
+    tasks.spawn_boxed(async move { renewals::run(&second, queues.renewals).await });
+    tasks.spawn_boxed(async move { peers::keep_track(&third).await });
+    tasks.spawn_boxed(async move { peers::keep_probing(&fourth).await });
     let mut listen = |kind: usize| {
         for listener in &listeners[kind] {
-            ports.spawn(listener.serve(&server, &services[kind])?);
+            ports.spawn_boxed(listener.serve(&server, &services[kind])?);
         }
         Ok::<(), Fatal>(())
     };
@@ -195,7 +196,7 @@ async fn open(
             StoredObserver::start(options, store_options(config), disk, dir.join("images"))?;
         let (server, queues) = start(Role::Learner(observer));
         let (router, handle) = (transport::server().add_routes(routes), server.clone());
-        ports.spawn(async move {
+        ports.spawn_boxed(async move {
             let tls = handle.config.peer_tls.as_ref().map(|it| it.tls.clone());
             let stop = async { drop(handle.interruption(false).await) };
             if let Err(error) = transport::serve(router, incoming, tls, stop).await {

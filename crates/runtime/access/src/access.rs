@@ -1,5 +1,6 @@
 //! The rules in force: following the file, and logging and counting refusals.
 
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
@@ -74,7 +75,7 @@ impl Access {
     /// Reads the file now, on a thread for blocking work. Must be called within a tokio runtime.
     pub fn reload(&self) {
         let access = self.clone();
-        tokio::task::spawn_blocking(move || access.refresh());
+        task::spawn_blocking(move || access.refresh());
     }
 
     /// Reads the file once a second, and applies it when it has changed. Never ends.
@@ -83,7 +84,7 @@ impl Access {
             tokio::time::sleep(WATCH_EVERY).await;
             let access = self.clone();
             // An error means that the runtime stops.
-            let _ = tokio::task::spawn_blocking(move || access.refresh()).await;
+            let _ = task::spawn_blocking(move || access.refresh()).await;
         }
     }
 

@@ -6,6 +6,7 @@ use crate::event_log::{Fingerprint, Recorder};
 use crate::rest::Rest;
 use quorate_handoff::{Budget, Signals};
 use quorate_machine::{Event, GroupId, Machine, NodeId};
+use quorate_process::task;
 use quorate_transport::Wire;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -173,7 +174,7 @@ pub fn spawn_filtered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
         recorder,
     );
     network.register(group, Arc::new(edge));
-    tokio::spawn(async move {
+    task::spawn(async move {
         // Dropped with the task, also when the machine panics: that is how others learn of its end.
         let _running = running;
         driver.run().await;

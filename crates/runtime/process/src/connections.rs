@@ -144,6 +144,7 @@ fn is_nearly_full(before: bool, descriptor: u64, limit: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::task;
     use tokio::io::AsyncReadExt;
 
     #[test]
@@ -162,7 +163,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let mut listener = Listener::new(listener, Callers::Clients, b"busy");
         listener.limit = 0;
-        let accepting = tokio::spawn(async move { listener.accept().await });
+        let accepting = task::spawn(async move { listener.accept().await });
 
         let mut refused = TcpStream::connect(address).await.unwrap();
         let mut received = [0; 4];

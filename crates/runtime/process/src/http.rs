@@ -19,6 +19,7 @@ use tokio::time::timeout;
 
 use crate::connections::{ABANDONED_CALLS_MAX, HTTP_BUSY, Listener};
 use crate::descriptors::{Callers, TLS_BUSY, connection_limit};
+use crate::task::SpawnBoxed;
 
 /// The time for a new connection to send its first byte.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +71,7 @@ async fn accept(
         let stream = listener.accept().await;
         while connections.try_join_next().is_some() {}
         if connections.len() < connections_max {
-            connections.spawn(serve_connection(stream, handshake.clone(), routes.clone()));
+            connections.spawn_boxed(serve_connection(stream, handshake.clone(), routes.clone()));
         } else {
             let warning = format!(
                 "too many connections: this port takes {connections_max}, a quarter of the open files of clients"
@@ -124,6 +125,7 @@ async fn serve_connection(stream: TcpStream, handshake: Option<Handshake>, route
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::task;
     use axum::routing::get;
     use std::net::SocketAddr;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -132,7 +134,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let routes = Router::new().route("/", get(|| async { "hello" }));
-        tokio::spawn(accept(listener, None, routes, connections_max));
+        task::spawn(accept(listener, None, routes, connections_max));
         address
     }
 

@@ -26,4 +26,7 @@ pub mod ports;
 #[cfg(feature = "net")]
 pub mod signals;
 pub mod systemd;
+#[cfg(feature = "task")]
+#[doc(hidden)]
+pub mod task;
 pub mod text;

@@ -30,6 +30,8 @@ pub mod testing;
 
 pub use node::{Node, NodeOptions};
 pub use quorate_machine::{GroupId, NodeId};
+#[doc(hidden)]
+pub use quorate_process::task;
 pub use quorate_raft::{Index, SnapshotFormat, StateMachine};
 pub use quorate_transport::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
 pub use replica::{Replica, RequestError, Tuning};

@@ -72,6 +72,7 @@ use lifecycle::Lifecycle;
 use memory::Memory;
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, DriverConfig, Filter, Handle};
+use quorate_process::task;
 use quorate_storage::{Disk, OpenError, RecordLog, StorageError};
 use quorate_transport::{Identity, Membership, Transport};
 use std::collections::{BTreeMap, BTreeSet};
@@ -481,19 +482,19 @@ impl Node {
         });
         // The node runs until it is shut down, whoever has dropped it.
         let running = self.clone();
-        let server = tokio::spawn(async move {
+        let server = task::spawn(async move {
             let _running = running;
             if let Err(error) = serving.await {
                 tracing::error!(%error, "peers cannot connect any more");
             }
         });
         groups.peers = Some(Peers { stop, server });
-        tokio::spawn(Memory::watch(Arc::downgrade(&self.0.memory)));
-        tokio::spawn(upkeep::run(
+        task::spawn(Memory::watch(Arc::downgrade(&self.0.memory)));
+        task::spawn(upkeep::run(
             Arc::downgrade(&self.0),
             self.0.lifecycle.clone(),
         ));
-        tokio::spawn(damage::scrub(
+        task::spawn(damage::scrub(
             Arc::downgrade(&self.0),
             self.0.lifecycle.clone(),
         ));
@@ -589,8 +590,7 @@ impl Node {
         incarnation: Option<Incarnation>,
     ) -> Result<(), ReadmitError> {
         let transport = self.0.transport.clone();
-        let changed =
-            tokio::task::spawn_blocking(move || transport.set_incarnation(member, incarnation));
+        let changed = task::spawn_blocking(move || transport.set_incarnation(member, incarnation));
         let stopped = |_| Err(ReadmitError::NotDurable("the node has stopped".to_owned()));
         changed.await.unwrap_or_else(stopped)
     }
@@ -729,7 +729,7 @@ impl Node {
         let finishes: JoinSet<()> = finishes.iter().map(|(_, finish)| finish()).collect();
         // An error means that a majority is away: nobody knows what becomes of the rest.
         let _ = timeout(FINISH_TIMEOUT, finishes.join_all()).await;
-        let stops = stops.into_values().map(|stop| tokio::spawn(stop()));
+        let stops = stops.into_values().map(|stop| task::spawn(stop()));
         for stopped in stops.collect::<Vec<_>>() {
             // An error means that a machine panicked, which was reported where it happened.
             let _ = stopped.await;
@@ -741,7 +741,7 @@ impl Node {
         }
         let (log, transport) = (self.0.log.clone(), self.0.transport.clone());
         // Both wait for the disk.
-        let closed = tokio::task::spawn_blocking(move || {
+        let closed = task::spawn_blocking(move || {
             transport.release_identity();
             log.close()
         })

@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_machine::{Event, NodeId};
 use quorate_outbox::Message;
+use quorate_process::task;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -85,7 +86,7 @@ impl Outbox {
             let read = move |(at, item): (Position, Option<Bytes>)| {
                 item.map_or_else(|| journal.read(at), Ok)
             };
-            let reading = tokio::task::spawn_blocking(move || {
+            let reading = task::spawn_blocking(move || {
                 positions.zip(cached).map(read).collect::<Result<_, _>>()
             });
             let items = reading.await.map_err(|error| error.to_string())?;

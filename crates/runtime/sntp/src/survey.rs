@@ -87,6 +87,7 @@ pub async fn survey(servers: &[Server], options: &Options) -> Result<Survey, Inv
     };
     let mut asked = JoinSet::new();
     for (at, server) in servers.iter().cloned().enumerate() {
+        #[expect(clippy::disallowed_methods, reason = "the crate's only task")]
         asked.spawn(async move { (at, query(&server, options).await) });
     }
     let mut answers = asked.join_all().await;

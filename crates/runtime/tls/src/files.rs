@@ -5,6 +5,7 @@ use crate::material::Material;
 use crate::usage::Usage;
 use crate::{KeyPair, Policy, TlsError};
 use parking_lot::Mutex;
+use quorate_process::task;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -89,7 +90,7 @@ impl Latest {
         if due {
             // Files may be on a network: reading them must not hold up the heartbeats of this thread.
             let latest = self.clone();
-            let read = tokio::task::spawn_blocking(move || latest.refresh());
+            let read = task::spawn_blocking(move || latest.refresh());
             // An error means that the runtime stops.
             let _ = read.await;
         }

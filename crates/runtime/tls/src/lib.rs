@@ -37,6 +37,7 @@ pub use validity::Validity;
 
 use error::Side;
 use files::Latest;
+use quorate_process::task;
 use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
@@ -173,7 +174,7 @@ impl Tls {
     /// a tokio runtime.
     pub fn reload(&self) {
         let latest = self.0.clone();
-        tokio::task::spawn_blocking(move || latest.refresh());
+        task::spawn_blocking(move || latest.refresh());
     }
 
     /// Reads files that have changed, and warns of certificates that expire soon. Never ends.

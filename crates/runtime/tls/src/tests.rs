@@ -7,6 +7,7 @@ use crate::{
 };
 use quorate_certificates::Purpose::{ClientAuth, ServerAuth};
 use quorate_certificates::{Authority, Issued};
+use quorate_process::task;
 use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -48,7 +49,7 @@ type Ended = Result<(), HandshakeError>;
 async fn meet(server: Tls, client: Tls) -> (Ended, Ended) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let serving = tokio::spawn(async move {
+    let serving = task::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
         let mut stream = server.accept(stream).await?;
         stream.write_all(&GREETING).await.unwrap();
@@ -143,7 +144,7 @@ async fn a_server_that_makes_no_handshake_is_understood() {
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let (mut stream, _): (TcpStream, _) = listener.accept().await.unwrap();
             stream.write_all(answer).await.unwrap();
             let _ = stream.read_to_end(&mut Vec::new()).await;
@@ -307,7 +308,7 @@ async fn a_web_server_speaks_with_older_clients() {
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let serving = tokio::spawn(async move {
+    let serving = task::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
         let stream = server.accept_http(stream).await.unwrap();
         stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec)

@@ -152,6 +152,7 @@ mod tests {
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use quorate_process::task::SpawnBoxed;
     use std::future::poll_fn;
     use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -202,7 +203,7 @@ mod tests {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_time().start_paused(true).build().unwrap();
             let mut received = vec![0; sent.len()];
-            runtime.spawn(write);
+            runtime.handle().spawn_boxed(write);
             runtime.block_on(async {
                 let read = tokio::time::timeout(Duration::from_secs(1), far.read_exact(&mut received));
                 read.await.unwrap().unwrap();

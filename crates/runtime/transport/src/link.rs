@@ -340,6 +340,7 @@ impl Stream for Outgoing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_process::task;
     use std::task::Waker;
     use tokio_stream::StreamExt;
 
@@ -447,7 +448,7 @@ mod tests {
     async fn a_waiting_connection_is_woken_by_a_message_and_by_its_end() {
         let (link, mut outgoing) = link(Limits::default());
         assert!(link.establish(outgoing.connection(), None));
-        let reader = tokio::spawn(async move {
+        let reader = task::spawn(async move {
             let first = outgoing.next().await.map(|frame| frame.packets.len());
             (first, outgoing.next().await)
         });

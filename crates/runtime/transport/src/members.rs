@@ -8,6 +8,7 @@ use crate::proto;
 use crate::protocols::Protocols;
 use parking_lot::Mutex;
 use quorate_machine::NodeId;
+use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -323,7 +324,7 @@ impl Members {
             }
             let members = self.clone();
             // On a thread for blocking work, since a new stage is written to the disk.
-            let advanced = tokio::task::spawn_blocking(move || members.advance()).await;
+            let advanced = task::spawn_blocking(move || members.advance()).await;
             if let Err(error) = advanced {
                 tracing::error!(%error, "the founding of the cluster has stopped");
                 return;

@@ -14,6 +14,7 @@ use crate::proto::peer_client::PeerClient;
 use crate::protocols::Protocols;
 use bytes::Bytes;
 use quorate_machine::{GroupId, NodeId, Piece};
+use quorate_process::task::SpawnBoxed;
 use quorate_tls::HandshakeError;
 use std::convert::Infallible;
 use std::future::Future;
@@ -346,7 +347,7 @@ async fn send_signs_of_life(client: PeerClient<Channel>) -> Infallible {
     loop {
         sleep(SIGN_OF_LIFE_EVERY).await;
         let mut client = client.clone();
-        requests.spawn(async move { client.exchange(tokio_stream::empty()).await.is_ok() });
+        requests.spawn_boxed(async move { client.exchange(tokio_stream::empty()).await.is_ok() });
         while requests.try_join_next().is_some() {}
     }
 }

@@ -1,6 +1,7 @@
 //! TLS handshakes on accepted connections.
 
 use crate::accept::{Accepted, Incoming, goodbye};
+use quorate_process::task::SpawnBoxed;
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls, TlsStream};
 use std::io;
 use std::net::SocketAddr;
@@ -42,7 +43,7 @@ impl Secured {
         let mut handshakes = JoinSet::new();
         let watched = tls.clone();
         // The certificates are watched as long as there may be connections.
-        handshakes.spawn(async move { match watched.watch().await {} });
+        handshakes.spawn_boxed(async move { match watched.watch().await {} });
         Secured {
             incoming: incoming.by_tls(),
             tls,
@@ -72,7 +73,7 @@ impl Stream for Secured {
             match pin!(&mut self.incoming).poll_next(cx) {
                 Poll::Ready(Some(Ok(accepted))) => {
                     let tls = self.tls.clone();
-                    self.handshakes.spawn(secure(tls, accepted));
+                    self.handshakes.spawn_boxed(secure(tls, accepted));
                 }
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(None),

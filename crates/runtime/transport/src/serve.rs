@@ -11,6 +11,7 @@ use crate::proto;
 use crate::proto::peer_server::{Peer, PeerServer};
 use crate::restore::{Answer, longest_part};
 use crate::transport::Shared;
+use quorate_process::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -109,7 +110,7 @@ impl Peer for Acceptor {
         // Again, because another data directory of the peer may have been readmitted before there was a
         // connection to end.
         shared.admit(&hello).map_err(refused)?;
-        let reader = tokio::spawn({
+        let reader = task::spawn({
             let link = link.clone();
             async move {
                 let ended = shared.read(&link, connection, frames, pieces).await;
@@ -201,7 +202,7 @@ impl Peer for Acceptor {
             theirs.incarnation,
             Answer::new(parts.clone(), wanted),
         );
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(reason) = told.await {
                 tracing::warn!(peer = %theirs.member, "incomplete transfer to a member that is being restored: {reason}");
                 // An error means that the returning member has gone.

@@ -11,6 +11,7 @@ use crate::{Backoff, Inbound, Limits, Malformed, PeerConfig, PeerStats, PeerTls,
 use bytes::Bytes;
 use quorate_certificates::Authority;
 use quorate_machine::{GroupId, NodeId};
+use quorate_process::task;
 use quorate_tls::{KeyPair, Tls};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ impl Node {
         let serving = crate::serve(router, crate::incoming(listener), own, async {
             let _ = stopped.await;
         });
-        let server = tokio::spawn(async move { serving.await.unwrap() });
+        let server = task::spawn(async move { serving.await.unwrap() });
         transport.dial();
         Node {
             config,

@@ -14,6 +14,7 @@ use crate::{Malformed, dial, discovery, proto, serve};
 use bytes::Bytes;
 use quorate_handoff::Connection;
 use quorate_machine::{GroupId, NodeId};
+use quorate_process::task;
 use quorate_tls::{CertificateDer, HandshakeError, check_name};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -233,10 +234,10 @@ impl Transport {
         if !dialers.common.is_empty() || self.0.stopped.load(Ordering::SeqCst) {
             return;
         }
-        let running = tokio::spawn(members.clone().run());
+        let running = task::spawn(members.clone().run());
         dialers.common.push(running.abort_handle());
         let shared = Arc::downgrade(&self.0);
-        let following = tokio::spawn(async move {
+        let following = task::spawn(async move {
             let mut changes = members.identity_changes();
             while changes.changed().await.is_ok()
                 && let Some(shared) = shared.upgrade()
@@ -431,7 +432,7 @@ impl Shared {
             let tasks = dialers.peers.remove(&peer);
             tasks.iter().flatten().for_each(AbortHandle::abort);
             if let Some(members) = self.members.clone() {
-                let notice = tokio::spawn(discovery::notify_removed(self.clone(), members, peer));
+                let notice = task::spawn(discovery::notify_removed(self.clone(), members, peer));
                 dialers.common.push(notice.abort_handle());
             }
         }
@@ -450,11 +451,11 @@ impl Shared {
         let mut tasks = Vec::new();
         if link.peer > self.config.me {
             let connected = dial::keep_connected(self.clone(), link.clone());
-            tasks.push(tokio::spawn(connected).abort_handle());
+            tasks.push(task::spawn(connected).abort_handle());
         }
         if let Some(members) = self.members.clone() {
             let discovering = discovery::keep_discovering(self.clone(), members, link.peer);
-            tasks.push(tokio::spawn(discovering).abort_handle());
+            tasks.push(task::spawn(discovering).abort_handle());
         }
         tasks
     }

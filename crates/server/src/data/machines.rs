@@ -1,5 +1,6 @@
 //! Replicated state machines as [`Data`]: the key-value store, and those that a program has added.
 
+use quorate_process::task;
 use std::hash::{DefaultHasher, Hasher};
 
 use bytes::{Bytes, BytesMut};
@@ -79,7 +80,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Data for AddedMachine<S> {
         let genesis = self.genesis.clone().ok_or_else(super::no_records)?;
         let latest = self.replica.latest_state().await;
         let (state, at) = latest.map_err(|error| elsewhere(error.to_string(), ""))?;
-        let exported = tokio::task::spawn_blocking(move || export(genesis, state, at)).await;
+        let exported = task::spawn_blocking(move || export(genesis, state, at)).await;
         let exported = exported.unwrap_or(Err("the state machine has panicked"));
         exported.map_err(Status::failed_precondition)
     }

@@ -1,5 +1,6 @@
 //! A program's store as [`Data`].
 
+use quorate_process::task;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -14,7 +15,6 @@ use quorate::stored::{Store, StoreError, StoreStatus, StoredReplica};
 use quorate_client::{Backup, elsewhere};
 use quorate_kv::Map;
 use tokio::sync::{Mutex, mpsc};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -99,13 +99,13 @@ impl<S: Store> Data for AddedStore<S> {
         checked.map_err(|error| elsewhere(error.to_string(), ""))?;
         let (replica, dir) = (self.replica.clone(), image::scratch(&self.dir));
         let (records, received) = mpsc::channel(2);
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(error) = send_image(&replica, &dir, &records).await {
                 // An error means that the client has left.
                 let _ = records.send(Err(Status::aborted(error.to_string()))).await;
             }
             // The next start deletes anything that is left.
-            let _ = spawn_blocking(move || std::fs::remove_dir_all(dir)).await;
+            let _ = task::spawn_blocking(move || std::fs::remove_dir_all(dir)).await;
             drop(saving);
         });
         Ok(Box::pin(ReceiverStream::new(received)))
@@ -140,7 +140,7 @@ async fn send_image<S: Store>(
     }
     let (dir, records) = (dir.to_owned(), records.clone());
     let send = move |record| records.blocking_send(Ok(record)).map_err(io::Error::other);
-    Ok(spawn_blocking(move || image::pack(&dir, send)).await??)
+    Ok(task::spawn_blocking(move || image::pack(&dir, send)).await??)
 }
 
 /// Adds the metrics of the `stores`, each of which has its name.

@@ -5,6 +5,7 @@ mod faults;
 mod findings;
 mod states;
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -108,7 +109,7 @@ impl Survey {
                 let offset_ms = copies::clock_offset_ms(&details);
                 Ok(Response::new((response.into_inner(), details, offset_ms)))
             };
-            asked.spawn(async move { member.each(max_wait, ask).await });
+            asked.spawn_boxed(async move { member.each(max_wait, ask).await });
         }
         for (address, answer) in asked.join_all().await.into_iter().flatten() {
             let (answer, details, clock_offset_ms) = match answer {

@@ -8,6 +8,7 @@ use quorate_claims::{Answer, Command, Outcome, Place};
 use quorate_kv::proto::Party;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
+use quorate_process::task::SpawnBoxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -46,7 +47,7 @@ impl Drop for Present<'_> {
             self.barrier.given_up(self.round),
         );
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
+            runtime.spawn_boxed(async move {
                 let _ = session.insist(given_up).await;
             });
         }

@@ -9,6 +9,7 @@ use quorate_kv::client::Client;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_kv::{Guard, WriteOptions};
+use quorate_process::task::SpawnBoxed;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -90,7 +91,7 @@ impl Drop for Claim {
         let (session, id) = (self.session.clone(), self.id);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             // A claim that cannot be released ends with the session.
-            runtime.spawn(async move {
+            runtime.spawn_boxed(async move {
                 let _ = session.insist(Command::Release { id }).await;
             });
         }

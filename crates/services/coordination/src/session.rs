@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_claims::{Answer, ClaimId, Command, LeaseId};
 use quorate_kv::client::{Client, ClientError, is_denied};
+use quorate_process::task::{self, SpawnBoxed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,7 +76,7 @@ impl Session {
             denial: Denial::default(),
         });
         let (until, denial) = (inner.until.clone(), inner.denial.clone());
-        tokio::spawn(give_signs(store, lease, ttl, until, denial));
+        task::spawn(give_signs(store, lease, ttl, until, denial));
         Ok(Session { inner })
     }
 
@@ -216,7 +217,7 @@ impl Drop for Inner {
         }
         let (store, lease) = (self.store.clone(), self.lease);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
+            runtime.spawn_boxed(async move {
                 // A lease that cannot be closed ends by itself.
                 let _ = store.claim(Command::Close { lease }).await;
             });

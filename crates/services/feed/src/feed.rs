@@ -10,6 +10,7 @@ use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, Rejected, View, views};
 use quorate_broadcast::{Broadcast, Clock, Command, Config, ConfigError};
 use std::sync::Arc;
@@ -249,8 +250,8 @@ impl Feed {
             Box::pin(async move { shared.pending.finish().await })
         });
         data_loss::watch(node, group, &handle);
-        tokio::spawn(consume_as_told(handle.clone(), consumable));
-        tokio::spawn(members::ask_again(
+        task::spawn(consume_as_told(handle.clone(), consumable));
+        task::spawn(members::ask_again(
             handle.clone(),
             node.id(),
             shared.clone(),
@@ -469,7 +470,7 @@ enum Asked {
 impl quorate::MembersListener for Feed {
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             // An error means that the member has stopped.
             let _ = handle.submit(views::Command::Enter(view)).await;
         });

@@ -7,6 +7,7 @@ use crate::proto::feed_server::{Feed as Service, FeedServer};
 use crate::wire::{clock_of, proto_of};
 use crate::{MESSAGE_BYTES_MAX, proto};
 use quorate::NodeId;
+use quorate::task;
 use quorate_broadcast::Clock;
 use quorate_client::{cluster_id, elsewhere};
 use tokio::sync::mpsc;
@@ -110,7 +111,7 @@ impl Service for FeedService {
             }
         };
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
-        tokio::spawn(tell(self.feed.follow(from), sender));
+        task::spawn(tell(self.feed.follow(from), sender));
         Ok(cluster_id::response(
             ReceiverStream::new(responses),
             cluster,

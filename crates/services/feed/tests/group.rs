@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use quorate::task;
 use quorate::{GroupId, Node, NodeId, NodeOptions, serve_clients};
 use quorate_feed::proto::PublishRequest;
 use quorate_feed::proto::feed_client::FeedClient;
@@ -74,7 +75,7 @@ impl Group {
             .unwrap();
         let address = clients.local_addr().unwrap().to_string();
         let routes = Routes::new(FeedService::new(feed.clone()).into_server());
-        let server = tokio::spawn(async {
+        let server = task::spawn(async {
             let served = serve_clients(routes, clients, std::future::pending()).await;
             served.unwrap();
         });

@@ -1,6 +1,7 @@
 //! A cluster of one member that serves the key-value store, and a client that uses it.
 
 #![allow(clippy::print_stdout, reason = "an example")]
+#![allow(clippy::disallowed_methods)]
 
 use quorate::node::{Member, serve_clients};
 use quorate::replica::Reads;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::replica::ChangeBatches;
 use quorate::{Change, Index, Replica};
+use quorate_process::task;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -82,7 +83,7 @@ impl Recent {
         let start = replica.status().applied;
         let kept = Arc::new(Mutex::new(Kept::after(0)));
         let waiters = Waiters::default();
-        tokio::spawn(keep(
+        task::spawn(keep(
             replica,
             changes,
             kept.clone(),

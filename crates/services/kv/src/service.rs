@@ -26,6 +26,7 @@ use quorate::replica::HandOverError;
 use quorate::{Change, Index, NodeId, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::{cluster_id, elsewhere};
+use quorate_process::task;
 use std::iter::Peekable;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -328,7 +329,7 @@ impl Kv for KvService {
         };
         let cursor = self.recent.after(after).await.map_err(to_status)?;
         let (sender, responses) = mpsc::channel(CHANGES_AHEAD);
-        tokio::spawn(report(cursor, range, sender));
+        task::spawn(report(cursor, range, sender));
         Ok(cluster_id::response(
             ReceiverStream::new(responses),
             self.cluster_id(),
@@ -348,7 +349,7 @@ impl Kv for KvService {
         let (revision, token) = (map.revision_at(index), map.token_at(index));
         let expiring = map.claims().owned() as u64;
         let (sender, responses) = mpsc::channel(1);
-        tokio::spawn(send_snapshot(map, revision, sender));
+        task::spawn(send_snapshot(map, revision, sender));
         let mut response = Response::new(ReceiverStream::new(responses));
         response.metadata_mut().insert(TOKEN, token.into());
         response.metadata_mut().insert(EXPIRING, expiring.into());

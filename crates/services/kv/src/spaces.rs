@@ -36,6 +36,7 @@ use probes::Probes;
 use quorate::checksums::Checksums;
 use quorate::{Comparison, GroupError, GroupId, NodeId, Replica, RoleName};
 use quorate_client::elsewhere;
+use quorate_process::task;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -110,7 +111,7 @@ impl Spaces {
         }));
         spaces.follow_members();
         let inner = spaces.0.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = inner.replica.stopped() => {}
                 never = inner.keep_complete() => match never {},

@@ -11,6 +11,7 @@
 //!
 //! Polls do not step the machine. They travel in a group of their own, which earlier releases ignore.
 
+use quorate::task;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -146,7 +147,7 @@ impl Polls {
         });
         node.transport().register(polls.group, polls.clone());
         let replying = polls.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = replying.reply(received) => {}
                 () = replying.handle.stopped() => {}

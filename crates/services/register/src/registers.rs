@@ -13,6 +13,7 @@ mod compared;
 
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::task;
 use quorate::views;
 use quorate::{GroupError, GroupId, MembersListener, Node, NodeId, Pending, Rejected, View};
 use quorate_paxos::{Command, Config, ConfigError, Instance, Output, Record, Refusal};
@@ -316,7 +317,7 @@ impl Registers {
 impl MembersListener for Registers {
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             // An error means that the member has stopped.
             let _ = handle.submit(views::Command::Enter(view)).await;
         });

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use quorate::task;
 use quorate::{GroupId, Member, Node, NodeId, NodeOptions, serve_clients};
 use quorate_register::proto::registers_client::RegistersClient;
 use quorate_register::proto::{ProposeRequest, ReadRequest};
@@ -62,7 +63,7 @@ async fn cluster(run: usize) -> Vec<Running> {
         let registers = Registers::start(&node, GroupId(7)).unwrap();
         node.connect();
         let service = RegisterService::new(registers.clone()).into_server();
-        tokio::spawn(serve_clients(
+        task::spawn(serve_clients(
             Routes::new(service),
             client,
             std::future::pending(),
@@ -173,7 +174,7 @@ async fn without_a_majority_nothing_is_answered_and_nothing_is_promised() {
     assert_eq!(alone.registers.status().waiting, 2);
 
     let waiting = alone.registers.clone();
-    let waiting = tokio::spawn(async move { waiting.propose("key", "other").await });
+    let waiting = task::spawn(async move { waiting.propose("key", "other").await });
     while alone.registers.status().waiting < 3 {
         tokio::task::yield_now().await;
     }

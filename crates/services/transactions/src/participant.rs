@@ -4,6 +4,7 @@ use crate::reasons::Reasons;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::task::{self, SpawnBoxed};
 use quorate::views::{self, Views};
 use quorate_commit::{Command, Commit, TxnId, Vote};
 use std::collections::{BTreeSet, HashSet};
@@ -125,7 +126,7 @@ impl Answers {
             let handle = self.handle.clone();
             // An error means that the node has stopped: it asks again at its next start.
             self.runtime
-                .spawn(async move { handle.submit(command).await });
+                .spawn_boxed(async move { handle.submit(command).await });
         }
     }
 }
@@ -321,7 +322,7 @@ pub(crate) fn run(
         runtime: tokio::runtime::Handle::current(),
         promised: Arc::default(),
     };
-    tokio::spawn(answers.clone().repeat_votes(entered));
+    task::spawn(answers.clone().repeat_votes(entered));
     instructions.refuse.get_or_init(|| {
         let (answers, reasons) = (answers.clone(), reasons.clone());
         Box::new(move |txn| Voter::new(txn, &answers, &reasons).no(OVERLOADED))

@@ -8,6 +8,7 @@ use crate::reasons::Reasons;
 use crate::{Share, TransactionId, Work};
 use parking_lot::Mutex;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, View, views};
 use quorate_commit::{self as commit, Command, Config, Mode, RequestId};
 use std::collections::HashSet;
@@ -128,7 +129,7 @@ impl Transactions {
             })
         });
         let handing = Arc::default();
-        tokio::spawn(end_lost(
+        task::spawn(end_lost(
             handle.clone(),
             callers.clone(),
             Arc::clone(&handing),
@@ -285,7 +286,7 @@ impl quorate::MembersListener for Transactions {
 
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             // An error means that the member has stopped.
             let _ = handle.submit(views::Command::Enter(view)).await;
         });

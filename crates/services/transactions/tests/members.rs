@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use quorate::task;
 use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_transactions::{
     Action, Done, Groups, Mode, Operation, Outcome, Participant, RunError, Share, Store,
@@ -351,7 +352,7 @@ async fn nothing_stays_locked_when_everybody_is_back() {
         // Nobody waits for the outcome: the coordinator stops in the middle of it, at whatever stage.
         let first = cluster.at(1).clone();
         let id = first.new_id();
-        let run = tokio::spawn(async move { first.run(id, adds(&[(2, 1), (3, 1)]), mode).await });
+        let run = task::spawn(async move { first.run(id, adds(&[(2, 1), (3, 1)]), mode).await });
         tokio::time::sleep(Duration::from_millis(2)).await;
         cluster.stop_member(1).await;
         let told = run.await.unwrap();

@@ -2,6 +2,11 @@
 //!
 //! This is the only crate with unsafe code: calls of mimalloc's C interface, which take no pointers.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "two tasks are not worth a dependency"
+)]
+
 use std::ffi::{c_int, c_long};
 use std::time::Duration;
 

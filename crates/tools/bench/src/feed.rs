@@ -4,6 +4,7 @@
 //! acknowledged, and one reader follows the feed. A message counts when a reader has received it. Readers check that
 //! each message arrives once and in its sender's order.
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -149,7 +150,7 @@ impl FeedArgs {
         for endpoint in &endpoints {
             let count = Arc::new(AtomicU64::new(0));
             let responses = follow(endpoint).await?;
-            readers.spawn(read(responses, count.clone(), shared.clone()));
+            readers.spawn_boxed(read(responses, count.clone(), shared.clone()));
             delivered.push(count);
         }
         let mut publishers = JoinSet::new();
@@ -158,7 +159,7 @@ impl FeedArgs {
             let client = client(endpoint)?;
             for _ in 0..self.publishers {
                 let bodies = self.bodies();
-                publishers.spawn(publish(client.clone(), bodies, shared.clone()));
+                publishers.spawn_boxed(publish(client.clone(), bodies, shared.clone()));
             }
         }
         tokio::time::sleep(Duration::from_secs(self.warmup_seconds)).await;

@@ -1,5 +1,6 @@
 //! The closed-loop load generator, and the interface of a service under load.
 
+use quorate_process::task::SpawnBoxed;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -117,7 +118,7 @@ pub(crate) async fn run<C: KvClient>(
     let mut tasks = JoinSet::new();
     for (client, number) in clients.into_iter().zip(0..) {
         let source = Source::new(workload, number);
-        tasks.spawn(closed_loop(
+        tasks.spawn_boxed(closed_loop(
             client,
             source,
             workload.clone(),

@@ -2,6 +2,7 @@
 
 mod etcd;
 
+use quorate_process::task::SpawnBoxed;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -233,7 +234,7 @@ async fn cycle<L: Locker>(
     let mut tasks = JoinSet::new();
     for (client, lock) in clients.iter().cloned().zip((0..locks).cycle()) {
         let name = Bytes::from(format!("{prefix}/{lock}"));
-        tasks.spawn(timeout(length + DRAIN, async move {
+        tasks.spawn_boxed(timeout(length + DRAIN, async move {
             let mut latencies = Vec::new();
             while latencies.is_empty() || Instant::now() < end {
                 let begun = Instant::now();

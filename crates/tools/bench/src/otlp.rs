@@ -11,6 +11,7 @@ mod report;
 mod trace;
 mod wire;
 
+use quorate_process::task::SpawnBoxed;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -250,7 +251,7 @@ impl OtlpArgs {
         }
         let mut workers = JoinSet::new();
         for client in clients {
-            workers.spawn(load.clone().work(client));
+            workers.spawn_boxed(load.clone().work(client));
         }
         Ok(workers)
     }

@@ -4,6 +4,7 @@
 //! transfer. Clients have separate accounts, so none waits for locks, and use different coordinators. Syncs and
 //! messages are totals over all members during the measurement.
 
+use quorate_process::task::SpawnBoxed;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
@@ -121,7 +122,7 @@ impl TxnArgs {
         for number in 0..usize::from(clients) {
             let client = client.clone();
             let (coordinator, participants) = self.roles(members, number);
-            running.spawn(async move {
+            running.spawn_boxed(async move {
                 let mut tally = Tally::default();
                 let mut amount = 1;
                 while Instant::now() < until {

@@ -1,5 +1,6 @@
 //! A chat over causal broadcast: an answer never before its question, also where a member was killed in the middle.
 
+use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -132,8 +133,8 @@ impl Chatter {
         let read = Arc::new(Mutex::new(Vec::new()));
         let stop = Arc::new(AtomicBool::new(false));
         Ok(Chatter {
-            reading: tokio::spawn(reading(follow, read.clone())),
-            speaking: tokio::spawn(speaking(client, name, read.clone(), stop.clone())),
+            reading: task::spawn(reading(follow, read.clone())),
+            speaking: task::spawn(speaking(client, name, read.clone(), stop.clone())),
             read,
             stop,
         })

@@ -1,5 +1,6 @@
 //! Clients that write without a pause and remember what was acknowledged.
 
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -61,7 +62,7 @@ impl Load {
         let round = ROUNDS.fetch_add(1, Ordering::Relaxed);
         let writer = |number| {
             let prefix = format!("{PREFIX}{round}/{number}");
-            tokio::spawn(write(client.clone(), prefix, shared.clone()))
+            task::spawn(write(client.clone(), prefix, shared.clone()))
         };
         let writers = (1..=WRITERS).map(writer).collect();
         Load { shared, writers }

@@ -1,5 +1,6 @@
 //! A network between the members that can be cut: every connection between two of them passes through a proxy on loopback.
 
+use quorate_process::task::SpawnBoxed;
 use std::fs;
 
 use quorate_tool_support::Failure;
@@ -35,7 +36,7 @@ impl Network {
                 let peer = &mut config["members"][far.to_string()]["peer"];
                 let target = peer.as_str().unwrap_or_default().to_owned();
                 *peer = address.to_string().into();
-                proxies.spawn(proxy(listener, target, [near, far], isolated.subscribe()));
+                proxies.spawn_boxed(proxy(listener, target, [near, far], isolated.subscribe()));
             }
             fs::write(&path, config.to_string()).map_err(attempt())?;
         }
@@ -61,7 +62,7 @@ async fn proxy(
     while let Ok((near, _)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
         let (target, mut isolated) = (target.clone(), isolated.clone());
-        connections.spawn(async move {
+        connections.spawn_boxed(async move {
             tokio::select! {
                 // No byte passes once the link is cut.
                 biased;

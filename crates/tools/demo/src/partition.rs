@@ -1,5 +1,6 @@
 //! Consistency levels during a partition: one member is cut off, and is asked at every level.
 
+use quorate_process::task;
 use std::time::{Duration, Instant};
 
 use quorate_kv::spaces::{Conflicts, Mode, Quorum, Space};
@@ -166,7 +167,7 @@ async fn reads(
                 STEP_TIMEOUT
             };
             let client = client(members, cut, timeout)?.in_session_of(token.clone());
-            asked.push(tokio::spawn(answer(client.at(level), key)));
+            asked.push(task::spawn(answer(client.at(level), key)));
         }
         let mut answers = Vec::new();
         for task in asked {

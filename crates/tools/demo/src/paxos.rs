@@ -1,6 +1,7 @@
 //! Write-once registers decided by Paxos: two clients compete for the same registers, a member is killed meanwhile, and
 //! all members return the same values.
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -148,7 +149,7 @@ async fn race(
     let shared = Arc::new(Shared::default());
     let mut runners = JoinSet::new();
     for _ in 0..AT_ONCE {
-        runners.spawn(run(anna.clone(), berta.clone(), shared.clone()));
+        runners.spawn_boxed(run(anna.clone(), berta.clone(), shared.clone()));
     }
     story.line(format_args!(
         "now both propose for the next registers at the same time, {AT_ONCE} registers at once"
@@ -258,7 +259,7 @@ async fn read(
     let mut readers = JoinSet::new();
     for part in registers.chunks(registers.len().div_ceil(AT_ONCE).max(1)) {
         let (client, part) = (client.clone(), part.to_vec());
-        readers.spawn(async move {
+        readers.spawn_boxed(async move {
             let mut found = Vec::with_capacity(part.len());
             for register in part {
                 found.push((register, client.read(name(register)).await?));

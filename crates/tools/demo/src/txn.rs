@@ -1,6 +1,7 @@
 //! Money transfers between the stores of three members: the coordinator is killed during a transaction, and the total
 //! is unchanged. The demo is then repeated in non-blocking mode.
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -179,7 +180,7 @@ impl Load {
         let mut senders = JoinSet::new();
         for _ in 0..AT_ONCE {
             let (client, counters) = (client.clone(), counters.clone());
-            senders.spawn(async move {
+            senders.spawn_boxed(async move {
                 while !counters.stop.load(Ordering::Relaxed) {
                     let shares = random_transfer();
                     let count = match run(&client, &shares, mode).await {

@@ -1,5 +1,6 @@
 //! The cases of W3C's harness, sent as bytes, so that no library tidies the headers up before they arrive.
 
+use quorate_process::task;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ impl Harness {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let service = listener.local_addr().unwrap();
-        tokio::spawn(serve(listener));
+        task::spawn(serve(listener));
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let callback = listener.local_addr().unwrap();
@@ -37,7 +38,7 @@ impl Harness {
                 seen.lock().push(headers);
             },
         );
-        tokio::spawn(async move { axum::serve(listener, record.into_make_service()).await });
+        task::spawn(async move { axum::serve(listener, record.into_make_service()).await });
         Harness {
             service,
             callback,

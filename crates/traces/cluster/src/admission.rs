@@ -13,6 +13,7 @@ use crate::{Collector, Options, StartError, serve};
 use parking_lot::Mutex;
 use quorate_ownership::copies::Claim;
 use quorate_ownership::founding::{self, Choice, Seed};
+use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -93,7 +94,7 @@ impl Newcomer {
         let incoming = quorate::transport::incoming_peers(listener);
         let stop = async move { ended.await.unwrap_or_default() };
         let tls = self.options.tls.clone();
-        tokio::spawn(quorate::transport::serve(router, incoming, tls, stop));
+        task::spawn(quorate::transport::serve(router, incoming, tls, stop));
         serving
     }
 

@@ -8,6 +8,7 @@ use crate::proto::Envelope;
 use crate::proto::node_client::NodeClient;
 use futures_util::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
+use quorate_process::task;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
@@ -89,7 +90,7 @@ impl Exchange {
         let open = open.get_or_insert_with(|| {
             let calls = Arc::<Calls>::default();
             let (own, client) = (Arc::clone(&calls), client.clone());
-            let task = tokio::spawn(async move {
+            let task = task::spawn(async move {
                 own.end(&own.run(client).await.err().unwrap_or_else(has_ended))
             });
             Open {

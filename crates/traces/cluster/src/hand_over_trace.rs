@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quorate::NodeId;
 use quorate_ledger::LedgerId;
+use quorate_process::task;
 use quorate_trace::wire::{Batch, Limits};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -112,7 +113,7 @@ impl Shared {
         let body = TracesData { resource_spans }.encode_to_vec();
         if let Ok(batch) = Batch::scan(body.into(), &Limits::NONE) {
             let cluster = Cluster(Arc::clone(self));
-            tokio::spawn(async move { cluster.accept(batch).await });
+            task::spawn(async move { cluster.accept(batch).await });
         }
     }
 

@@ -113,6 +113,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate::Replica;
 use quorate_ownership::{Command, Response};
+use quorate_process::task;
 use quorate_trace::TraceId;
 use quorate_trace::wire::Batch;
 use quorate_trace_store::{Fragment, StoreError};
@@ -299,7 +300,7 @@ impl Shared {
 
 /// Runs work that blocks on a thread of its own. A panic in it continues in the caller.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    match task::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down, and will drop the caller.

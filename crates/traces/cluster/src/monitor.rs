@@ -18,6 +18,7 @@ use crate::{Shared, blocking};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::{GroupId, NodeId, PeerState};
+use quorate_process::task::SpawnBoxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -275,7 +276,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             shared.monitor.observations.lock().remove(&node);
         }
         for node in peers {
-            let start = || tasks.spawn(keep_probing(Arc::clone(&shared), node));
+            let start = || tasks.spawn_boxed(keep_probing(Arc::clone(&shared), node));
             probing.entry(node).or_insert_with(start);
         }
         while tasks.try_join_next().is_some() {}

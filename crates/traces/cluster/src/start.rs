@@ -17,6 +17,7 @@ use crate::{
 use quorate::storage::{RecordLog, StorageError};
 use quorate::{DataLoss, FoundingError, MembershipStatus, Node, NodeId};
 use quorate_ownership::{Command, Response};
+use quorate_process::task::SpawnBoxed;
 use quorate_trace_store::TraceStore;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -142,21 +143,21 @@ impl Cluster {
         identity.set_restoring(&shared.options.dir, false)?;
         let own = || Arc::clone(&shared);
         let mut running = shared.tasks.lock().await;
-        running.spawn(follow_table(own()));
-        running.spawn(register_start(own()));
-        running.spawn(tasks::run(own(), queue));
-        running.spawn(monitor::run(own()));
-        running.spawn(async move { detector.stopped().await });
-        running.spawn(leader::arrange(own()));
-        running.spawn(leader::change_members(own()));
-        running.spawn(leader::step_down_if_slow(own()));
-        running.spawn(backfill::run(own()));
-        running.spawn(announce::run(own()));
-        running.spawn(compare::run(own()));
-        running.spawn(compare::repair(own()));
-        running.spawn(refetch::run(own()));
-        running.spawn(syncs::run(own()));
-        running.spawn(zone::run(own()));
+        running.spawn_boxed(follow_table(own()));
+        running.spawn_boxed(register_start(own()));
+        running.spawn_boxed(tasks::run(own(), queue));
+        running.spawn_boxed(monitor::run(own()));
+        running.spawn_boxed(async move { detector.stopped().await });
+        running.spawn_boxed(leader::arrange(own()));
+        running.spawn_boxed(leader::change_members(own()));
+        running.spawn_boxed(leader::step_down_if_slow(own()));
+        running.spawn_boxed(backfill::run(own()));
+        running.spawn_boxed(announce::run(own()));
+        running.spawn_boxed(compare::run(own()));
+        running.spawn_boxed(compare::repair(own()));
+        running.spawn_boxed(refetch::run(own()));
+        running.spawn_boxed(syncs::run(own()));
+        running.spawn_boxed(zone::run(own()));
         drop(running);
         Ok(Cluster(shared))
     }

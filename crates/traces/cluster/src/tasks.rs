@@ -6,6 +6,7 @@ use crate::engine::{Revisions, TICK, Task};
 use crate::peers::CallError;
 use crate::{Shared, blocking};
 use quorate_ledger::{Command, LedgerId, Position, Report};
+use quorate_process::task::SpawnBoxed;
 use quorate_trace_store::Prepared;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: UnboundedReceiver<Task>)
     let mut count = 0u32;
     loop {
         tokio::select! {
-            Some(task) = queue.recv() => drop(running.spawn(perform(Arc::clone(&shared), task))),
+            Some(task) = queue.recv() => drop(running.spawn_boxed(perform(Arc::clone(&shared), task))),
             Some(Err(error)) = running.join_next(), if !running.is_empty() => {
                 return tracing::error!(%error, "a task of the ledgers has failed");
             }

@@ -10,6 +10,7 @@ mod shares;
 mod source;
 mod survivors;
 
+use quorate_process::task;
 use std::error::Error;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -49,7 +50,7 @@ pub(crate) async fn start(
 ) -> Result<(), StartError> {
     let own = Arc::clone(pipeline);
     // `route_earlier_spans` reads the same records, and reports their errors.
-    let _ = tokio::task::spawn_blocking(move || {
+    let _ = task::spawn_blocking(move || {
         own.log.replay(REQUESTS, &mut |body| {
             own.earlier_bytes
                 .fetch_add(body.len() as u64, Ordering::Relaxed);
@@ -186,7 +187,7 @@ pub(crate) async fn route_earlier_spans(
 ) -> Result<(), String> {
     let (read, mut requests) = mpsc::channel(1);
     let (log, limit) = (pipeline.log.clone(), pipeline.request_bytes_max());
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = task::spawn_blocking(move || {
         // Requests are joined, so that the parts of a trace arrive together, and it is not sealed between them.
         let pass_on = |joined: &mut Vec<u8>| {
             let sent = read.blocking_send(Bytes::from(std::mem::take(joined)));

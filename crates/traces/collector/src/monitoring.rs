@@ -1,5 +1,6 @@
 //! Endpoints for operators: metrics and health.
 
+use quorate_process::task;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ impl Monitored for Monitoring {
     const DEFAULT_FORMAT: Format = Format::PrometheusWithEarlierNames;
 
     async fn metrics(self: Arc<Self>) -> String {
-        let rendered = tokio::task::spawn_blocking(move || {
+        let rendered = task::spawn_blocking(move || {
             let mut process = Metrics::of_process();
             process.certificates(self.tls.by_port().flat_map(|(port, tls)| {
                 let validities = tls.validities().into_iter();

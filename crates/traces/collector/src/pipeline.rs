@@ -373,6 +373,7 @@ impl Pipeline {
 
     /// Begins to accept a request. The task ends when the request may be acknowledged, and continues if the client has
     /// gone.
+    #[expect(clippy::disallowed_methods, reason = "a task for each request")]
     fn begin_accepting(
         self: &Arc<Self>,
         batch: Batch,
@@ -390,6 +391,7 @@ impl Pipeline {
 
     /// Writes spans to the log of a lane, and hands them to assembly once they are durable. They count as accepted if
     /// they are `new`, and not replayed from another ledger.
+    #[expect(clippy::disallowed_methods, reason = "a task for each request")]
     pub(crate) fn log_and_assemble(
         &self,
         lane: Arc<Lane>,

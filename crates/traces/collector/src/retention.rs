@@ -1,5 +1,6 @@
 //! Retention: deletes old traces: by age, by size, and when the disk runs short.
 
+use quorate_process::task;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,7 +31,7 @@ pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
             saved = Instant::now();
         }
         let (own, history) = (Arc::clone(&pipeline), history.clone());
-        let work = tokio::task::spawn_blocking(move || {
+        let work = task::spawn_blocking(move || {
             let cluster = own.cluster.get();
             forget(
                 &own,

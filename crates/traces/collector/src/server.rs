@@ -1,5 +1,6 @@
 //! Starting, serving, stopping.
 
+use quorate_process::task::{self, SpawnBoxed};
 use std::fmt::Display;
 use std::fs;
 use std::io;
@@ -167,9 +168,7 @@ impl Collector {
         let opening = {
             let (config, runtime) = (config.clone(), Handle::current());
             let (node, region) = (is_node.then_some(settings.cluster), settings.region);
-            tokio::task::spawn_blocking(move || {
-                open(&config, prepared, node.as_ref(), &region, &runtime)
-            })
+            task::spawn_blocking(move || open(&config, prepared, node.as_ref(), &region, &runtime))
         };
         let (parts, cors, tls) = opening
             .await
@@ -187,15 +186,15 @@ impl Collector {
             // No query may find the traces that have expired during the stop.
             let own = Arc::clone(&pipeline);
             let forget = move || retention::forget(&own, Some(Duration::ZERO));
-            let forgotten = tokio::task::spawn_blocking(forget).await;
+            let forgotten = task::spawn_blocking(forget).await;
             forgotten.map_err(StartError::data("deleting old traces"))?;
             let read_error = pipeline.damage.read_error();
-            others.spawn(disk_health::scrub(Arc::clone(&pipeline.store), read_error));
+            others.spawn_boxed(disk_health::scrub(Arc::clone(&pipeline.store), read_error));
         }
         starting.shutdown().await;
         let sealers = Sealers::start(&pipeline)?;
         match access.clone() {
-            Some(access) => drop(others.spawn(async move { match access.watch().await {} })),
+            Some(access) => drop(others.spawn_boxed(async move { match access.watch().await {} })),
             None => {
                 warn_if_reachable([addresses.grpc, addresses.http], "send spans");
                 warn_if_reachable([addresses.query], "read all traces");
@@ -204,11 +203,11 @@ impl Collector {
         // The listeners share the routes, and with them the limits on queries.
         let routes = query_routes(&pipeline, &tls, access.as_ref());
         for listener in listeners.query.into_listeners() {
-            others.spawn(serve_queries(listener, tls.query.clone(), routes.clone()));
+            others.spawn_boxed(serve_queries(listener, tls.query.clone(), routes.clone()));
         }
         for (_, tls) in tls.by_port() {
             let tls = tls.clone();
-            others.spawn(async move { match tls.watch().await {} });
+            others.spawn_boxed(async move { match tls.watch().await {} });
         }
         let (stop_intake, stopped) = watch::channel(false);
         let ports = [listeners.grpc, listeners.http];
@@ -221,19 +220,19 @@ impl Collector {
             &stopped,
         );
         // Recovered spans can be sealed only if the disk has room.
-        others.spawn(retention::retain(Arc::clone(&pipeline), history.clone()));
+        others.spawn_boxed(retention::retain(Arc::clone(&pipeline), history.clone()));
 
         match pipeline.cluster.get().cloned() {
             None => recover_log(Arc::clone(&pipeline)).await?,
             Some(cluster) => {
-                others.spawn(cluster::keep_barrier(
+                others.spawn_boxed(cluster::keep_barrier(
                     Arc::clone(&pipeline),
                     cluster.clone(),
                 ));
                 let delivering = cluster::deliver_outbox(Arc::clone(&pipeline), cluster.clone());
-                others.spawn(async move { match delivering.await {} });
+                others.spawn_boxed(async move { match delivering.await {} });
                 let routed = cluster::route_earlier_spans(Arc::clone(&pipeline), cluster);
-                others.spawn(async move {
+                others.spawn_boxed(async move {
                     match routed.await {
                         Ok(()) => std::future::pending().await,
                         Err(error) => {
@@ -245,9 +244,9 @@ impl Collector {
         }
         if let Some(region) = pipeline.region.clone() {
             let replicating = region::replicate(Arc::clone(&pipeline), region);
-            others.spawn(async move { match replicating.await {} });
+            others.spawn_boxed(async move { match replicating.await {} });
         }
-        others.spawn(keep_up(Arc::clone(&pipeline)));
+        others.spawn_boxed(keep_up(Arc::clone(&pipeline)));
         pipeline.set_stage(Stage::Serving);
         Ok(Collector {
             pipeline,
@@ -362,7 +361,7 @@ impl Collector {
             mut sealers,
             ..
         } = self;
-        let closing = tokio::task::spawn_blocking(move || {
+        let closing = task::spawn_blocking(move || {
             sealers.stop(&pipeline);
             save_history(&pipeline, &history);
             pipeline
@@ -387,7 +386,7 @@ impl Collector {
 
 /// Replays the log of a collector that runs alone.
 async fn recover_log(pipeline: Arc<Pipeline>) -> Result<(), StartError> {
-    let requests = tokio::task::spawn_blocking(move || recover::recover(&pipeline))
+    let requests = task::spawn_blocking(move || recover::recover(&pipeline))
         .await
         .map_err(|error| StartError::Data(error.to_string()))?
         .map_err(StartError::data("recovering accepted spans from the log"))?;
@@ -569,7 +568,7 @@ fn serve_spans(
     let mut serving = JoinSet::new();
     for listener in ports.into_iter().flat_map(Port::into_listeners) {
         let mut stopped = stopped.clone();
-        serving.spawn(server.clone().serve(listener, async move {
+        serving.spawn_boxed(server.clone().serve(listener, async move {
             // An error means the same: whoever could say so is gone.
             let _ = stopped.wait_for(|stop| *stop).await;
         }));
@@ -644,7 +643,7 @@ async fn keep_up(pipeline: Arc<Pipeline>) {
                     .compact(&lane.log, &lane.positions, is_congested);
             }
         };
-        if let Err(error) = tokio::task::spawn_blocking(compact).await {
+        if let Err(error) = task::spawn_blocking(compact).await {
             tracing::error!(%error, "compaction of the log has failed");
         }
     }

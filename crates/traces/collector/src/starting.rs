@@ -2,6 +2,7 @@
 //!
 //! An orchestrator ends a process whose liveness probe gets no answer, and an operator needs to see what it waits for.
 
+use quorate_process::task::SpawnBoxed;
 use std::io;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub(crate) fn serve(
     for listener in port.duplicates()? {
         let listener = TcpListener::from_std(listener)?;
         let (tls, routes) = (tls.cloned(), routes.clone());
-        serving.spawn(async move {
+        serving.spawn_boxed(async move {
             tokio::time::sleep(DELAY).await;
             if let Err(error) = serve_http(listener, tls, routes).await {
                 tracing::warn!(%error, "cannot answer health probes during the start");

@@ -68,6 +68,7 @@ mod schema;
 mod upload;
 mod writer;
 
+use quorate_process::task;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -447,7 +448,7 @@ impl Archive {
     /// start.
     pub async fn close(self) {
         // The thread may be compressing.
-        let closed = tokio::task::spawn_blocking(move || drop(self)).await;
+        let closed = task::spawn_blocking(move || drop(self)).await;
         if let Err(error) = closed {
             tracing::error!(%error, "the archive");
         }

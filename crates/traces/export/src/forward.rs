@@ -46,6 +46,7 @@ mod refused;
 mod relay;
 mod sender;
 
+use quorate_process::task::SpawnBoxed;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -268,7 +269,7 @@ impl Forwarder {
             request_bytes,
             timeout,
             stop,
-            task: runtime.spawn(Arc::new(sender).run()),
+            task: runtime.spawn_boxed(Arc::new(sender).run()),
         })
     }
 

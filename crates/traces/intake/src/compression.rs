@@ -4,12 +4,12 @@
 //! server may use any of them. The limit is on what comes out: a window that a frame asks for is memory only as
 //! far as something was written to it.
 
+use quorate_process::task;
 use std::io::{Cursor, Read};
 
 use bytes::Bytes;
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use snap::raw::decompress_len;
-use tokio::task::spawn_blocking;
 
 use crate::body::BUSY_RETRY;
 use crate::limits::Share;
@@ -131,7 +131,8 @@ async fn snappy_block(bytes: Bytes, limit: usize, share: &mut Share) -> Result<B
         return Err(Problem::Bomb { limit });
     }
     grow(share, length)?;
-    let decompressed = spawn_blocking(move || snap::raw::Decoder::new().decompress_vec(&bytes));
+    let decompressed =
+        task::spawn_blocking(move || snap::raw::Decoder::new().decompress_vec(&bytes));
     // An error means that the runtime shuts down.
     let message = decompressed.await.map_err(|_| Problem::Broken)?;
     Ok(message.map_err(corrupt)?.into())

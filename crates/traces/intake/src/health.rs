@@ -1,5 +1,6 @@
 //! Health checks on the ports for spans. Load balancers, proxies and Kubernetes check the port that they send to.
 
+use quorate_process::task;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ impl CheckRequest {
         stop: watch::Receiver<bool>,
     ) -> mpsc::Receiver<Bytes> {
         let (sender, receiver) = mpsc::channel(1);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut sent = None;
             while !sender.is_closed() {
                 let is_stopping = *stop.borrow();

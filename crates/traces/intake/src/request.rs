@@ -1,5 +1,6 @@
 //! Request handling shared by both protocols: from the body of a request to spans in the sink.
 
+use quorate_process::task;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -225,7 +226,7 @@ async fn scan_json(text: Bytes, limits: wire::Limits) -> Result<(Batch, Option<U
     let scanned = if text.len() <= JSON_INLINE {
         json::scan(&text, &limits)
     } else {
-        tokio::task::spawn_blocking(move || json::scan(&text, &limits))
+        task::spawn_blocking(move || json::scan(&text, &limits))
             .await
             // Only when the runtime shuts down.
             .map_err(|_| Problem::Broken)?

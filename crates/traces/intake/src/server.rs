@@ -1,5 +1,6 @@
 //! The accept loop and graceful shutdown.
 
+use quorate_process::task::SpawnBoxed;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ impl<S: Sink> Intake<S> {
             };
             while connections.try_join_next().is_some() {}
             let (shared, stopped) = (self.shared.clone(), stopped.clone());
-            connections.spawn(async move {
+            connections.spawn_boxed(async move {
                 let _open = Open::new(shared.options.stats.clone());
                 connection::serve(stream, shared, stopped).await;
                 drop(permit);

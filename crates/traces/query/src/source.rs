@@ -1,5 +1,6 @@
 //! The data source of queries: this crate's interface to the collector.
 
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,7 +222,7 @@ impl Asker {
             return Err(Error::Busy);
         };
         let (source, limits) = (self.source.clone(), self.limits);
-        let worked = tokio::task::spawn_blocking(move || {
+        let worked = task::spawn_blocking(move || {
             let _turn = turn;
             let _running = source.query_memory().running();
             work(&*source, &limits)

@@ -2,6 +2,8 @@
 //!
 //! `QUORATE_TEST_MIB` sets the size of the database, and `QUORATE_TEST_SEED` the choice of members.
 
+#![expect(clippy::disallowed_methods, reason = "users call tokio directly")]
+
 use crate::members::{MEMORY_KIB, Members, call, retry};
 use bytes::Bytes;
 use http::Method;

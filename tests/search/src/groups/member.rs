@@ -4,6 +4,7 @@ use super::protocol::{self, Call, Failure, GroupStatus, Reply, Request, Response
 use super::store::{List, Position, Switches};
 use parking_lot::Mutex;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
+use quorate::task;
 use quorate::{
     GroupId, GroupSet, GroupSetError, Node, NodeId, NodeOptions, NotReady, Outcome, RequestError,
     RestoreError, RoleName, SessionId,
@@ -86,7 +87,7 @@ async fn run(settings: Settings) -> Result<(), StoreError> {
     let listener = TcpListener::bind(address).await?;
     let serve = async {
         loop {
-            tokio::spawn(member.clone().serve(listener.accept().await?.0));
+            task::spawn(member.clone().serve(listener.accept().await?.0));
         }
     };
     tokio::select! {
@@ -112,7 +113,7 @@ fn start_group(
     let list = List::open(&settings.data, dir, switches)?;
     let replica = StoredReplica::start(node, id, options, list)?;
     let (name, switches) = (name.to_owned(), settings.switches.clone());
-    tokio::spawn(supervise(replica.clone(), name, switches));
+    task::spawn(supervise(replica.clone(), name, switches));
     Ok(replica)
 }
 

@@ -5,6 +5,7 @@ use quorate_coordination::{
     Barrier, Counter, Error, Leader, LockRequest, Observer, Passed, Session,
 };
 use quorate_kv::Client;
+use quorate_process::task::SpawnBoxed;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::nemesis::{FAULTS, Nemesis};
@@ -144,7 +145,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
     let mut clients = JoinSet::<()>::new();
     for _ in 0..PARTIES {
         let (store, history) = (nemesis.cluster.retrying_client(), history.clone());
-        clients.spawn(async move {
+        clients.spawn_boxed(async move {
             loop {
                 let Err(error) = party(&store, &history).await;
                 eprintln!("a party opens a new session: {error}");
@@ -155,7 +156,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
         Observer::new(&nemesis.cluster.retrying_client(), "leader"),
         history.clone(),
     );
-    clients.spawn(async move {
+    clients.spawn_boxed(async move {
         loop {
             let leader = observer.next().await.unwrap();
             seen.lock().observed.extend(leader);

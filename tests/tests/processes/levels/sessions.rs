@@ -4,6 +4,7 @@ use super::client_at;
 use parking_lot::Mutex;
 use quorate_history::{History, Operation, Step};
 use quorate_kv::{Client, ClientError, Level, SessionToken};
+use quorate_process::task::SpawnBoxed;
 use quorate_tests::cluster::Cluster;
 use quorate_tests::wait::{DEADLINE, until};
 use rand::rngs::StdRng;
@@ -161,7 +162,7 @@ impl Workload {
         let mut dice = StdRng::seed_from_u64(seed);
         for _ in 0..Self::SESSIONS {
             let dice = StdRng::from_rng(&mut dice);
-            sessions.spawn(roam(recorder.clone(), dice, is_stopped.clone()));
+            sessions.spawn_boxed(roam(recorder.clone(), dice, is_stopped.clone()));
         }
         Workload {
             is_stopped,

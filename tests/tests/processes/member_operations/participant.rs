@@ -1,5 +1,6 @@
 //! The service that sagas call. It postpones a saga's second step, so that every procedure meets a half-done saga.
 
+use quorate_process::task::SpawnBoxed;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
@@ -33,7 +34,9 @@ impl Participant {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let routes = axum::Router::new().route("/{saga}/{step}", axum::routing::post(answer));
         let routes = routes.with_state(shared.clone());
-        runtime.spawn(async { axum::serve(listener, routes).await });
+        runtime
+            .handle()
+            .spawn_boxed(async { axum::serve(listener, routes).await });
         Participant { url, shared }
     }
 

@@ -8,6 +8,7 @@ use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use quorate_certificates::Authority;
 use quorate_coordination::saga::{End, begin};
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::Process;
 use quorate_tests::simulated;
@@ -65,7 +66,7 @@ impl Scene {
         let address = listener.local_addr().unwrap().to_string();
         let requests = Requests::default();
         let router = Router::new().route("/{path}", routing::post(respond));
-        tokio::spawn(axum::serve(listener, router.with_state(requests.clone())).into_future());
+        task::spawn(axum::serve(listener, router.with_state(requests.clone())).into_future());
         let cluster = Cluster::start(Setup::default());
         cluster.leader().await;
         Scene {
@@ -245,7 +246,7 @@ async fn a_participant_may_speak_only_tls_1_2() {
         "do = 'https://{}/'\nundo = []",
         listener.local_addr().unwrap()
     );
-    tokio::spawn(async move {
+    task::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
         let mut stream = acceptor.accept(stream).await.unwrap();
         stream.read_u8().await.unwrap();

@@ -9,6 +9,7 @@ use quorate_coordination::Session;
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::proto::{self, claiming, command};
 use quorate_kv::{Client, ClientOptions, Credentials, Token};
+use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::SHORT_WINDOWS;
@@ -161,7 +162,7 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
     let participant = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", participant.local_addr().unwrap());
     let agrees = axum::Router::new().fallback(async || "");
-    tokio::spawn(async { axum::serve(participant, agrees).await });
+    task::spawn(async { axum::serve(participant, agrees).await });
     fs::write(
         &steps,
         format!("[[step]]\ndo = '{url}/do'\nundo = '{url}/undo'"),

@@ -1,5 +1,6 @@
 //! Traces in files and in a collector, as they are shown.
 
+use quorate_process::task;
 use std::fs;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -366,7 +367,7 @@ fn a_search_asks_a_collector_for_the_same() {
 async fn serve(router: Router) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, router).await });
+    task::spawn(async move { axum::serve(listener, router).await });
     address
 }
 

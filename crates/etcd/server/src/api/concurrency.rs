@@ -10,6 +10,7 @@ use crate::dispatcher::Subscription;
 use crate::server::{Reply, Server, timed_out};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use quorate::task;
 use quorate_etcd_core::Revision;
 use quorate_etcd_core::log::Caller;
 use quorate_etcd_core::log::command::Kind;
@@ -95,7 +96,7 @@ impl Drop for Withdrawal {
         if let Some((server, contender)) = self.0.take() {
             let txn = if_unchanged(&contender, delete(&contender.key), None);
             // After an error the key stays until its lease ends.
-            tokio::spawn(async move { server.apply(Kind::Txn(txn)).await.ok() });
+            task::spawn(async move { server.apply(Kind::Txn(txn)).await.ok() });
         }
     }
 }
@@ -253,7 +254,7 @@ impl Server {
             lease,
         };
         // A task, so that the key is also withdrawn if the client goes while it is created.
-        let entered = tokio::spawn(self.clone().enter(
+        let entered = task::spawn(self.clone().enter(
             caller.clone(),
             contender,
             has_value.then_some(value),

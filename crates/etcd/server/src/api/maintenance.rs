@@ -12,13 +12,13 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use prost::Message;
+use quorate::task;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb::alarm_request::Action;
 use quorate_etcd_core::pb::downgrade_request;
 use quorate_etcd_core::{Listing, Result, View, pb, snapshot};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek};
-use tokio::task::spawn_blocking;
 use tonic::{Code, Request, Response, Status};
 
 /// `Defragment` rewrites the store only if its files exceed the history by a quarter and by this much.
@@ -226,7 +226,7 @@ impl Maintenance for Server {
             let Some(download) = download else {
                 return Ok::<_, Status>(None);
             };
-            let part = spawn_blocking(|| download.next()).await;
+            let part = task::spawn_blocking(|| download.next()).await;
             Ok(Some(part.map_err(io::Error::from)??))
         });
         Ok(Response::new(parts.boxed()))

@@ -2,9 +2,9 @@
 
 use crate::server::{Reply, etcd_error};
 use bytes::Bytes;
+use quorate::task;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tonic::{Code, Status};
 
 /// bcrypt ignores all further bytes.
@@ -26,7 +26,7 @@ async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     let _place = WAITING.try_acquire().map_err(busy)?;
     let turn = RUNNING.clone().acquire_owned().await;
     // The turn lasts as long as the work, also if the caller goes.
-    let result = spawn_blocking(move || (work(), drop(turn)).0).await;
+    let result = task::spawn_blocking(move || (work(), drop(turn)).0).await;
     result.map_err(|error| Status::internal(error.to_string()))
 }
 

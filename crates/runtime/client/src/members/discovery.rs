@@ -4,6 +4,7 @@
 //! member of the same cluster has answered there. So a client behind a proxy or NAT, for which the announced addresses
 //! lead nowhere or elsewhere, keeps using only its endpoints.
 
+use quorate_process::task::{self, SpawnBoxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ impl<S: Send + 'static> Members<S> {
     /// value is dropped. Must be called within a tokio runtime.
     #[must_use]
     pub fn discovering(self) -> Self {
-        tokio::spawn(keep_discovering(Arc::downgrade(&self.0)));
+        task::spawn(keep_discovering(Arc::downgrade(&self.0)));
         self
     }
 
@@ -104,7 +105,7 @@ async fn discover<S>(known: &Mutex<Known<S>>) {
                 && let Ok(transport) = known.connect(&address)
             {
                 let channel = known.channel(transport);
-                probes.spawn(async move {
+                probes.spawn_boxed(async move {
                     let (answer, cluster) = status(channel).await?;
                     (answer.id == id && cluster == cluster_id).then_some(address)
                 });

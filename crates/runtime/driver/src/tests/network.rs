@@ -2,6 +2,7 @@
 
 use super::toy::{Command, Output};
 use super::*;
+use quorate_process::task;
 use quorate_transport::{PeerConfig, Transport};
 use tokio::net::TcpListener;
 
@@ -27,7 +28,7 @@ async fn three_drivers_talk_over_loopback() {
         let serving = quorate_transport::server()
             .add_service(transport.service())
             .serve_with_incoming(quorate_transport::incoming(listener));
-        tokio::spawn(serving);
+        task::spawn(serving);
         transport.dial();
         nodes.push((transport, handle.unwrap(), outputs));
     }

@@ -2,6 +2,7 @@
 
 use super::toy::Command;
 use super::*;
+use quorate_process::task;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// A network whose messages pass through two tasks, like those of a gRPC stream.
@@ -23,9 +24,9 @@ impl Network for Streamed {
 async fn a_message_is_on_its_way_before_the_log_gets_the_records_of_its_turn() {
     let (queue, mut queued) = unbounded_channel();
     let (frames, mut framed) = unbounded_channel();
-    tokio::spawn(async move { frames.send(queued.recv().await) });
+    task::spawn(async move { frames.send(queued.recv().await) });
     let disk = Disk::default();
-    let at_the_socket = tokio::spawn({
+    let at_the_socket = task::spawn({
         let disk = disk.clone();
         async move { framed.recv().await.map(|_| disk.in_flight()) }
     });

@@ -3,6 +3,7 @@
 use super::toy::{Command, Message, Output, Timer};
 use super::*;
 use crate::{Closed, TrySubmitError};
+use quorate_process::task;
 use tokio::time::sleep;
 
 #[tokio::test]
@@ -283,7 +284,7 @@ async fn shutdown_waits_for_the_syncs_in_flight() {
     let mut node = Node::start(Disk::default(), config());
     node.submit([Command::Add(1)]).await;
     node.submit([Command::Add(2)]).await;
-    let shutdown = tokio::spawn(node.handle.clone().shutdown());
+    let shutdown = task::spawn(node.handle.clone().shutdown());
     settle().await;
     node.disk.sync();
     settle().await;

@@ -6,6 +6,7 @@
 use super::{Finding, Inner, Lifecycle, Node, Severity};
 use crate::{GroupId, NodeId};
 use parking_lot::Mutex;
+use quorate_process::task;
 use quorate_storage::{OpenError, RecordLog, Scrub};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Weak;
@@ -231,7 +232,7 @@ pub(super) async fn scrub(node: Weak<Inner>, lifecycle: Lifecycle) {
             continue;
         }
         let rate = limit.max(node.0.log.retained_bytes() / PASS_MAX.as_secs());
-        let burst = tokio::task::spawn_blocking(move || (node.scrub_burst(&mut pass), pass));
+        let burst = task::spawn_blocking(move || (node.scrub_burst(&mut pass), pass));
         let Ok(((bytes, is_complete), rest)) = burst.await else {
             return;
         };

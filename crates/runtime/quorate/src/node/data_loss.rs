@@ -2,6 +2,7 @@
 
 use crate::{GroupId, Index, Node, NodeId};
 use parking_lot::Mutex;
+use quorate_process::task;
 use quorate_storage::OpenError;
 use quorate_transport::Transport;
 use std::path::{Path, PathBuf};
@@ -111,7 +112,7 @@ impl Node {
         let alarm = Mutex::new(Some(self.data_loss_alarm()));
         move |loss| {
             if let Some(alarm) = alarm.lock().take() {
-                tokio::spawn(alarm.raise(loss));
+                task::spawn(alarm.raise(loss));
             }
         }
     }
@@ -141,7 +142,7 @@ impl Alarm {
             let path = self.dir.join(INCOMPLETE);
             let mark =
                 move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(mark).await {
+            if let Ok(Err(error)) = task::spawn_blocking(mark).await {
                 tracing::error!(%error, "cannot mark the data directory as incomplete: do not start the member with it");
             }
         }

@@ -7,6 +7,7 @@ use super::{Inner, Node};
 use crate::{GroupError, GroupId, NodeId, NodeOptions};
 use parking_lot::Mutex;
 use quorate_driver::Handle;
+use quorate_process::task;
 use quorate_swim::{Changed, Command, Config, Status, Swim, Tuning};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -93,7 +94,7 @@ impl Node {
         let handle = self.spawn::<Swim>(group, config, move |change| record(&recorded, change))?;
         *self.0.verdicts.lock() = Some(Arc::clone(&verdicts));
         let node = Arc::downgrade(&self.0);
-        tokio::spawn(follow_roster(node, handle.clone(), verdicts));
+        task::spawn(follow_roster(node, handle.clone(), verdicts));
         Ok(handle)
     }
 

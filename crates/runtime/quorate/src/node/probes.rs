@@ -9,6 +9,7 @@ use super::{Inner, Node};
 use crate::{Bytes, GroupId, Malformed, NodeId};
 use parking_lot::Mutex;
 use prost::Message;
+use quorate_process::task;
 use quorate_transport::Inbound;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -120,7 +121,7 @@ pub(super) fn spawn(node: &Node) {
     let (sender, probed_by) = mpsc::channel(WAITING_MAX);
     let (probes, weak) = (node.0.probes.clone(), Arc::downgrade(&node.0));
     (node.0.transport).register(PROBES, Arc::new(Inbox(probes.clone(), sender)));
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::select! {
             () = answer_probes(&weak, probed_by) => {}
             () = send_probes(&weak, &probes) => {}

@@ -5,6 +5,7 @@ use super::{GroupFile, Groups, Node};
 use crate::{GroupId, NodeId};
 use quorate_driver::{DrivenMachine, Handle};
 use quorate_machine::Piece;
+use quorate_process::task;
 use quorate_storage::RecordLog;
 use quorate_transport::{Answer, Bytes, Incarnation, RestoreFuture, RestoreSource};
 use std::collections::BTreeSet;
@@ -186,7 +187,7 @@ impl Node {
     /// Waits until everything is durable that has been appended to the log.
     pub(super) async fn flush_log(&self) -> Result<(), String> {
         let node = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
+        let written = task::spawn_blocking(move || {
             let log = &node.0.log;
             let written = append(log, BARRIER, vec![Bytes::new()]);
             log.release(BARRIER, written.map_err(|error| error.to_string())?);
@@ -214,7 +215,7 @@ impl Node {
         }
         self.write_down().await?;
         let node = self.clone();
-        let told = tokio::task::spawn_blocking(move || {
+        let told = task::spawn_blocking(move || {
             let log = &node.0.log;
             let saved = GroupFile::Restore.groups(&node.0.options.data);
             if !saved.map_err(|error| error.to_string())?.is_empty() {

@@ -9,6 +9,7 @@
 use super::{Node, protocols};
 use crate::{GroupError, GroupId};
 use quorate_driver::StartError;
+use quorate_process::task;
 use quorate_storage::{OpenError, RecordLog};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -198,7 +199,7 @@ impl Node {
         let lifecycle = self.lock_lifecycle().await.ok_or(RemoveError::Stopped)?;
         let node = self.clone();
         // The task completes the removal even if the caller stops waiting.
-        let removal = tokio::spawn(async move {
+        let removal = task::spawn(async move {
             let _lifecycle = lifecycle;
             node.blocking(move |node| node.write_tombstone(group))
                 .await?;
@@ -238,7 +239,7 @@ impl Node {
         work: impl FnOnce(&Node) -> Result<(), RemoveError> + Send + 'static,
     ) -> Result<(), RemoveError> {
         let node = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&node)).await;
+        let done = task::spawn_blocking(move || work(&node)).await;
         done.unwrap_or(Err(RemoveError::Stopped))
     }
 

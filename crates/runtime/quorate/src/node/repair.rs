@@ -11,6 +11,7 @@ use super::{Node, members};
 use crate::{GroupError, GroupId, Machine, NodeId, Wire};
 use quorate_driver::{DrivenMachine, StartError};
 use quorate_machine::{Remains, Repair};
+use quorate_process::task::SpawnBoxed;
 use quorate_storage::{RecordLog, pieces};
 use quorate_transport::{FetchError, FoundingError, Identity, Roster, Stage, Witness};
 use std::collections::{BTreeMap, BTreeSet};
@@ -267,7 +268,7 @@ impl Node {
                     self.0.peer_tls.clone(),
                 );
                 let (own, address) = (own.clone(), entry.address.clone());
-                meetings.spawn(async move {
+                meetings.spawn_boxed(async move {
                     let meeting = restore::connect_witness(
                         &config,
                         tls.as_ref(),

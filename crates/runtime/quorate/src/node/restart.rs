@@ -2,6 +2,7 @@
 
 use super::{HELPER_BITS, Node};
 use crate::{GroupError, GroupId};
+use quorate_process::task;
 
 impl Node {
     /// Stops `group` on this node if it runs, and keeps its data. The group can then be started again, as after the
@@ -17,7 +18,7 @@ impl Node {
         let lifecycle = self.lock_lifecycle().await.ok_or(GroupError::Stopped)?;
         let node = self.clone();
         // The task continues even if the caller stops waiting.
-        let stopped = tokio::spawn(async move {
+        let stopped = task::spawn(async move {
             let _lifecycle = lifecycle;
             node.unlink_group(group).await;
             // A start reads only durable records, so the driver's last ones must not arrive after that.

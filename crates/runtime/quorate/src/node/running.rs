@@ -2,6 +2,7 @@
 
 use crate::{GroupError, GroupId, Node};
 use quorate_driver::{Closed, DrivenMachine, Handle};
+use quorate_process::task;
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 
@@ -22,7 +23,7 @@ impl<M: DrivenMachine> Running<M> {
         let overrun = Arc::new(Notify::new());
         let tell = until_full(sender, overrun.clone());
         let handle = node.spawn::<M>(group, config, tell)?;
-        tokio::spawn(stop_when_overrun(handle.clone(), overrun));
+        task::spawn(stop_when_overrun(handle.clone(), overrun));
         Ok(Running { handle, outputs })
     }
 

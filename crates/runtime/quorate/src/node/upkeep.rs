@@ -6,6 +6,7 @@
 use super::{Inner, Lifecycle, Node};
 use crate::{GroupId, Machine};
 use quorate_driver::Handle;
+use quorate_process::task;
 use quorate_storage::Move;
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -75,7 +76,7 @@ pub(super) async fn run(node: Weak<Inner>, lifecycle: Lifecycle) {
 async fn move_unused(node: &Node, group: GroupId, held_back_bytes: u64, postponed: &mut Postponed) {
     let bytes_max = MOVED_BYTES_MAX.min(held_back_bytes / HELD_BACK_PER_MOVED);
     let log = node.0.log.clone();
-    let moved = tokio::task::spawn_blocking(move || log.move_if_unused(group, bytes_max));
+    let moved = task::spawn_blocking(move || log.move_if_unused(group, bytes_max));
     match moved.await {
         Ok(Ok(Move::Done(bytes))) => {
             tracing::warn!(%group, bytes, "the group has records but does not run, so they were moved to the end of the log: start the group, or remove it with Node::remove_group");

@@ -26,6 +26,7 @@ use crate::{
     GroupId, Index, NodeId, NotReady, Outcome, Pending, RequestError, SessionId, StateMachine, Wire,
 };
 use follow::Follower;
+use quorate_process::task;
 use quorate_transport::ObserverClient;
 use requests::ReadIndices;
 use std::collections::BTreeMap;
@@ -238,7 +239,7 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
             read_indices: ReadIndices::default(),
             request_timeout: options.request_timeout,
             source_timeout: options.source_timeout,
-            task: tokio::spawn(follower.run()).abort_handle(),
+            task: task::spawn(follower.run()).abort_handle(),
         })))
     }
 }

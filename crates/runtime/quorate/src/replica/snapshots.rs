@@ -11,6 +11,7 @@
 use super::engine::{EngineHandle, MachineView};
 use crate::{MembershipStatus, StateMachine};
 use quorate_driver::Closed;
+use quorate_process::task;
 use quorate_raft::{Command, Position, Snapshot, StateCopy};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -243,7 +244,7 @@ impl<S: StateMachine> Snapshots<S> {
                     continue;
                 }
                 Told::Copied(at, state) => {
-                    let parts = tokio::task::spawn_blocking(move || state.0.save(PART_BYTES));
+                    let parts = task::spawn_blocking(move || state.0.save(PART_BYTES));
                     // An error means that the application's format panicked, which was reported where it happened.
                     let parts = parts.await.unwrap_or_default();
                     let snapshot = Snapshot { at, parts };

@@ -18,6 +18,7 @@ use crate::node::RAFT;
 use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, Filter, Handle};
+use quorate_process::task;
 use quorate_raft::{Config, Output, Raft};
 use std::any::Any;
 use std::sync::atomic::AtomicBool;
@@ -193,7 +194,7 @@ where
         idle: Idle,
         checksums: Checksums,
     ) -> Self {
-        tokio::spawn(snapshots.run(
+        task::spawn(snapshots.run(
             engine.clone(),
             node.membership_status(),
             node.pressure(),
@@ -208,9 +209,9 @@ where
             engine.clone(),
             tick * *tuning.election_ticks.start(),
         );
-        tokio::spawn(announce::run(relay.clone()));
+        task::spawn(announce::run(relay.clone()));
         let (queries, waiting) = mpsc::channel(tuning.max_waiting);
-        tokio::spawn(anywhere::answer_queries(
+        task::spawn(anywhere::answer_queries(
             relay.clone(),
             engine.clone(),
             waiting,
@@ -264,7 +265,7 @@ fn compare<S: StateMachine>(
         engine: engine.clone(),
         shared,
     };
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::select! {
             () = engine.stopped() => {}
             never = rounds.pausing(idle).run(state) => match never {},

@@ -1,6 +1,7 @@
 //! The failure detector in a cluster with members that do not run SWIM.
 
 use crate::{NODES, open, peers};
+use quorate::task;
 use quorate::transport::PROTOCOL_VERSIONS;
 use quorate::{GroupId, Node, NodeId, PeerState};
 use quorate_test_dir::DataDir;
@@ -21,8 +22,8 @@ pub(crate) async fn pose_as_released(listener: TcpListener, node: String) {
         };
         let (mut requests, mut to_dialler) = dialler.into_split();
         let (mut answers, mut to_node) = upstream.into_split();
-        tokio::spawn(async move { copy(&mut requests, &mut to_node).await });
-        tokio::spawn(async move {
+        task::spawn(async move { copy(&mut requests, &mut to_node).await });
+        task::spawn(async move {
             let (mut buffer, mut recent) = ([0; 4096], [0; 4]);
             while let Ok(length @ 1..) = answers.read(&mut buffer).await {
                 for byte in &mut buffer[..length] {
@@ -59,7 +60,7 @@ async fn a_member_of_an_earlier_release_is_alive_while_it_is_connected() {
     let peers = peers();
     let mut through_proxy = peers.clone();
     through_proxy.insert(released, proxy.local_addr().unwrap().to_string());
-    tokio::spawn(pose_as_released(proxy, peers[&released].clone()));
+    task::spawn(pose_as_released(proxy, peers[&released].clone()));
 
     let old = open(released, &peers, folder.path()).await.unwrap();
     let other = open(silent, &peers, folder.path()).await.unwrap();

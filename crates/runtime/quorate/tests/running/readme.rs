@@ -30,6 +30,8 @@ fn embedding_guide_quotes_the_current_examples() {
         assert_quoted(page, "rust", &read(file));
     }
     let store = read("crates/services/kv/examples/embedded.rs");
+    // Only this workspace forbids `tokio::spawn`.
+    let store = store.replace("#![allow(clippy::disallowed_methods)]\n", "");
     assert_quoted("docs/library/embedding-kv.md", "rust", &store);
 }
 

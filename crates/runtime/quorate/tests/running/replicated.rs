@@ -1,6 +1,7 @@
 //! Three members on loopback that take commands and queries, whichever of them leads.
 
 use quorate::storage::{Disk, OpenError, Options, RecordLog};
+use quorate::task::SpawnBoxed;
 use quorate::{
     GroupId, Index, MembershipStatus, Node, NodeError, NodeId, NodeOptions, NotReady, Outcome,
     Replica, RequestError, RoleName, StateMachine, Status, Tuning,
@@ -130,7 +131,7 @@ async fn load(members: &[Replica<Counts>]) -> Load {
     for (number, member) in (0..400).zip(members.iter().cycle()) {
         let member = member.clone();
         let apply = async move { (number, member.apply(number).await) };
-        load.under_way.spawn(apply);
+        load.under_way.spawn_boxed(apply);
     }
     while !load.answers.iter().any(|(_, answer)| answer.is_ok()) {
         let answer = soon(load.under_way.join_next()).await.unwrap().unwrap();

@@ -1,5 +1,6 @@
 //! Restoring the key-value store: the file and the store are compared key by key, and the differences are written.
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::VecDeque;
 use std::path::Path;
 
@@ -60,7 +61,7 @@ pub(super) async fn restore(
             Step::Create(_) | Step::Overwrite(_) => written += 1,
             Step::Delete(_) => deleted += 1,
         }
-        writes.spawn(carry_out(client.clone(), step, replace));
+        writes.spawn_boxed(carry_out(client.clone(), step, replace));
         if writes.len() >= REQUESTS_AHEAD
             && let Some(write) = writes.join_next().await
         {

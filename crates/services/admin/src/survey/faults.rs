@@ -1,5 +1,6 @@
 //! Faults of a cluster in which a majority answers and follows one leader.
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -60,9 +61,9 @@ impl Survey {
         for seen in &self.members {
             if let Some(status) = seen.answer.as_ref().ok().filter(|it| it.leader == leader) {
                 let (id, address, cluster) = (status.id, seen.address.clone(), cluster.clone());
-                asked.spawn(
-                    async move { is_unready(address, cluster, deadline).await.then_some(id) },
-                );
+                asked.spawn_boxed(async move {
+                    is_unready(address, cluster, deadline).await.then_some(id)
+                });
             }
         }
         self.unready = asked.join_all().await.into_iter().flatten().collect();

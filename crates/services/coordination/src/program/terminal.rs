@@ -4,6 +4,7 @@
 //! shell, the program becomes the foreground at once. Otherwise a script or the rest of a pipeline shares this process's
 //! group, and keeps the terminal until the program tries to use it. Either way, both groups stop and continue together.
 
+use quorate_process::task;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,7 +48,7 @@ fn forward_suspension() -> io::Result<()> {
         return Ok(());
     }
     let mut requests = unix::signal(SignalKind::from_raw(number))?;
-    tokio::spawn(async move {
+    task::spawn(async move {
         while requests.recv().await.is_some() {
             if !is_orphaned() {
                 for group in PROGRAMS.lock().iter() {

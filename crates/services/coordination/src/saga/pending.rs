@@ -3,6 +3,7 @@
 use super::{AFTER, PREFIX, StoredSaga, list_where, read};
 use crate::Error;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
+use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -114,7 +115,7 @@ fn needs_worker(kept: &StoredSaga) -> bool {
 /// Reads the watch in a task, up to its first error. A watch that is cancelled every second would never get past a silent member.
 fn forward(mut watch: Watch) -> mpsc::Receiver<Result<Event, ClientError>> {
     let (sender, receiver) = mpsc::channel(64);
-    tokio::spawn(async move {
+    task::spawn(async move {
         loop {
             let event = tokio::select! {
                 event = watch.next() => event,

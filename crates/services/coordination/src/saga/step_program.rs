@@ -1,5 +1,6 @@
 //! A step as a program, and the meaning of its exit status.
 
+use quorate_process::task;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
@@ -48,7 +49,7 @@ pub(super) async fn run(
     let stdin = program.take_stdin();
     let (_waiting, cancelled) = oneshot::channel::<()>();
     let subject = format!("{name} (saga step {})", attempt.key);
-    let supervised = tokio::spawn(async move {
+    let supervised = task::spawn(async move {
         let _kept = (lock, running);
         let notify = |notice: Notice| tracing::warn!("{}", notice.describe(&subject));
         let cancelled = async { drop(cancelled.await) };

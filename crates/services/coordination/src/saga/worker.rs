@@ -1,5 +1,6 @@
 //! A worker runs submitted sagas and those whose client was lost: as `quorate saga work`, or inside a member.
 
+use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -220,7 +221,7 @@ impl Worker {
                         let permit = Arc::clone(&slots).try_acquire_owned().ok();
                         let slot = Slot { slots: Some(Arc::clone(&slots)), permit };
                         slot_was_free = false;
-                        tasks.spawn(async move { (carry_out_in(slot, &session, &name, &caller).await, name) });
+                        tasks.spawn_boxed(async move { (carry_out_in(slot, &session, &name, &caller).await, name) });
                     }
                 }
                 Some(ended) = tasks.join_next() => {

@@ -21,6 +21,7 @@ use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_client::{Channel, cluster_id, describe, elsewhere};
+use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::pin::pin;
@@ -187,7 +188,8 @@ impl Stub {
             // The receiver is right here.
             let _ = next.send(refused.0);
             *stream = next;
-            self.runtime.spawn(run(self.unary.clone(), calls, cluster));
+            self.runtime
+                .spawn_boxed(run(self.unary.clone(), calls, cluster));
         }
     }
 }

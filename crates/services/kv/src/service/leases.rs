@@ -15,6 +15,7 @@ use quorate::{Replica, RoleName, SubmitError, Term};
 use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
 };
+use quorate_process::task;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
@@ -41,7 +42,7 @@ impl Leases {
             tracker: Arc::default(),
             begun: Instant::now(),
         };
-        tokio::spawn(leases.clone().track_deadlines(replica));
+        task::spawn(leases.clone().track_deadlines(replica));
         leases
     }
 
@@ -58,7 +59,7 @@ impl Leases {
         let checkpoint = self.tracker.lock().checkpoint(now_ms, map.claims())?;
         let command = Extension::Claim(checkpoint).into_command(WriteOptions::default());
         let replica = replica.clone();
-        Some(tokio::spawn(async move {
+        Some(task::spawn(async move {
             if let Err(error) = replica.apply(command).await {
                 tracing::debug!(%error, "a checkpoint of leases failed; the next one replaces it");
             }
@@ -119,7 +120,7 @@ impl Leases {
                     lease,
                     reign: begun.1,
                 };
-                tokio::spawn(async move {
+                task::spawn(async move {
                     if replica.apply(Command::Claim(expire)).await.is_err() {
                         tracker.lock().put_back(lease);
                     }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate::{MembersChange, RoleName};
 use quorate_gossip::{Exported, Snapshot, Token as Vector};
+use quorate_process::task;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -154,7 +155,7 @@ impl LevelsService {
             ..proto::ExportResponse::default()
         };
         let (sender, responses) = mpsc::channel(1);
-        tokio::spawn(send_export(head, snapshot, catalog, sender));
+        task::spawn(send_export(head, snapshot, catalog, sender));
         Ok(ReceiverStream::new(responses))
     }
 

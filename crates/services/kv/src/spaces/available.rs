@@ -18,6 +18,7 @@ use quorate_gossip::{
     Command, Config, Entry, Exported, Gossip, Output, Policy, Refusal, Snapshot, Token as Vector,
     Write,
 };
+use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -128,7 +129,7 @@ impl Drop for Cancel<'_> {
         if handle.try_submit(cancel.clone()).is_err()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(async move { handle.submit(cancel).await });
+            runtime.spawn_boxed(async move { handle.submit(cancel).await });
         }
     }
 }

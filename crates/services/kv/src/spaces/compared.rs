@@ -5,6 +5,7 @@ use bytes::Bytes;
 use quorate::checksums::{Compared, Sums};
 use quorate::{NodeId, RoleName};
 use quorate_gossip::Token as Vector;
+use quorate_process::task;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,6 +43,6 @@ impl Compared for ComparedSpaces {
             let sums = snapshot.checksums::<crc32fast::Hasher>(&cut, BUCKETS)?;
             Some((sums, began.elapsed()))
         };
-        tokio::task::spawn_blocking(compute).await.ok()?
+        task::spawn_blocking(compute).await.ok()?
     }
 }

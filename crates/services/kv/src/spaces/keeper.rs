@@ -15,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use quorate::{NodeId, Replica, RoleName};
+use quorate_process::task;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -109,7 +110,7 @@ impl Keeper {
             path,
         });
         let running = keeper.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = running.follow() => {}
                 () = async { running.catch_up().await; running.sweep().await } => {}
@@ -204,7 +205,7 @@ impl Keeper {
                 false => quorate_process::disk::replace(&path, &latest.to_bytes()).map(|()| latest),
             }
         };
-        match tokio::task::spawn_blocking(write).await {
+        match task::spawn_blocking(write).await {
             Ok(Ok(latest)) => {
                 self.kept.send_replace(latest);
                 told.has_warned = false;

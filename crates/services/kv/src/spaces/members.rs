@@ -9,6 +9,7 @@
 use super::{Inner, Spaces};
 use quorate::{MembersListener, NodeId, View, majority};
 use quorate_gossip::Token as Vector;
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -44,7 +45,7 @@ impl Spaces {
         spaces
             .replica
             .share_members_with(Listener { entered, settled });
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 let view = views.borrow_and_update().clone();
                 let settle = async {

@@ -14,6 +14,7 @@ use prost::Message;
 use quorate::transport::Inbound;
 use quorate::{GroupId, Index, Malformed, NodeId, Replica};
 use quorate_gossip::Token as Vector;
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -101,7 +102,7 @@ impl Probes {
             asked_at: Mutex::default(),
         });
         let running = probes.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = running.answer(received, &keeper, &available) => {}
                 () = running.replica.stopped() => {}

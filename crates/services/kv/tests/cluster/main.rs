@@ -13,6 +13,7 @@ use bytes::Bytes;
 use quorate::RoleName;
 use quorate_kv::proto;
 use quorate_kv::{Client, ClientError, ClientOptions, Expected, VALUE_BYTES_MAX};
+use quorate_process::task::{self, SpawnBoxed};
 use std::time::Duration;
 use support::Cluster;
 use tonic::metadata::MetadataValue;
@@ -237,7 +238,7 @@ async fn more_than_a_record_can_hold_is_not_taken_at_once() {
     let mut writes = tokio::task::JoinSet::new();
     for number in 0..40u8 {
         let client = client.clone();
-        writes.spawn(async move {
+        writes.spawn_boxed(async move {
             let value = vec![number; VALUE_BYTES_MAX];
             client.put(format!("{number}"), value).await
         });
@@ -254,7 +255,7 @@ async fn more_than_a_record_can_hold_is_not_taken_at_once() {
 async fn nothing_acknowledged_is_lost_when_the_leader_stops_and_when_all_stop() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
-    let writer = tokio::spawn({
+    let writer = task::spawn({
         let client = client.clone();
         async move {
             for number in 0..200u32 {

@@ -8,6 +8,7 @@ use quorate_kv::proto::pipeline_request::Kind as Asked;
 use quorate_kv::proto::pipeline_response::Kind as Answered;
 use quorate_kv::proto::{GetRequest, PipelineRequest, WriteRequest};
 use quorate_kv::{Client, KvService};
+use quorate_process::task;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::service::Routes;
@@ -56,7 +57,7 @@ async fn is_served(change: fn(axum::Router) -> axum::Router) {
     let address = listener.local_addr().unwrap().to_string();
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = async { stopped.await.unwrap() };
-    let server = tokio::spawn(serve_clients(routes.into(), listener, stopped));
+    let server = task::spawn(serve_clients(routes.into(), listener, stopped));
 
     let client = Client::connect([address]).await.unwrap();
     assert!(!client.put("a", "1").await.unwrap().existed);
@@ -85,7 +86,7 @@ async fn a_caller_whose_runtime_stands_still_holds_nobody_up() {
     let cluster = Cluster::start_alone().await;
     let client = cluster.client().await;
     let clone = client.clone();
-    let idle = tokio::task::spawn_blocking(move || {
+    let idle = task::spawn_blocking(move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().unwrap();
         runtime.block_on(clone.put("a", "1")).unwrap();

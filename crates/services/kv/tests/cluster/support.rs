@@ -5,6 +5,7 @@ use quorate::{
 };
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::{Client, ClientOptions, KvService, Map};
+use quorate_process::task;
 use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,7 +91,7 @@ impl Cluster {
             let replica = Replica::start(&node, GroupId(1), tuning(), Map::new()).unwrap();
             node.connect();
             let (stop, stopped) = oneshot::channel();
-            let service = tokio::spawn({
+            let service = task::spawn({
                 let services = Routes::new(KvService::new(replica.clone()).into_server());
                 async move {
                     let stopped = async { drop(stopped.await) };

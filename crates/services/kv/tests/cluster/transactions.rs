@@ -3,6 +3,7 @@
 use crate::support::Cluster;
 use bytes::Bytes;
 use quorate_kv::{Compare, Done, Expected, Step, Transaction};
+use quorate_process::task::SpawnBoxed;
 use tokio::task::JoinSet;
 
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Step {
@@ -34,7 +35,7 @@ async fn a_transaction_takes_effect_at_once() {
     let mut movers = JoinSet::new();
     for mover in 0..3 {
         let (client, read) = (client.clone(), read.clone());
-        movers.spawn(async move {
+        movers.spawn_boxed(async move {
             let mut moved = 0;
             while moved < 20 {
                 let seen = client.transact(read.clone()).await.unwrap();

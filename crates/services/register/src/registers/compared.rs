@@ -3,6 +3,7 @@
 //! A member need not know every decision, but a decision never changes. So the keys are divided into buckets, and a member
 //! compares the values of a bucket if it knows the same keys in it as the coordinator.
 
+use quorate::task;
 use std::hash::Hash;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ impl Registers {
             latest: Mutex::default(),
         };
         let registers = self.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = registers.stopped() => {}
                 never = rounds.run(compared) => match never {},

@@ -3,6 +3,7 @@
 use super::*;
 use crate::id::Mark;
 use crate::{Action, Operation};
+use quorate::task;
 use quorate::{NodeId, NodeOptions};
 use std::path::Path;
 
@@ -402,7 +403,7 @@ async fn a_read_waits_for_who_has_the_key_locked_and_not_for_ever() {
     assert_eq!((read.value, read.locked_by), (None, Some(id(1))));
 
     let reader = store.clone();
-    let reading = tokio::spawn(async move { reader.read(&key, Duration::from_secs(60)).await });
+    let reading = task::spawn(async move { reader.read(&key, Duration::from_secs(60)).await });
     tokio::task::yield_now().await;
     assert!(!reading.is_finished());
     embedded.carry_out(1, Decision::Commit);

@@ -1,5 +1,6 @@
 //! One connection that sends requests and understands the answers.
 
+use quorate_process::task;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,13 +79,13 @@ impl Client {
                     .await
                     .map_err(Broken::new)?;
                 // What ends it is seen by the requests.
-                tokio::spawn(async { drop(connection.await) });
+                task::spawn(async { drop(connection.await) });
                 Connection::Grpc(sender)
             }
             Protocol::Http => {
                 let handshake = http1::handshake(io).await;
                 let (sender, connection) = handshake.map_err(Broken::new)?;
-                tokio::spawn(async { drop(connection.await) });
+                task::spawn(async { drop(connection.await) });
                 Connection::Http(sender)
             }
         };

@@ -1,5 +1,6 @@
 //! A client that sends traces to a collector cluster, and remembers which were acknowledged.
 
+use quorate_process::task;
 use std::ops::Range;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -40,7 +41,7 @@ pub(super) struct Sent(u128);
 impl Traffic {
     pub(super) fn start(endpoints: Vec<String>) -> Self {
         let (count, acknowledged) = watch::channel(0);
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let client = HttpClient::new(Duration::from_secs(10));
             for first in (1..).step_by(TRACES as usize) {
                 for service in (0..SERVICES.len()).rev() {

@@ -3,6 +3,7 @@
 //! The rules are in the ownership table. Every node reports the hours that it has passed, and the Raft leader writes the
 //! markers. All nodes would write the same marker, so a deposed leader that still writes one does no harm.
 
+use quorate_process::task;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -109,7 +110,7 @@ impl Member {
     /// Returns when everything that was sealed so far is in the archive.
     async fn flush(&self) -> Result<(), Failure> {
         let pipeline = Arc::clone(&self.pipeline);
-        tokio::task::spawn_blocking(move || pipeline.exports.wait_for_offers()).await?;
+        task::spawn_blocking(move || pipeline.exports.wait_for_offers()).await?;
         self.pipeline.exports.flush_archive().await;
         Ok(())
     }

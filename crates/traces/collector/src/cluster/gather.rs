@@ -3,6 +3,7 @@
 //! A query runs in rounds. The slots of a node that fails, or that no longer owns them, are divided anew in the next round.
 //! Whatever is still missing in the end becomes a warning, which every API passes on.
 
+use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -83,7 +84,7 @@ impl Nodes {
         let reply = async {
             if node == self.cluster.id() {
                 let pipeline = Arc::clone(&self.pipeline);
-                let reply = tokio::task::spawn_blocking(move || respond(&pipeline, &question));
+                let reply = task::spawn_blocking(move || respond(&pipeline, &question));
                 return reply.await.map_err(Failure::answered);
             }
             let reply = self.cluster.ask(node, encode(&question)).await;

@@ -1,5 +1,6 @@
 //! A region as a whole: what its nodes ask each other, and the status and metrics of each. A single collector asks itself.
 
+use quorate_process::task;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub(crate) enum Question {
 pub(super) async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
-    let result = tokio::task::spawn_blocking(work)
+    let result = task::spawn_blocking(work)
         .await
         .map_err(|it| it.to_string())?;
     result.map_err(|it| it.to_string())

@@ -1,5 +1,6 @@
 //! Metrics and logs reach their destination unchanged, and its answer reaches the client, between any two protocols.
 
+use quorate_process::task;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ async fn backend() -> (SocketAddr, Received) {
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(serve_http(listener, None, Router::new().fallback(answer)));
+    task::spawn(serve_http(listener, None, Router::new().fallback(answer)));
     (address, received)
 }
 
@@ -200,7 +201,7 @@ async fn destinations_that_refuse_everything_are_findings() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, dir) = (listener.local_addr().unwrap(), tempfile::tempdir().unwrap());
         let refuse = move |_: Bytes| std::future::ready(status);
-        tokio::spawn(serve_http(listener, None, Router::new().fallback(refuse)));
+        task::spawn(serve_http(listener, None, Router::new().fallback(refuse)));
         let forward = format!("\n[forward]\nendpoint = \"http://{address}\"\nprotocol = \"http\"");
         let collector = start(dir.path(), &(relaying_to(address) + &forward)).await;
         let has = |text| collector.get("/api/quorate/findings").1.contains(text);

@@ -3,6 +3,7 @@
 //! S3 keeps the parts of an upload that was not ended, and charges for them. So an upload that fails, or is stopped, is
 //! aborted. Parts left by a killed process can only be removed by the bucket's lifecycle rule for incomplete uploads.
 
+use quorate_process::task::SpawnBoxed;
 use std::time::Duration;
 
 use object_store::path::Path;
@@ -78,7 +79,7 @@ async fn put_parts(
         if is_end {
             break;
         }
-        parts.spawn(upload.put_part(part.into()));
+        parts.spawn_boxed(upload.put_part(part.into()));
     }
     upload.complete().await?;
     Ok(())

@@ -4,6 +4,7 @@
 //! answer ends in trailers with the status ("gRPC over HTTP2" in the gRPC repository's `doc`). So one
 //! client serves both, bodies are compressed in the same place, and nothing is decoded or copied.
 
+use quorate_process::task;
 use std::error::Error;
 use std::io::{self, Write};
 use std::time::Duration;
@@ -155,7 +156,7 @@ impl Client {
                 Protocol::Grpc => prefixed(1, &compressed),
             })
         };
-        let compressed = tokio::task::spawn_blocking(compress).await;
+        let compressed = task::spawn_blocking(compress).await;
         compressed.map_err(io::Error::other).flatten()
     }
 }

@@ -1,5 +1,6 @@
 //! Sends each queued trace until it is settled: accepted, or set aside.
 
+use quorate_process::task::{self, SpawnBoxed};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -90,7 +91,7 @@ impl Sender {
             while under_way.len() < self.config.requests.max(1)
                 && let Some(records) = self.queue.take(self.pace.bytes())
             {
-                under_way.spawn(Arc::clone(&self).deliver(records));
+                under_way.spawn_boxed(Arc::clone(&self).deliver(records));
             }
             if self.queue.must_load() {
                 self.load().await;
@@ -122,7 +123,7 @@ impl Sender {
 
     async fn load(&self) {
         let queue = Arc::clone(&self.queue);
-        let problem = match tokio::task::spawn_blocking(move || queue.load()).await {
+        let problem = match task::spawn_blocking(move || queue.load()).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
@@ -176,7 +177,7 @@ impl Sender {
         while !self.is_stopped() {
             let source = Arc::clone(&self.source);
             let read = move || source.spans(reference.trace, reference.revision);
-            let problem = match tokio::task::spawn_blocking(read).await {
+            let problem = match task::spawn_blocking(read).await {
                 Ok(Ok(Some(bytes))) => {
                     let whole = Part {
                         bytes,
@@ -273,7 +274,7 @@ impl Sender {
         while !self.is_stopped() {
             let (sender, message) = (Arc::clone(self), message.clone());
             let put = move || sender.refused.put(&message);
-            match tokio::task::spawn_blocking(put)
+            match task::spawn_blocking(put)
                 .await
                 .map_err(std::io::Error::other)
                 .flatten()

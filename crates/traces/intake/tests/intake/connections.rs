@@ -1,5 +1,6 @@
 //! Clients that misbehave below the messages: slow, silent, flooding.
 
+use quorate_process::task;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,7 +37,7 @@ async fn flood(server: &Server, frames: impl Iterator<Item = Vec<u8>>) -> bool {
     let stream = server.connect().await;
     let (mut reader, mut writer) = stream.into_split();
     // An attacker would not read the answers, but then the attack is over when buffers are full.
-    let reader = tokio::spawn(async move {
+    let reader = task::spawn(async move {
         let mut rest = Vec::new();
         let _ = reader.read_to_end(&mut rest).await;
     });
@@ -65,7 +66,7 @@ async fn slow_bodies() {
     assert_eq!(answer.status, 503);
 
     let (client, connection) = h2::client::handshake(server.connect().await).await.unwrap();
-    tokio::spawn(connection);
+    task::spawn(connection);
     let mut client = client.ready().await.unwrap();
     let request =
         Request::post(format!("http://x{EXPORT}")).header("content-type", "application/grpc");
@@ -123,7 +124,7 @@ async fn slow_readers() {
         builder.initial_window_size(0);
         let handshake = builder.handshake::<_, Bytes>(server.connect().await);
         let (client, connection) = handshake.await.unwrap();
-        tokio::spawn(connection);
+        task::spawn(connection);
         let mut client = client.ready().await.unwrap();
         let request = Request::post(format!("http://x{EXPORT}"));
         let request = request

@@ -1,5 +1,6 @@
 //! Requests in order that are not taken now, and the ends of connections.
 
+use quorate_process::task;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,7 +97,7 @@ async fn a_stopping_server_answers_what_is_under_way() {
     *server.sink.hold.lock().unwrap() = Some(hold.clone());
     let address = server.address;
     let sink = server.sink.clone();
-    let request = tokio::spawn(async move { post_to(address, PROTOBUF, &message("late")).await });
+    let request = task::spawn(async move { post_to(address, PROTOBUF, &message("late")).await });
     sink.waiting.notified().await;
     server.stop();
     hold.notify_one();
@@ -129,7 +130,7 @@ async fn idle_connections_end_with_the_server() {
     let mut server = Server::start(Limits::default()).await;
     let silent = server.connect().await;
     let (client, connection) = h2::client::handshake(server.connect().await).await.unwrap();
-    let connection = tokio::spawn(connection);
+    let connection = task::spawn(connection);
     drop(client.ready().await.unwrap());
     server.stop();
     server.ended().await;

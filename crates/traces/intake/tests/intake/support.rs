@@ -1,5 +1,6 @@
 //! A server on a free port, a sink that remembers, and clients that send exactly what they are told to.
 
+use quorate_process::task;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -98,7 +99,7 @@ impl Server {
             stats,
             intake,
             stop: Some(stop),
-            ended: tokio::spawn(serving),
+            ended: task::spawn(serving),
         }
     }
 
@@ -237,7 +238,7 @@ async fn call(
 ) -> GrpcAnswer {
     let stream = TcpStream::connect(address).await.unwrap();
     let (client, connection) = h2::client::handshake(stream).await.unwrap();
-    tokio::spawn(connection);
+    task::spawn(connection);
     let mut client = client.ready().await.unwrap();
     let mut request = Request::post(format!("http://x{path}"));
     if headers.iter().all(|(name, _)| *name != "content-type") {

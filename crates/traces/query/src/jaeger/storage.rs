@@ -6,6 +6,7 @@
 //! Jaeger shows the attribute `@jaeger@warnings` of a span, so that is where a partial answer says so. A partial search
 //! that has found nothing fails, because it would look like a complete one.
 
+use quorate_process::task;
 use std::pin::Pin;
 
 use bytes::Bytes;
@@ -205,7 +206,7 @@ impl Storage {
         let asker = self.0.clone();
         let stream: Answers<_> = Box::pin(ReceiverStream::new(answers));
         let response = warnings::grpc(stream, &of_search);
-        tokio::spawn(async move {
+        task::spawn(async move {
             for id in ids {
                 let mut warnings = of_search.clone();
                 let loaded = asker.ask(move |source, limits| {

@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
+use quorate_process::task;
 
 use crate::double::{Double, OPEN, ask, get};
 
@@ -139,8 +140,8 @@ async fn too_many_questions_are_refused_when_they_have_waited() {
     let router = quorate_query::router(std::sync::Arc::new(double), limits);
     let request = |uri: &str| Request::get(uri).body(Body::empty()).unwrap();
     let slow = tower::ServiceExt::oneshot(router.clone(), request("/api/quorate/live"));
-    let slow = tokio::spawn(slow);
-    tokio::task::spawn_blocking(move || beginning.recv())
+    let slow = task::spawn(slow);
+    task::spawn_blocking(move || beginning.recv())
         .await
         .unwrap()
         .unwrap();

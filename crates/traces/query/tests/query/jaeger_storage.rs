@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_process::task;
 use quorate_query::jaeger_storage::any_value::Value;
 use quorate_query::jaeger_storage::capabilities_client::CapabilitiesClient;
 use quorate_query::jaeger_storage::dependency_reader_client::DependencyReaderClient;
@@ -22,7 +23,7 @@ use crate::double::{CHECKOUT, Double, GAP, START, otlp};
 async fn channel(double: Double) -> Channel {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, double.router()).await });
+    task::spawn(async move { axum::serve(listener, double.router()).await });
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     endpoint.connect().await.unwrap()
 }

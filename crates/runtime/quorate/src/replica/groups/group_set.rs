@@ -11,6 +11,7 @@ use crate::{GroupId, Node, StateMachine};
 use catalog::{Catalog, Command, Response, Verdict, Voters};
 use keeper::Keeper;
 use local::{AT_ONCE, Local, Tasks};
+use quorate_process::task;
 use std::error::Error;
 use std::fmt;
 use std::ops::Range;
@@ -406,7 +407,7 @@ fn spawn<R: Send + Sync + 'static>(keeper: Keeper<R>, id: GroupId) {
         let mut ended = ended.clone();
         Box::pin(async move { drop(ended.changed().await) })
     });
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::select! {
             () = catalog.stopped() => {}
             _ = keeper.run() => {}

@@ -27,6 +27,7 @@ use crate::{Bytes, GroupId, Malformed, Node, NodeId, StateMachine, Tuning};
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_driver::{Handle, Rest};
+use quorate_process::task;
 use quorate_raft::{Flow, Leader, Raft, Role};
 use quorate_transport::{Inbound, Transport};
 use rule::{Facts, Rule};
@@ -133,7 +134,7 @@ pub(in crate::replica) fn allow<S: StateMachine>(
         node.transport().register(HEARTBEATS, resting.clone());
     }
     if groups >= GROUPS_MIN && table.enable(rand::random()) {
-        tokio::spawn(send_heartbeats(resting.clone(), node.transport().clone()));
+        task::spawn(send_heartbeats(resting.clone(), node.transport().clone()));
     }
     drop(table);
     let removing = resting.clone();

@@ -7,10 +7,10 @@ use crate::checksums::{Compared, Sums};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
 use crate::{Bytes, Index, NodeId, RoleName, StateMachine};
+use quorate_process::task;
 use quorate_raft::{Payload, Replicated};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 /// The entries that one look at the machine takes from its log.
@@ -41,9 +41,10 @@ pub(in crate::replica) struct Prepared<S: StateMachine>(Option<Cloned<S>>);
 
 impl<S: StateMachine> Drop for Prepared<S> {
     fn drop(&mut self) {
-        if let (Some(cloned), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
+        if let Some(cloned) = self.0.take()
+            && tokio::runtime::Handle::try_current().is_ok()
         {
-            runtime.spawn_blocking(move || drop(cloned));
+            task::spawn_blocking(move || drop(cloned));
         }
     }
 }
@@ -124,6 +125,6 @@ impl<S: StateMachine> Compared for ComparedState<S> {
             (vec![Some(hasher.finalize())], work)
         };
         // An error means that the state machine panicked, which was reported where it happened.
-        spawn_blocking(compute).await.ok()
+        task::spawn_blocking(compute).await.ok()
     }
 }

@@ -8,6 +8,7 @@ use crate::node::GroupFile;
 use crate::replica::Idle;
 use crate::{Bytes, DataLoss, GroupId, Index, Malformed, Node, NodeId, StateMachine, Term};
 use quorate_driver::{Closed, Handle};
+use quorate_process::task;
 use quorate_raft::{Acknowledged, Committed, Position, Raft};
 use quorate_storage::HintFile;
 use quorate_transport::Inbound;
@@ -71,7 +72,7 @@ pub(in crate::replica) fn watch<S: StateMachine>(
         })
     });
     let (alarm, raft) = (node.data_loss_alarm(), raft.clone());
-    tokio::spawn(async move {
+    task::spawn(async move {
         let loss = tokio::select! {
             biased;
             () = raft.stopped() => return,
@@ -192,7 +193,7 @@ impl CommitFile {
         let path = self.path.clone();
         let write = move || HintFile::open(&path)?.write(numbers);
         // The record log reports a full or failing disk. The write is tried again at the next interval.
-        match tokio::task::spawn_blocking(write).await {
+        match task::spawn_blocking(write).await {
             Ok(Ok(())) => Ok(committed),
             _ => Ok(recorded),
         }

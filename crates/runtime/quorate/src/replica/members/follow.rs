@@ -3,6 +3,7 @@
 use crate::replica::members::Known;
 use crate::replica::{Replica, SubmitError};
 use crate::{NodeId, StateMachine, View, Wire};
+use quorate_process::task;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -37,7 +38,7 @@ where
             });
         }
         let mut members = self.0.shared.members();
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 let view = members.borrow_and_update().view();
                 if let Some(view) = view.filter(|view| view.number > 0) {

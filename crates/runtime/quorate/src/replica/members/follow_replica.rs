@@ -9,6 +9,7 @@ use crate::replica::members::Known;
 use crate::replica::requests::relay::Relay;
 use crate::replica::{ChangeError, MembersChange, Replica, SubmitError};
 use crate::{Bytes, GroupId, NodeId, StateMachine, Status, Wire};
+use quorate_process::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -63,7 +64,7 @@ where
             roster.refresh();
             progress.send_replace(own.clone());
         };
-        tokio::spawn(follow(self.0.relay.clone(), target, context, report));
+        task::spawn(follow(self.0.relay.clone(), target, context, report));
     }
 
     /// The group and the status of each replica on this node that [follows](Replica::follow_members_of) this one.

@@ -14,6 +14,7 @@ use crate::replica::requests::relay::Relay;
 use crate::replica::{ConsensusError, Replica, StartError, Unsupported};
 use crate::{Bytes, GroupId, Node, NodeId, StateMachine, Wire};
 use parking_lot::Mutex;
+use quorate_process::task;
 use quorate_raft::Members;
 use quorate_transport::{Roster, Transport};
 use std::collections::BTreeMap;
@@ -122,7 +123,7 @@ impl Origin {
             Origin::Founders => {}
             Origin::Late(mark) => {
                 let (transport, roster) = (node.transport().clone(), replica.0.roster.clone());
-                tokio::spawn(catch_up(relay, transport, roster, mark));
+                task::spawn(catch_up(relay, transport, roster, mark));
             }
             Origin::Planned(Plan { target, .. }) => {
                 replica.0.roster.mark_as_follower();
@@ -131,7 +132,7 @@ impl Origin {
                 }
                 if replica.consensus() == RAFT {
                     let context = |target: &Known| bare_context(target.changes());
-                    tokio::spawn(follow_replica::follow(relay, target, context, |_| ()));
+                    task::spawn(follow_replica::follow(relay, target, context, |_| ()));
                 }
             }
         }
@@ -164,7 +165,7 @@ async fn catch_up<S: StateMachine<Command: Wire, Query: Wire>>(
         }
     }
     // If the mark survives, the next start only repeats the check.
-    let _ = tokio::task::spawn_blocking(move || std::fs::remove_file(mark)).await;
+    let _ = task::spawn_blocking(move || std::fs::remove_file(mark)).await;
     relay.shared().waiting.set_paused(false);
     tracing::info!(%group, "the group has the present voters and takes requests");
 }

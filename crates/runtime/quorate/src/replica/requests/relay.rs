@@ -30,6 +30,7 @@ use crate::{
     StateMachine, Wire,
 };
 use quorate_driver::TrySubmitError;
+use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
@@ -123,7 +124,7 @@ where
         attempt_timeout: Duration,
     ) -> Self {
         let (followed, mut commands) = mpsc::channel::<Forwarded<S>>(FOLLOWED_MAX);
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Some(command) = commands.recv().await {
                 command.conclude().await;
             }
@@ -414,6 +415,7 @@ where
             _ => (self.0.followed.try_send(forwarded).err()).map(|it| it.into_inner()),
         };
         if let Some(forwarded) = unqueued {
+            #[expect(clippy::disallowed_methods, reason = "a task for each forwarded read")]
             tokio::spawn(forwarded.conclude());
         }
         Ok(())

@@ -8,13 +8,13 @@ use super::messages::{CHUNK_BYTES_MAX, Question, Range, Reply};
 use super::progress::{Import, Task};
 use super::readers::Exclusion;
 use crate::{Index, NodeId};
+use quorate_process::task;
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The interval at which a receiver asks whether an export has ended, or looks for a connected peer.
@@ -45,7 +45,7 @@ enum Failure {
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    let done = spawn_blocking(work).await.map_err(io::Error::other);
+    let done = task::spawn_blocking(work).await.map_err(io::Error::other);
     done.and_then(|result| result).map_err(Failure::Disk)
 }
 

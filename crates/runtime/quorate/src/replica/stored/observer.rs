@@ -18,6 +18,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use prost::Message;
+use quorate_process::task;
 use quorate_raft::Output;
 use quorate_stored::Notes;
 use quorate_stored::origin::Origin;
@@ -175,7 +176,7 @@ impl<S: Store> StoredObserver<S> {
         });
         let (shared, transfers, dir) =
             (copy.clone(), log.transfers(), images.into().join("fetched"));
-        tokio::spawn(async move {
+        task::spawn(async move {
             let receiver = Receiver {
                 copy: &shared,
                 dir,

@@ -2,9 +2,10 @@
 
 use super::Store;
 use parking_lot::Mutex;
+use quorate_process::task;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 
 /// The scans that run at a time: one export and one checksum.
 const SCANS: u32 = 2;
@@ -84,7 +85,7 @@ impl<S: Store> Turn<S> {
         self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        spawn_blocking(move || {
+        task::spawn_blocking(move || {
             // Moves the permit into the closure too.
             let turn = self;
             read(&turn.reader)

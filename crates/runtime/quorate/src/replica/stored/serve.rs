@@ -5,12 +5,13 @@ use super::image::{self, Image};
 use super::messages::{CHUNK_BYTES_MAX, Channel, Question, Range, Received, Reply};
 use super::{Store, StoredReplica, rejection};
 use crate::{Index, NodeId};
+use quorate_process::task::{self, SpawnBoxed};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 /// An image that no member has asked for is deleted after this time. Until then, a broken transfer can resume.
@@ -160,7 +161,7 @@ impl<S: Store> Source<S> {
         progress.change(|state| state.applier.advance(last, commit));
         self.image = None;
         self.receivers.clear();
-        (self.exporting).spawn(export(self.replica.clone(), self.dir.clone(), needed));
+        (self.exporting).spawn_boxed(export(self.replica.clone(), self.dir.clone(), needed));
         Ok(Reply::Exporting(()))
     }
 
@@ -187,7 +188,8 @@ impl<S: Store> Source<S> {
             .filter(|it| it.manifest.id == range.image);
         let image = image.ok_or("it no longer has the image")?;
         let length = range.length.min(CHUNK_BYTES_MAX);
-        let read = spawn_blocking(move || image.read(range.file as usize, range.offset, length));
+        let read =
+            task::spawn_blocking(move || image.read(range.file as usize, range.offset, length));
         match read.await.map_err(|error| error.to_string())? {
             Ok(chunk) => Ok(Reply::Chunk(chunk)),
             Err(error) => {
@@ -201,7 +203,7 @@ impl<S: Store> Source<S> {
         self.image = None;
         self.receivers.clear();
         let dir = self.dir.clone();
-        if let Ok(Err(error)) = spawn_blocking(move || image::remove(&dir)).await {
+        if let Ok(Err(error)) = task::spawn_blocking(move || image::remove(&dir)).await {
             tracing::warn!(dir = %self.dir.display(), %error, "cannot delete an image");
         }
     }

@@ -8,6 +8,7 @@ use super::{Store, StoredReplica, cut};
 use crate::checksums::Rounds;
 use crate::node::GroupFile;
 use crate::{GroupId, NodeId};
+use quorate_process::task;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -36,7 +37,7 @@ impl<S: Store> StoredReplica<S> {
         let rounds = rounds
             .pausing(self.log().0.idle.clone())
             .run(ComparedStore::new(self.clone(), Lineage::in_dir(&dir)));
-        tokio::spawn(async move {
+        task::spawn(async move {
             let (progress, engine) = (&replica.0.copy.progress, &replica.log().0.engine);
             let end = engine.look(|machine| machine.last_index).await.ok();
             progress.change(|state| state.replay_end = end);

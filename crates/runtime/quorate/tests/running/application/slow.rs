@@ -2,6 +2,7 @@
 
 use super::{Call, Cluster, Count, DEADLINE, Protocol, QUICK, apply_at_once, on_each_protocol};
 use quorate::raft::Raft;
+use quorate::task::SpawnBoxed;
 use quorate::{GroupId, Replica, RoleName, Term, Tuning};
 use quorate_test_macros::simulated;
 use std::time::Duration;
@@ -63,7 +64,7 @@ async fn a_backlog_of_slow_queries_is_answered_between_heartbeats() {
             let mut callers = JoinSet::new();
             for _ in 0..STALL_MS / 100 {
                 let (leader, slow) = (leader.clone(), Call::Sleep { ms: 100 });
-                callers.spawn(async move {
+                callers.spawn_boxed(async move {
                     match in_step {
                         true => leader.as_leader().read(slow).await.unwrap(),
                         false => leader.query(slow).await.unwrap(),
@@ -161,7 +162,7 @@ async fn more_slow_groups_than_workers_keep_their_leaders() {
     let (before, mut callers) = (terms(), JoinSet::new());
     for replica in &replicas[..4] {
         let replica = replica.clone();
-        callers.spawn(async move { replica.apply(Call::Sleep { ms: STALL_MS }).await });
+        callers.spawn_boxed(async move { replica.apply(Call::Sleep { ms: STALL_MS }).await });
     }
     assert_eq!(callers.join_all().await, [Ok(1), Ok(1), Ok(1), Ok(1)]);
     tokio::time::sleep(Duration::from_millis(2 * STALL_MS)).await;

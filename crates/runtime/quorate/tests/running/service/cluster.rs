@@ -4,6 +4,7 @@ use crate::service::inventory::Inventory;
 use crate::service::{
     Protocol, RAFT, Shop, ZAB, apples, cluster, on_each_protocol, others, receive,
 };
+use quorate::task;
 use quorate::testing::{Cluster, ClusterError, ClusterOptions};
 use quorate::{ChangeError, GroupId, NodeId, Replica, RequestError, RoleName, Tuning};
 use std::fs::{self, File};
@@ -85,7 +86,7 @@ async fn crash_loses_buffered_writes_and_does_not_hand_over() {
         fs::write(dir.join("written"), "kept")?;
         let mut buffer = BufWriter::new(File::create(dir.join("buffered"))?);
         buffer.write_all(b"flushed on drop")?;
-        tokio::spawn(async move {
+        task::spawn(async move {
             let _buffer = buffer;
             std::future::pending::<()>().await;
         });

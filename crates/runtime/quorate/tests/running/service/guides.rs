@@ -1,5 +1,6 @@
 //! The code of the guides in `docs/library`. Each guide quotes one of these modules in full.
 
+#[expect(clippy::disallowed_methods, reason = "users call tokio directly")]
 mod leadership;
 mod observers;
 mod simulation;

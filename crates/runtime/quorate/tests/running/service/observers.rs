@@ -3,6 +3,7 @@
 use crate::service::inventory::{Command, Goods, Inventory, Response};
 use crate::service::{GROUP, Protocol, RAFT, Shop, apples, cluster, on_each_protocol, receive};
 use quorate::node::{KeyPair, PeerTls, Tls};
+use quorate::task::{self, SpawnBoxed};
 use quorate::testing::Cluster;
 use quorate::{
     Network, Node, NodeId, NodeOptions, Observer, ObserverAccess, ObserverError, ObserverOptions,
@@ -118,7 +119,7 @@ async fn concurrent_commands_are_applied_once_although_their_leader_crashes() {
     let mut writers = JoinSet::new();
     for _ in 0..WRITERS {
         let observer = observer.clone();
-        writers.spawn(async move {
+        writers.spawn_boxed(async move {
             let mut totals = Vec::new();
             for _ in 0..EACH {
                 let Ok(Response::InStock(total)) = observer.apply(receive(1)).await else {
@@ -199,7 +200,7 @@ async fn refusals_name_their_reason() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let members = [(NodeId(1), listener.local_addr().unwrap().to_string())];
     let forever = std::future::pending();
-    tokio::spawn(quorate::serve_clients(Routes::default(), listener, forever));
+    task::spawn(quorate::serve_clients(Routes::default(), listener, forever));
     let observer = observe(ObserverOptions::new("test", GROUP, members));
     assert_fails(&observer, "its release has no observers").await;
 }

@@ -1,6 +1,7 @@
 //! The faults that a test cluster has in a simulation.
 
 use crate::inventory::{Command, Goods, Inventory};
+use quorate::task::SpawnBoxed;
 use quorate::testing::{Cluster, simulate};
 use quorate::{GroupId, NodeId, Replica, Tuning};
 use std::fs::{self, File};
@@ -108,7 +109,9 @@ fn a_cut_holds_up_the_connections_of_a_service() {
         });
         let cluster = cluster.await.unwrap();
         cluster.isolate(ONE);
-        let connecting = cluster[ONE].1.spawn(TcpStream::connect("127.0.0.1:82"));
+        let connecting = cluster[ONE]
+            .1
+            .spawn_boxed(TcpStream::connect("127.0.0.1:82"));
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert!(!connecting.is_finished());
         cluster.heal_all();

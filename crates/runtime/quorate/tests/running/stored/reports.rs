@@ -6,6 +6,7 @@ use crate::stored::{
     on_each_protocol, outrun, roles, short_log,
 };
 use quorate::stored::StoreOptions;
+use quorate::task;
 use quorate::testing::Cluster;
 use quorate::{NodeId, Reads, Term};
 use quorate_test_macros::simulated;
@@ -216,7 +217,7 @@ fn start_jobs(cluster: &Cluster<Replica>) -> mpsc::UnboundedReceiver<(NodeId, Te
     let (started, jobs) = mpsc::unbounded_channel();
     for (id, replica) in cluster.running() {
         let shared = Arc::new((replica.clone(), started.clone()));
-        tokio::spawn(replica.while_leader(move |term| {
+        task::spawn(replica.while_leader(move |term| {
             let shared = shared.clone();
             async move {
                 let (replica, started) = &*shared;
@@ -276,7 +277,7 @@ async fn a_read_that_delays_an_import_does_not_block_commands() {
     let (leader, behind) = roles(&cluster).await;
     let ((began, has_begun), (end, ends)) = (oneshot::channel(), oneshot::channel::<()>());
     let replica = cluster[behind].clone();
-    let read = tokio::spawn(async move {
+    let read = task::spawn(async move {
         let read = replica.query_local(move |reader| {
             began.send(()).unwrap();
             // The test drops the sender.
@@ -390,7 +391,7 @@ async fn a_backup_replaces_the_files_of_a_crashed_one_but_not_of_a_running_one()
     std::fs::create_dir_all(dir.path().join("backup.partial/old")).unwrap();
     controls.blocked_exports.lock().insert(NodeId(1));
     let target = backup.clone();
-    let first = tokio::spawn(async move { replica.backup(target).await });
+    let first = task::spawn(async move { replica.backup(target).await });
     let has_begun = async || !controls.exports.lock().is_empty();
     let begun = cluster.wait_until("the export has begun", has_begun);
     begun.await.unwrap();

@@ -4,6 +4,7 @@ use crate::stored::{
     DEADLINE, Protocol, RAFT, append, cluster, numbers, on_each_protocol, outrun, roles, short_log,
 };
 use quorate::stored::StoreOptions;
+use quorate::task;
 use quorate::{NotReady, Outcome, RequestError};
 use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
@@ -130,7 +131,7 @@ async fn a_failing_store_stops_only_its_member_and_a_panicking_read_stops_nothin
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;
     let asked = cluster[follower].clone();
-    let read = tokio::spawn(async move { asked.query(|it| it.state.numbers[7]).await });
+    let read = task::spawn(async move { asked.query(|it| it.state.numbers[7]).await });
     assert!(read.await.unwrap_err().is_panic());
 
     controls.failing.store(leader.0.into(), Relaxed);
@@ -153,7 +154,7 @@ async fn a_job_of_a_new_leader_sees_all_earlier_commands() {
     controls.blocked.store(follower.0.into(), Relaxed);
     append(&cluster, leader, 0..3).await;
     let (replica, (seen, mut jobs)) = (cluster[follower].clone(), tokio::sync::mpsc::channel(8));
-    tokio::spawn(cluster[follower].while_leader(move |_| {
+    task::spawn(cluster[follower].while_leader(move |_| {
         let (replica, seen) = (replica.clone(), seen.clone());
         async move {
             drop(

@@ -3,6 +3,7 @@
 use crate::stored::list::{Controls, List};
 use crate::stored::{DEADLINE, GROUP, Replica, short_log};
 use quorate::stored::Ordered;
+use quorate::task;
 use quorate::testing::{Cluster, StartFailure};
 use quorate::{ChangeError, GroupSet, MembersChange, NewGroup, NodeId, Tuning};
 use quorate_test_macros::simulated;
@@ -60,7 +61,7 @@ async fn no_group_waits_for_the_start_or_the_removal_of_another() {
     lists.create("idle").await.unwrap();
     faults.stores.blocked_exports.lock().insert(busy);
     let dir = cluster.dir(busy).join("backup");
-    let backup = tokio::spawn(async move { exported.backup(dir).await.is_ok() });
+    let backup = task::spawn(async move { exported.backup(dir).await.is_ok() });
     let has_begun = async || !faults.stores.exports.lock().is_empty();
     cluster
         .wait_until("the export has begun", has_begun)

@@ -10,6 +10,7 @@ use crate::proto::{
 use futures_util::{TryFutureExt, TryStreamExt};
 use prost::Message;
 use quorate_client::{Channel, cluster_id, describe};
+use quorate_process::task::SpawnBoxed;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -56,7 +57,7 @@ impl Stub {
             // The receiver is right here.
             let _ = next.send(refused.0);
             *stream = next;
-            self.runtime.spawn(run(self.levels(), calls));
+            self.runtime.spawn_boxed(run(self.levels(), calls));
         }
     }
 }

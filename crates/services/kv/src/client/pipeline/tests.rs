@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::proto::Failure;
+use quorate_process::task;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -25,7 +26,7 @@ impl Ends {
             calls,
             requests,
             responses,
-            task: tokio::spawn(exchange(called, sent, received)),
+            task: task::spawn(exchange(called, sent, received)),
         }
     }
 

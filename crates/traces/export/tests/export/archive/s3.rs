@@ -1,5 +1,6 @@
 //! An S3 that refuses parts, answers none, and tells nothing to credentials that may only write.
 
+use quorate_process::task;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl S3 {
             .route("/traces/{*key}", any(answer))
             .layer(DefaultBodyLimit::disable())
             .with_state(self.clone());
-        tokio::spawn(async move { axum::serve(listener, router).await });
+        task::spawn(async move { axum::serve(listener, router).await });
         let store = AmazonS3Builder::new()
             .with_bucket_name("traces")
             .with_endpoint(endpoint)

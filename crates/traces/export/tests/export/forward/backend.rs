@@ -1,5 +1,6 @@
 //! A backend on the loopback interface that answers as it is told.
 
+use quorate_process::task::{self, SpawnBoxed};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -169,7 +170,7 @@ impl Backend {
             .build();
         let runtime = runtime.expect("a runtime");
         let memory = Arc::clone(&seen);
-        runtime.spawn(async move {
+        runtime.handle().spawn_boxed(async move {
             let listener = TcpListener::from_std(listener).expect("a socket");
             match protocol {
                 Protocol::Grpc => serve_grpc(listener, memory).await,
@@ -192,7 +193,7 @@ impl Backend {
     pub(crate) async fn stop(mut self) -> Stopped {
         let runtime = self.runtime.take().expect("it runs");
         let stop = move || runtime.shutdown_timeout(Duration::from_secs(60));
-        tokio::task::spawn_blocking(stop).await.expect("stops");
+        task::spawn_blocking(stop).await.expect("stops");
         Stopped {
             seen: Arc::clone(&self.seen),
             protocol: self.protocol,

@@ -1,5 +1,6 @@
 //! Forwarding to `https://` endpoints.
 
+use quorate_process::task;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -21,11 +22,11 @@ async fn proxy(backend: &Backend, dir: &Path, name: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("https://{}", listener.local_addr().unwrap());
     let address = backend.endpoint().replace("http://", "");
-    tokio::spawn(async move {
+    task::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             if let Ok(mut front) = tls.accept(stream).await {
                 let mut back = TcpStream::connect(&address).await.unwrap();
-                tokio::spawn(async move { copy_bidirectional(&mut front, &mut back).await });
+                task::spawn(async move { copy_bidirectional(&mut front, &mut back).await });
             }
         }
     });

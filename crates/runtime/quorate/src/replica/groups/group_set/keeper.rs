@@ -8,10 +8,11 @@ use super::local::{Listed, Tasks};
 use crate::replica::members::Known;
 use crate::replica::members::follow_replica::{REPEAT_AFTER, has_followed};
 use crate::{GroupId, Replica, RequestError};
+use quorate_process::task::{self, SpawnBoxed};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_stream::StreamExt;
 
@@ -61,7 +62,9 @@ impl<R: Send + Sync + 'static> Keeper<R> {
             sleep(REPEAT_AFTER).await;
         }
         let (node, numbers) = (self.tasks.node.clone(), &self.tasks.numbers);
-        let stored = spawn_blocking(move || node.stored_groups()).await.ok()?;
+        let stored = task::spawn_blocking(move || node.stored_groups())
+            .await
+            .ok()?;
         let mut stored = stored.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot look for groups that were removed while this member was down");
             BTreeSet::new()
@@ -119,10 +122,10 @@ impl<R: Send + Sync + 'static> Keeper<R> {
             local.version = Some(catalog.version);
         });
         for (group, _) in gone {
-            running.spawn(self.tasks.clone().remove(group));
+            running.spawn_boxed(self.tasks.clone().remove(group));
         }
         for (name, id, voters, restarts) in new {
-            running.spawn(self.tasks.clone().start(name, id, voters, restarts));
+            running.spawn_boxed(self.tasks.clone().start(name, id, voters, restarts));
         }
     }
 

@@ -7,12 +7,12 @@ use crate::replica::members::Known;
 use crate::replica::members::origin::Plan;
 use crate::replica::members::roster::RosterUpdates;
 use crate::{GroupId, Node, NodeId, RemoveError};
+use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 /// The pause before a failed start or removal is tried again.
@@ -168,7 +168,7 @@ impl<R: Send + Sync + 'static> Tasks<R> {
         };
         node.replicas().plans.lock().insert(id, plan);
         let (start, group) = (self.start.clone(), NewGroup::new(node, id, name));
-        let started = spawn_blocking(move || start(&group)).await;
+        let started = task::spawn_blocking(move || start(&group)).await;
         let started = started.unwrap_or_else(|panic| Err(GroupStartError::new(panic)));
         let plan = node.replicas().plans.lock().remove(&id);
         let Some((members, protocol)) = plan.and_then(|plan| plan.started) else {

@@ -1,0 +1,106 @@
+//! Starts tokio tasks with their types erased.
+//!
+//! The compiler generates tokio's task code again for each type of future or closure that is spawned. These functions box
+//! the work first, so that all tasks with the same output share one copy. That costs one allocation for each task.
+//! `clippy.toml` forbids tokio's own functions.
+
+#![expect(clippy::disallowed_methods, reason = "their replacements")]
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::runtime::Handle;
+use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
+
+/// A future whose type is erased.
+pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Like [`tokio::spawn`].
+#[track_caller]
+pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn::<Boxed<T>>(Box::pin(future))
+}
+
+/// Adds [`spawn_boxed`](Self::spawn_boxed) to a [`JoinSet`] and to the [`Handle`] of a runtime.
+pub trait SpawnBoxed<T> {
+    /// The handle of the new task.
+    type Spawned;
+
+    /// Like this type's own `spawn`.
+    fn spawn_boxed(self, future: impl Future<Output = T> + Send + 'static) -> Self::Spawned;
+}
+
+impl<T: Send + 'static> SpawnBoxed<T> for &mut JoinSet<T> {
+    type Spawned = AbortHandle;
+
+    #[track_caller]
+    fn spawn_boxed(self, future: impl Future<Output = T> + Send + 'static) -> AbortHandle {
+        self.spawn::<Boxed<T>>(Box::pin(future))
+    }
+}
+
+impl<T: Send + 'static> SpawnBoxed<T> for &Handle {
+    type Spawned = JoinHandle<T>;
+
+    fn spawn_boxed(self, future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+        self.spawn::<Boxed<T>>(Box::pin(future))
+    }
+}
+
+/// Like [`tokio::task::spawn_blocking`]. The result is erased too, so all callers share one copy of the task code.
+#[track_caller]
+pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    Blocking {
+        task: start_blocking(Box::new(move || Box::new(work()))),
+        result: PhantomData,
+    }
+}
+
+type Erased = Box<dyn Any + Send>;
+
+#[track_caller]
+fn start_blocking(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
+    tokio::task::spawn_blocking(work)
+}
+
+/// The result of [`spawn_blocking`]. The work continues if this is dropped.
+#[derive(Debug)]
+pub struct Blocking<T> {
+    task: JoinHandle<Erased>,
+    result: PhantomData<fn() -> T>,
+}
+
+impl<T: 'static> Future for Blocking<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Poll::Ready(result) = Pin::new(&mut self.task).poll(cx) else {
+            return Poll::Pending;
+        };
+        Poll::Ready(match result {
+            Ok(erased) => Ok(*erased.downcast().expect("the work returns this type")),
+            Err(error) => Err(error),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn blocking_work_returns_its_result_or_its_panic() {
+        assert_eq!(spawn_blocking(|| vec![1, 2]).await.unwrap(), [1, 2]);
+        let panicked = spawn_blocking::<()>(|| panic!("on purpose")).await;
+        assert!(panicked.unwrap_err().is_panic());
+    }
+
+    #[tokio::test]
+    async fn blocking_work_runs_without_being_awaited() {
+        let (done, is_done) = oneshot::channel();
+        spawn_blocking(move || done.send(7));
+        assert_eq!(is_done.await, Ok(7));
+    }
+}
