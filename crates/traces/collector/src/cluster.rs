@@ -6,7 +6,7 @@ mod outbox;
 mod respond;
 mod routes;
 mod settings;
-mod shares;
+pub(crate) mod shares;
 mod source;
 mod survivors;
 

@@ -159,7 +159,8 @@ impl Intake {
     }
 
     /// A copy whose limits on messages fit the memory, unless they were configured.
-    pub(crate) fn fitted(&self, assembly: &Assembly) -> Intake {
+    #[doc(hidden)]
+    pub fn fitted(&self, assembly: &Assembly) -> Intake {
         let mut fitted = self.clone();
         if fitted.decompressed == Intake::MESSAGE {
             let room = Intake::room(assembly).min(fitted.buffered);
@@ -374,57 +375,4 @@ pub enum ConfigError {
     /// A value is invalid or conflicts with another one, or the file is not valid UTF-8 or UTF-16.
     #[error("{0}")]
     Invalid(String),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_documented_file_has_every_key_with_its_default() {
-        let documented: Config = toml::from_str(DOCUMENTED).unwrap();
-        assert_eq!(documented, Config::default());
-    }
-
-    #[test]
-    fn what_is_commented_out_is_a_valid_example() {
-        let examples: String = DOCUMENTED
-            .lines()
-            .map(|line| line.strip_prefix("#| ").unwrap_or(line))
-            .map(|line| format!("{line}\n"))
-            .collect();
-        let mut config: Config = toml::from_str(&examples).unwrap();
-        // The files of the example are not there.
-        let tls = std::mem::take(&mut config.tls);
-        assert!(tls.clients.is_some() && tls.query.is_some());
-        assert_eq!(config.check().is_ok(), cfg!(feature = "parquet"));
-        assert!(config.forward.is_some());
-        assert!(config.archive.is_some());
-        assert!(!config.analysis.custom.is_empty());
-        assert!(!config.sampling.policy.is_empty());
-    }
-
-    #[test]
-    fn an_unknown_key_is_named() {
-        let error = toml::from_str::<Config>("[assembly]\nquite = \"3s\"").unwrap_err();
-        assert!(error.to_string().contains("quite"), "{error}");
-    }
-
-    #[test]
-    fn limits_on_messages_give_way_to_what_was_configured() {
-        for (text, message, decompressed) in [
-            ("", 64, 64),
-            ("[assembly]\nmemory = \"128 MiB\"", 16, 16),
-            ("[intake]\nbuffered = \"32 MiB\"", 32, 32),
-            ("[intake]\ndecompressed = \"8 MiB\"", 8, 8),
-            ("[intake]\nmessage = \"4 MiB\"", 4, 64),
-        ] {
-            let config: Config = toml::from_str(text).unwrap();
-            assert!(config.check().is_ok(), "{text}");
-            let fitted = config.intake.fitted(&config.assembly);
-            let limits = (fitted.message, fitted.decompressed);
-            let expected = (ByteSize::mib(message), ByteSize::mib(decompressed));
-            assert_eq!(limits, expected, "{text}");
-        }
-    }
 }

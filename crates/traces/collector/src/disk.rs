@@ -23,11 +23,11 @@ const REMOVAL: Duration = Duration::from_secs(10);
 /// Watches the file system of the data directory, so that the oldest traces make room, and spans are refused before it is full:
 /// then writes of the log wait for space, and clients with them.
 #[derive(Debug)]
-pub(crate) struct DiskSpace {
+pub struct DiskSpace {
     dir: PathBuf,
     reserve: u64,
     is_short: AtomicBool,
-    left: AtomicU64,
+    pub left: AtomicU64,
     /// The latest result of [`DiskSpace::room`].
     room: AtomicU64,
     /// Removed data that may still be on the disk.
@@ -44,7 +44,7 @@ struct Leaving {
 }
 
 impl DiskSpace {
-    pub(crate) fn new(dir: &Path, reserve: u64) -> Self {
+    pub fn new(dir: &Path, reserve: u64) -> Self {
         let space = DiskSpace {
             dir: dir.to_owned(),
             reserve,
@@ -80,7 +80,7 @@ impl DiskSpace {
     }
 
     /// How much the store may have, if it has `stored` bytes now and may have `most`.
-    pub(crate) fn room(&self, stored: u64, most: u64) -> u64 {
+    pub fn room(&self, stored: u64, most: u64) -> u64 {
         let left = self.left.load(Ordering::Relaxed);
         let leaving = self.leaving(left);
         let room = room(self.reserve, left.saturating_add(leaving), stored).min(most);
@@ -94,7 +94,7 @@ impl DiskSpace {
     }
 
     /// Traces were removed; their files follow.
-    pub(crate) fn removed(&self, expired: &Expired) {
+    pub fn removed(&self, expired: &Expired) {
         let mut leaving = self.leaving.lock();
         let before = leaving.unwrap_or(Leaving {
             bytes: 0,
@@ -120,7 +120,7 @@ impl DiskSpace {
 }
 
 /// How much of a file system with so much `left` belongs to a store that has `stored` bytes of it.
-fn room(reserve: u64, left: u64, stored: u64) -> u64 {
+pub fn room(reserve: u64, left: u64, stored: u64) -> u64 {
     let all = stored.saturating_add(left);
     if all <= reserve {
         // Others fill the disk: no trace has to go, since all of them would be too little.
@@ -146,7 +146,7 @@ pub(crate) fn compare(config: &Config) {
     }
 }
 
-fn problems(config: &Config, total: u64) -> Vec<String> {
+pub fn problems(config: &Config, total: u64) -> Vec<String> {
     let disk = ByteSize(total);
     let (reserve, store) = (config.data.reserve, config.store.max_size);
     if reserve.as_u64() >= total {
@@ -185,42 +185,4 @@ fn size(dir: &Path) -> Option<Size> {
         total: space.total_bytes,
         left: space.free_bytes,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MIB: u64 = 1 << 20;
-
-    #[test]
-    fn the_store_gives_back_what_the_reserve_lacks() {
-        let room = |left, stored| room(256 * MIB, left * MIB, stored * MIB) / MIB;
-        assert_eq!(room(600, 100), 316, "as much again as is there");
-        assert_eq!(room(350, 400), 366, "34 too much");
-        assert_eq!(room(10, 400), 350, "an eighth at a time");
-        assert_eq!(room(100, 10), u64::MAX / MIB, "it would not help");
-    }
-
-    #[test]
-    fn what_is_being_removed_is_not_missed_twice() {
-        let dir = tempfile::tempdir().unwrap();
-        let space = DiskSpace::new(dir.path(), 256 * MIB);
-        space.left.store(350 * MIB, Ordering::Relaxed);
-        assert_eq!(space.room(400 * MIB, u64::MAX), 366 * MIB);
-        let (traces, bytes) = (1, 40 * MIB);
-        space.removed(&Expired { traces, bytes });
-        assert_eq!(space.room(360 * MIB, u64::MAX), 366 * MIB);
-        space.left.store(390 * MIB, Ordering::Relaxed);
-        assert_eq!(space.room(360 * MIB, u64::MAX), 366 * MIB);
-    }
-
-    #[test]
-    fn sizes_that_the_disk_does_not_have_are_told() {
-        let mut config = Config::default();
-        assert!(problems(&config, 100 << 30).is_empty());
-        assert!(problems(&config, 1 << 30)[0].contains("store.max_size"));
-        config.data.reserve = ByteSize::gib(1);
-        assert!(problems(&config, 1 << 30)[0].contains("data.reserve"));
-    }
 }

@@ -46,7 +46,7 @@ type Revision = (TraceId, u32);
 
 /// The exports that are configured.
 #[derive(Default)]
-pub(crate) struct Exports {
+pub struct Exports {
     /// If the collector is in a region, it exports only the spans of its own clients.
     region: Option<Arc<Region>>,
     forwarder: Option<Export<Forwarder>>,

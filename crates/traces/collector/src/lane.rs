@@ -38,9 +38,9 @@ impl SpanLog {
 }
 
 /// Open traces, with the records that they need.
-pub(crate) struct Lane {
+pub struct Lane {
     pub(crate) assembly: Assembly<Part>,
-    pub(crate) positions: Arc<Positions>,
+    pub positions: Arc<Positions>,
     pub(crate) compactor: Compactor,
     pub(crate) log: SpanLog,
 }
@@ -65,7 +65,7 @@ impl Lane {
 }
 
 /// All lanes of a collector.
-pub(crate) struct Lanes {
+pub struct Lanes {
     config: Config,
     lanes: RwLock<Vec<Arc<Lane>>>,
 }
@@ -79,7 +79,7 @@ impl Lanes {
     }
 
     /// The lane of a single collector.
-    pub(crate) fn local(&self, log: &RecordLog) -> Arc<Lane> {
+    pub fn local(&self, log: &RecordLog) -> Arc<Lane> {
         let is_local = |log: &SpanLog| matches!(log, SpanLog::Local(_));
         self.find_or_add(is_local, || SpanLog::Local(log.clone()))
     }
@@ -145,7 +145,7 @@ impl Lanes {
     }
 
     /// See [`Assembly::figures`].
-    pub(crate) fn figures(&self, now: Millis) -> Figures {
+    pub fn figures(&self, now: Millis) -> Figures {
         let lanes = self.all().into_iter();
         let figures = lanes.map(|lane| lane.assembly.figures(now));
         figures.fold(Figures::default(), |all, one| Figures {

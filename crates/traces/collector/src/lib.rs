@@ -54,6 +54,8 @@ mod findings;
 mod held;
 mod http_port;
 mod idle;
+#[doc(hidden)]
+pub mod internals;
 mod lane;
 mod listen;
 mod memory;

@@ -24,22 +24,22 @@ const QUERY_BYTES_MIN: u64 = 64 << 20;
 
 /// The parts of the budget besides `assembly.memory`, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Budget {
+pub struct Budget {
     /// Unanswered requests with spans. Those with metrics and logs get a quarter of this in addition.
-    pub(crate) requests: u64,
+    pub requests: u64,
     /// The results that are kept for repeated metrics queries.
-    pub(crate) cache: u64,
+    pub cache: u64,
     /// All running queries, including this node's shares of the queries of other nodes.
-    pub(crate) queries: u64,
+    pub queries: u64,
 }
 
 impl Budget {
-    pub(crate) fn new(config: &Config, is_node: bool) -> Self {
+    pub fn new(config: &Config, is_node: bool) -> Self {
         Budget::within(limit_bytes(), config, is_node)
     }
 
     /// The total is the limit of the process, or four times `assembly.memory` if that is less.
-    fn within(limit: Option<u64>, config: &Config, is_node: bool) -> Self {
+    pub fn within(limit: Option<u64>, config: &Config, is_node: bool) -> Self {
         let open_traces = config.assembly.memory.as_u64();
         let total = open_traces
             .saturating_mul(SHARE)
@@ -76,37 +76,7 @@ pub(crate) fn for_open_traces() -> ByteSize {
     share_of(limit_bytes())
 }
 
-fn share_of(limit: Option<u64>) -> ByteSize {
+pub fn share_of(limit: Option<u64>) -> ByteSize {
     let share = limit.map_or(u64::MAX, |limit| limit / SHARE);
     ByteSize::b(share).clamp(ByteSize::mib(64), ByteSize::gib(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn open_traces_get_a_quarter() {
-        assert_eq!(share_of(Some(512 << 20)), ByteSize::mib(128));
-        assert_eq!(share_of(Some(16 << 30)), ByteSize::gib(1));
-        assert_eq!(share_of(Some(100 << 20)), ByteSize::mib(64));
-        assert_eq!(share_of(None), ByteSize::gib(1));
-    }
-
-    #[test]
-    fn queries_get_what_the_other_parts_leave_of_the_limit() {
-        let mib = |limit: u64, open_traces, is_node| {
-            let mut config = Config::default();
-            config.assembly.memory = ByteSize::mib(open_traces);
-            let budget = Budget::within(Some(limit << 20), &config, is_node);
-            [budget.requests, budget.cache, budget.queries].map(|bytes| bytes >> 20)
-        };
-        assert_eq!(mib(512, 128, false), [64, 8, 120]);
-        assert_eq!(mib(512, 128, true), [32, 8, 64]);
-        assert_eq!(mib(16_384, 128, false), [64, 8, 120]);
-        assert_eq!(mib(2_048, 1_024, false), [256, 64, 464]);
-        assert_eq!(mib(4_096, 1_024, false), [256, 64, 2_512]);
-        assert_eq!(mib(4_096, 1_024, true), [256, 64, 1_968]);
-        assert_eq!(mib(256, 64, false), [32, 4, 64]);
-    }
 }

@@ -15,13 +15,13 @@ const INTERVALS_PER_QUIET: u32 = 12;
 const INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// The time of the next round, which all sealers share.
-pub(crate) struct Pace {
+pub struct Pace {
     interval_ms: u64,
     next_ms: AtomicU64,
 }
 
 impl Pace {
-    pub(crate) fn new(quiet: Duration) -> Pace {
+    pub fn new(quiet: Duration) -> Pace {
         Pace {
             interval_ms: millis((quiet / INTERVALS_PER_QUIET).min(INTERVAL_MAX)),
             next_ms: AtomicU64::new(0),
@@ -29,7 +29,7 @@ impl Pace {
     }
 
     /// Gives the next round to the caller if it is due. Otherwise returns the time until then.
-    pub(crate) fn claim(&self, Millis(now): Millis) -> Result<(), Duration> {
+    pub fn claim(&self, Millis(now): Millis) -> Result<(), Duration> {
         let claim = |next| (next <= now).then_some(now + self.interval_ms);
         let order = Ordering::Relaxed;
         match self.next_ms.fetch_update(order, order, claim) {
@@ -39,25 +39,7 @@ impl Pace {
     }
 
     /// Makes the next round due at once.
-    pub(crate) fn hurry(&self) {
+    pub fn hurry(&self) {
         self.next_ms.store(0, Ordering::Relaxed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_round_begins_in_each_interval_unless_there_is_a_backlog() {
-        for (quiet_ms, interval_ms) in [(120, 10), (3_000, 250), (60_000, 250)] {
-            let pace = Pace::new(Duration::from_millis(quiet_ms));
-            assert_eq!(pace.claim(Millis(7)), Ok(()));
-            let rest = Duration::from_millis(interval_ms - 1);
-            assert_eq!(pace.claim(Millis(8)), Err(rest));
-            assert_eq!(pace.claim(Millis(7 + interval_ms)), Ok(()));
-            pace.hurry();
-            assert_eq!(pace.claim(Millis(7 + interval_ms)), Ok(()));
-        }
     }
 }

@@ -76,10 +76,10 @@ pub(crate) enum Stage {
 }
 
 /// Everything that the parts of the collector share.
-pub(crate) struct Pipeline {
+pub struct Pipeline {
     pub(crate) config: Config,
-    pub(crate) log: RecordLog,
-    pub(crate) assembly: Lanes,
+    pub log: RecordLog,
+    pub assembly: Lanes,
     pub(crate) idle: Idle,
     /// Set before any port is served, if the collector is a node of a cluster.
     pub(crate) cluster: OnceLock<Cluster>,
@@ -90,8 +90,8 @@ pub(crate) struct Pipeline {
     pub(crate) region: Option<Arc<Region>>,
     /// Limits the work that this node does for the queries of its cluster.
     pub(crate) turns: crate::cluster::Turns,
-    pub(crate) store: Arc<dyn TraceStore>,
-    pub(crate) requests: Arc<Requests>,
+    pub store: Arc<dyn TraceStore>,
+    pub requests: Arc<Requests>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) disk: DiskSpace,
     pub(crate) damage: DamageWatch,
@@ -125,18 +125,18 @@ pub(crate) struct Pipeline {
 }
 
 /// The components of a pipeline, besides the configuration.
-pub(crate) struct Parts {
-    pub(crate) log: RecordLog,
-    pub(crate) store: Arc<dyn TraceStore>,
-    pub(crate) exports: Exports,
-    pub(crate) policies: quorate_sampling::Policies,
-    pub(crate) history: History,
-    pub(crate) outbox: Option<IntakeOutbox>,
-    pub(crate) region: Option<Arc<Region>>,
+pub struct Parts {
+    pub log: RecordLog,
+    pub store: Arc<dyn TraceStore>,
+    pub exports: Exports,
+    pub policies: quorate_sampling::Policies,
+    pub history: History,
+    pub outbox: Option<IntakeOutbox>,
+    pub region: Option<Arc<Region>>,
 }
 
 impl Pipeline {
-    pub(crate) fn new(
+    pub fn new(
         config: Config,
         parts: Parts,
         budget: Budget,
@@ -208,7 +208,7 @@ impl Pipeline {
     }
 
     /// Milliseconds since the start of the process: what assembly's windows are measured with.
-    pub(crate) fn now(&self) -> Millis {
+    pub fn now(&self) -> Millis {
         Millis(self.started.elapsed().as_millis() as u64)
     }
 
@@ -221,7 +221,7 @@ impl Pipeline {
     }
 
     /// Hands the spans of a durable request to assembly.
-    pub(crate) fn assemble(&self, lane: &Lane, batch: Batch, ticket: Ticket) {
+    pub fn assemble(&self, lane: &Lane, batch: Batch, ticket: Ticket) {
         let held = Held::new(batch, ticket, &self.requests);
         lane.compactor.register(&held);
         let (now, arrivals) = (self.now(), held.arrivals());
@@ -538,7 +538,7 @@ impl Sink for Ingest {
 }
 
 /// The memory is for traces that wait for spans. A longer queue before the sealers would not make them faster.
-fn admission_bytes(memory: u64, behind_ms: u64) -> u64 {
+pub fn admission_bytes(memory: u64, behind_ms: u64) -> u64 {
     match behind_ms > BEHIND_MS {
         true => (memory / 2).max(BACKLOG_BYTES).min(memory),
         false => memory,
@@ -553,17 +553,4 @@ fn trace_bytes(config: &Config) -> u64 {
 
 pub(crate) fn millis(duration: Duration) -> u64 {
     duration.as_millis() as u64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_backlog_gets_half_of_a_large_memory() {
-        let mib =
-            |behind_ms| [128, 768, 4096].map(|mib| admission_bytes(mib << 20, behind_ms) >> 20);
-        assert_eq!(mib(100), [128, 768, 4096]);
-        assert_eq!(mib(1000), [128, 512, 2048]);
-    }
 }

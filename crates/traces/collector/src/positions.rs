@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// The log's batches that are settled.
 #[derive(Debug)]
-pub(crate) struct Positions(Mutex<Settled>);
+pub struct Positions(Mutex<Settled>);
 
 #[derive(Debug)]
 struct Settled {
@@ -25,7 +25,7 @@ struct Settled {
 
 impl Positions {
     /// Nothing is known of the log yet.
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::new(Positions(Mutex::new(Settled {
             up_to: 0,
             beyond: BTreeSet::new(),
@@ -34,12 +34,12 @@ impl Positions {
     }
 
     /// All batches before `first` are settled. To be called before the first ticket.
-    pub(crate) fn begin(&self, first: u64) {
+    pub fn begin(&self, first: u64) {
         self.0.lock().up_to = first.saturating_sub(1);
     }
 
     /// Keeps the batch `number`, of so many `bytes`, until the ticket is dropped.
-    pub(crate) fn ticket(self: &Arc<Self>, number: u64, bytes: usize) -> Ticket {
+    pub fn ticket(self: &Arc<Self>, number: u64, bytes: usize) -> Ticket {
         let mut settled = self.0.lock();
         let offset = settled.end_offset;
         settled.end_offset += bytes as u64;
@@ -56,7 +56,7 @@ impl Positions {
     }
 
     /// The last batch up to which all are settled.
-    pub(crate) fn settled(&self) -> u64 {
+    pub fn settled(&self) -> u64 {
         self.0.lock().up_to
     }
 
@@ -72,7 +72,7 @@ impl Positions {
 
 /// Keeps a batch in the log.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub struct Ticket {
     /// Bytes of the batches before it, since the start of the process.
     pub(crate) offset: u64,
     number: u64,
@@ -82,24 +82,5 @@ pub(crate) struct Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.positions.settle(self.number);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_has_no_gap_before_it_is_settled() {
-        let positions = Positions::new();
-        positions.begin(5);
-        assert_eq!(positions.settled(), 4);
-        let [fifth, sixth, seventh] = [5, 6, 7].map(|number| positions.ticket(number, 0));
-        drop(sixth);
-        assert_eq!(positions.settled(), 4);
-        drop(fifth);
-        assert_eq!(positions.settled(), 6);
-        drop(seventh);
-        assert_eq!(positions.settled(), 7);
     }
 }

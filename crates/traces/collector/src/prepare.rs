@@ -250,34 +250,3 @@ fn rules(config: &Config) -> Vec<(bool, String)> {
         ),
     ]
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn values_that_do_not_fit_are_refused() {
-        for text in [
-            "[assembly]\nquiet = \"0s\"",
-            "[assembly]\ndeadline = \"1s\"",
-            "[assembly]\nmemory = \"8MiB\"",
-            "[assembly]\nsealers = 1000000",
-            "[intake]\nnesting = 200",
-            "[intake]\ntimeout = \"0s\"",
-            "[intake]\ncors_origins = [\"shop\"]",
-            "[listen]\ngrpc = \"127.0.0.1:4318\"",
-            "[listen]\ngrpc = \"0.0.0.0:4318\"",
-            "[[sampling.policy]]\nname = \"a\"\ntype = \"string_attribute\"\nkey = \"k\"\nvalues = [\"(\"]\n\
-             enabled_regex_matching = true",
-            "[[sampling.policy]]\nname = \"a\"\ntype = \"and\"\nand_sub_policy = []",
-            "[forward]\nendpoint = \"nonsense\"",
-            "[forward]\nendpoint = \"http://127.0.0.1:1\"\nheaders = { \"a b\" = \"c\" }",
-            "[forward]\nendpoint = \"http://127.0.0.1:1\"\ntimeout = \"0s\"",
-            "[archive]\nurl = \"ftp://host/dir\"",
-            "[tls.query]\ncert = \"missing.crt\"\nkey = \"missing.key\"",
-        ] {
-            let config: Config = toml::from_str(text).unwrap();
-            assert!(config.check().is_err(), "{text}");
-        }
-    }
-}

@@ -12,7 +12,7 @@
 //! | `compare.rs`, `cursors.rs` | finding and sending what the outbox has missed, and how far that has come |
 //! | `nodes.rs` | what the nodes of one region ask each other; status and metrics |
 
-mod call;
+pub(crate) mod call;
 mod compare;
 mod cursors;
 mod nodes;
@@ -57,7 +57,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 const VERSION_BYTES_MAX: usize = 8 << 20;
 
 /// This node's part in the replication between regions.
-pub(crate) struct Region {
+pub struct Region {
     name: String,
     settings: RegionSettings,
     peers: Vec<Peer>,

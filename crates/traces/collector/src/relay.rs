@@ -63,7 +63,7 @@ impl RelayDestination {
 }
 
 /// The clients of the configured destinations.
-pub(crate) struct Relays(Vec<Backend>);
+pub struct Relays(Vec<Backend>);
 
 struct Backend {
     signal: Signal,
@@ -75,7 +75,7 @@ struct Backend {
 
 impl Relays {
     /// Validates the settings. Nothing connects before the first request.
-    pub(crate) fn new(settings: &RelaySettings) -> Result<Self, ConfigError> {
+    pub fn new(settings: &RelaySettings) -> Result<Self, ConfigError> {
         let metrics = settings
             .metrics
             .iter()

@@ -23,7 +23,7 @@ const PAUSE_MS: u64 = 1_000;
 
 /// All requests with open spans.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub struct Requests {
     bytes: AtomicU64,
     /// Those with spans of several traces, by the time of their arrival.
     mixed: Mutex<VecDeque<(Millis, Weak<Held>)>>,
@@ -40,8 +40,13 @@ impl Requests {
     }
 
     /// Memory of all of them, copies included.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether a remembered request has not been taken yet.
+    pub fn has_mixed(&self) -> bool {
+        !self.mixed.lock().is_empty()
     }
 
     /// Remembers a request with spans of several traces.
@@ -98,103 +103,5 @@ impl Share {
 impl Drop for Share {
     fn drop(&mut self) {
         self.requests.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, TracesData};
-    use prost::Message;
-    use quorate_storage::{Disk, RecordLog};
-    use quorate_trace::wire::{Batch, Limits};
-    use quorate_trace_store::EmbeddedStore;
-    use std::path::Path;
-    use std::time::Duration;
-
-    use super::*;
-    use crate::config::Config;
-    use crate::memory::Budget;
-    use crate::pipeline::{Parts, Pipeline};
-    use crate::relay::Relays;
-    use crate::seal;
-    use crate::tenants::Tenants;
-
-    const REQUESTS: u64 = 24;
-    const TRACES: u64 = 64;
-
-    /// A collector without ports, whose traces wait for what is missing as long as the test runs.
-    fn pipeline(dir: &Path) -> Arc<Pipeline> {
-        let mut config = Config::default();
-        config.data.dir = dir.to_owned();
-        config.assembly.quiet = Duration::from_millis(1);
-        config.assembly.deadline = Duration::from_secs(3600);
-        let options = quorate_storage::Options::default();
-        let parts = Parts {
-            outbox: None,
-            region: None,
-            log: RecordLog::open(&dir.join("log"), options, Disk::real()).unwrap(),
-            store: Arc::new(EmbeddedStore::open(&dir.join("store")).unwrap()),
-            exports: Default::default(),
-            policies: quorate_sampling::Policies::new(&[]).unwrap(),
-            history: Default::default(),
-        };
-        let (budget, relays) = (
-            Budget::new(&config, false),
-            Relays::new(&Default::default()),
-        );
-        Pipeline::new(
-            config,
-            parts,
-            budget,
-            relays.unwrap(),
-            Tenants::new(None).unwrap(),
-        )
-    }
-
-    /// One span of each of some traces, half a mebibyte together; their parents never come.
-    fn orphans(request: u64) -> Batch {
-        let span = |number: u64| Span {
-            trace_id: u128::from(1 + request * TRACES + number)
-                .to_be_bytes()
-                .to_vec(),
-            span_id: vec![1; 8],
-            parent_span_id: vec![2; 8],
-            name: "x".repeat(8 << 10),
-            ..Span::default()
-        };
-        let scope_spans = ScopeSpans {
-            spans: (0..TRACES).map(span).collect(),
-            ..ScopeSpans::default()
-        };
-        let message = TracesData {
-            resource_spans: vec![ResourceSpans {
-                scope_spans: vec![scope_spans],
-                ..ResourceSpans::default()
-            }],
-        };
-        Batch::scan(message.encode_to_vec().into(), &Limits::NONE).unwrap()
-    }
-
-    #[test]
-    fn traces_that_begin_to_wait_together_are_not_in_memory_twice() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        let _entered = runtime.enter();
-        let dir = tempfile::tempdir().unwrap();
-        let pipeline = pipeline(dir.path());
-        let lane = pipeline.assembly.local(&pipeline.log);
-        for request in 0..REQUESTS {
-            let ticket = lane.positions.ticket(request + 1, 0);
-            pipeline.assemble(&lane, orphans(request), ticket);
-        }
-        let before = pipeline.requests.bytes();
-        let mut highest = before;
-        let collecting = || pipeline.assembly.figures(pipeline.now()).collecting as u64;
-        while !pipeline.requests.mixed.lock().is_empty() || collecting() < REQUESTS * TRACES {
-            seal::round(&pipeline).unwrap();
-            highest = highest.max(pipeline.requests.bytes());
-        }
-        assert!(highest <= before / 16 * 17, "{before} became {highest}");
-        assert_eq!(collecting(), REQUESTS * TRACES);
-        assert_eq!(lane.positions.settled(), 0, "all of the log is needed");
     }
 }

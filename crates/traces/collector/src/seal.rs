@@ -90,7 +90,7 @@ enum SealError {
 }
 
 /// Seals what is due in all lanes; returns how many traces were looked at.
-pub(crate) fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
+pub fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
     let lanes = pipeline.assembly.all();
     let begun = pipeline.now();
     if requests_waste_memory(pipeline) {

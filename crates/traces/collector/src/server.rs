@@ -268,6 +268,18 @@ impl Collector {
         self.addresses
     }
 
+    /// The shared state, for tests.
+    #[doc(hidden)]
+    pub fn pipeline(&self) -> &Arc<Pipeline> {
+        &self.pipeline
+    }
+
+    /// Ends the sealers' threads, so that a test can run their rounds itself.
+    #[doc(hidden)]
+    pub fn stop_sealers(&mut self) {
+        self.sealers.stop(&self.pipeline);
+    }
+
     /// The TLS of the collector's ports, for [`Tls::reload`].
     pub fn certificates(&self) -> Vec<Tls> {
         self.tls.by_port().map(|(_, tls)| tls.clone()).collect()
@@ -687,7 +699,3 @@ impl Sealers {
         }
     }
 }
-
-#[cfg(test)]
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-mod counts;

@@ -16,14 +16,14 @@ use prost::Message;
 
 /// Decides which operations are recorded.
 #[derive(Debug)]
-pub(crate) struct Tracer {
+pub struct Tracer {
     per_minute: u64,
     started: Instant,
     recorded: AtomicU64,
 }
 
 impl Tracer {
-    pub(crate) fn new(per_minute: u32) -> Self {
+    pub fn new(per_minute: u32) -> Self {
         Tracer {
             per_minute: per_minute.into(),
             started: Instant::now(),
@@ -32,7 +32,7 @@ impl Tracer {
     }
 
     /// Begins a recording, if it is time for one: at most one of each operation's share of a minute.
-    pub(crate) fn begin(&self, name: &'static str, kind: SpanKind) -> Option<Recording> {
+    pub fn begin(&self, name: &'static str, kind: SpanKind) -> Option<Recording> {
         if self.per_minute == 0 {
             return None;
         }
@@ -50,7 +50,7 @@ impl Tracer {
 
 /// One operation with its steps.
 #[derive(Debug)]
-pub(crate) struct Recording {
+pub struct Recording {
     trace_id: [u8; 16],
     root: Span,
     steps: Vec<Span>,
@@ -79,7 +79,7 @@ impl Recording {
     }
 
     /// A step that began at `begun`, as [`unix_nanos`] tells it, and ends now.
-    pub(crate) fn step(&mut self, name: &'static str, begun: u64) {
+    pub fn step(&mut self, name: &'static str, begun: u64) {
         self.step_until(name, begun, unix_nanos());
     }
 
@@ -99,14 +99,14 @@ impl Recording {
     }
 
     /// A number that tells how much there was to do.
-    pub(crate) fn attribute(&mut self, key: &'static str, value: u64) {
+    pub fn attribute(&mut self, key: &'static str, value: u64) {
         self.root
             .attributes
             .push(attribute(key, Value::IntValue(value as i64)));
     }
 
     /// Ends now; the request that tells of it.
-    pub(crate) fn end(mut self) -> Bytes {
+    pub fn end(mut self) -> Bytes {
         self.root.end_time_unix_nano = unix_nanos();
         let mut spans = self.steps;
         spans.push(self.root);
@@ -148,36 +148,7 @@ fn attribute(key: &str, value: Value) -> KeyValue {
 }
 
 /// Nanoseconds since 1970, by the system's clock.
-pub(crate) fn unix_nanos() -> u64 {
+pub fn unix_nanos() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_nanos() as u64)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_trace::wire::{Batch, Limits};
-
-    #[test]
-    fn an_operation_is_a_trace_with_its_steps() {
-        let tracer = Tracer::new(1);
-        let mut recording = tracer.begin("seal", SpanKind::Internal).unwrap();
-        recording.step("store", unix_nanos());
-        recording.attribute("traces", 3);
-        let batch = Batch::scan(recording.end(), &Limits::default()).unwrap();
-        assert_eq!(batch.refused().total(), 0);
-        let spans: Vec<_> = batch.spans().collect();
-        assert_eq!(spans.len(), 2);
-        assert_eq!(spans[0].parent, Some(spans[1].span_id));
-        assert_eq!(spans[1].parent, None);
-        assert_eq!(spans[1].service, "quorate-collector");
-    }
-
-    #[test]
-    fn no_more_are_recorded_than_are_wanted() {
-        assert!(Tracer::new(0).begin("seal", SpanKind::Internal).is_none());
-        let tracer = Tracer::new(1);
-        assert!(tracer.begin("seal", SpanKind::Internal).is_some());
-        assert!(tracer.begin("seal", SpanKind::Internal).is_none());
-    }
 }

@@ -16,7 +16,7 @@ use crate::pipeline::Pipeline;
 const ID_BYTES_MAX: usize = 150;
 
 /// The tenants that requests have named since the start.
-pub(crate) struct Tenants {
+pub struct Tenants {
     /// The configured tenant, or else the first that a request has named.
     first: OnceLock<Box<[u8]>>,
     refuses_others: bool,
@@ -24,7 +24,7 @@ pub(crate) struct Tenants {
 }
 
 impl Tenants {
-    pub(crate) fn new(only: Option<&str>) -> Result<Self, ConfigError> {
+    pub fn new(only: Option<&str>) -> Result<Self, ConfigError> {
         let is_valid = |id: &str| {
             (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic())
         };

@@ -37,7 +37,7 @@ pub(super) fn options(capacity_bytes: u64) -> Options {
 }
 
 /// The outbox of a node that is in AP mode, or was.
-pub(crate) struct IntakeOutbox {
+pub struct IntakeOutbox {
     outbox: Outbox,
     pub(crate) mode: Mode,
 }

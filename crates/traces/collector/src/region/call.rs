@@ -61,12 +61,12 @@ pub(crate) struct Probe {
 pub(super) type Difference = Option<Vec<u64>>;
 
 /// A hash of a span's id and content.
-pub(super) fn fingerprint(key: SpanKey) -> u64 {
+pub fn fingerprint(key: SpanKey) -> u64 {
     xxh3_64_with_seed(key.id.bytes(), key.content)
 }
 
 /// A hash of a set of spans. It is a sum, because with XOR a span that occurs twice would cancel itself.
-pub(super) fn digest(fingerprints: impl IntoIterator<Item = u64>) -> u64 {
+pub fn digest(fingerprints: impl IntoIterator<Item = u64>) -> u64 {
     fingerprints.into_iter().fold(0, u64::wrapping_add)
 }
 
@@ -85,31 +85,4 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
         return Err(format!("a message is longer than {CALL_BYTES_MAX} bytes"));
     }
     postcard::from_bytes(&plain).map_err(|it| unreadable(it.to_string()))
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_trace::SpanId;
-
-    use super::*;
-
-    fn digest_of(spans: &[(u8, u64)]) -> u64 {
-        digest(spans.iter().map(|(id, content)| {
-            let id = SpanId::new([*id; 8]).unwrap();
-            fingerprint(SpanKey {
-                id,
-                content: *content,
-            })
-        }))
-    }
-
-    #[test]
-    fn a_digest_depends_on_ids_contents_and_repetitions_but_not_on_order() {
-        let both = digest_of(&[(1, 10), (2, 20)]);
-        assert_eq!(both, digest_of(&[(2, 20), (1, 10)]));
-        assert_ne!(both, digest_of(&[(1, 10), (3, 20)]));
-        assert_ne!(both, digest_of(&[(1, 10), (2, 21)]));
-        assert_ne!(both, digest_of(&[(1, 20), (2, 10)]));
-        assert_ne!(both, digest_of(&[(1, 10), (2, 20), (3, 30), (3, 30)]));
-    }
 }

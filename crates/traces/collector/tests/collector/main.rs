@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod counts;
 mod disk;
 mod forward;
+mod internals;
 mod large;
 mod open;
 mod ports;

@@ -3,21 +3,21 @@
 //! The counts do not depend on the machine's speed or load. The clock is paused, so no periodic work runs and nothing
 //! times out. One request is sent at a time, and the test itself runs the sealer's rounds.
 //!
-//! `cargo test -p quorate-collector --lib counts` prints the counts.
+//! `cargo test -p quorate-collector --test collector counts::` prints the counts.
 
 mod load;
 mod meter;
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_collector::internals::round;
+use quorate_collector::{Collector, Config, Settings};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::Collector;
-use crate::{Config, Settings, seal};
 use load::Load;
 use meter::{Counts, Meter};
 
@@ -56,14 +56,13 @@ impl Nodes {
             let mut settings = Settings::from(toml::from_str::<Config>(CONFIG).unwrap());
             settings.config.data.dir = dir.path().join(number.to_string());
             if count > 1 {
-                let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
-                let peer = free.unwrap().to_string();
+                let peer = quorate_process::ports::reserve().unwrap().to_string();
                 settings.cluster.join = seeds.iter().take(1).cloned().collect();
                 settings.cluster.peer = Some(peer.clone());
                 seeds.push(peer);
             }
             let mut collector = runtime.block_on(Collector::start_with(settings)).unwrap();
-            collector.sealers.stop(&collector.pipeline);
+            collector.stop_sealers();
             collectors.push(collector);
         }
         let is_settled = || {
@@ -81,7 +80,7 @@ impl Nodes {
         }
         let load = Load::new(WARM_UP);
         let nodes = Nodes {
-            client: TcpStream::connect(collectors[0].addresses.http).unwrap(),
+            client: TcpStream::connect(collectors[0].addresses().http).unwrap(),
             copies: count.min(2) as u64,
             collectors,
             _runtime: runtime,
@@ -93,7 +92,7 @@ impl Nodes {
 
     /// Sends the load, calls `wait`, and seals. Returns when all copies are stored.
     fn store(&self, load: &Load, wait: impl FnOnce()) {
-        let pipelines = || self.collectors.iter().map(|it| &it.pipeline);
+        let pipelines = || self.collectors.iter().map(Collector::pipeline);
         let stored = || pipelines().map(|it| it.store.figures().traces).sum::<u64>();
         let expected = stored() + load.traces * self.copies;
         let logs = Vec::from_iter(pipelines().map(|it| &it.log));
@@ -113,7 +112,7 @@ impl Nodes {
             }
             wait();
             for pipeline in pipelines() {
-                while seal::round(pipeline).unwrap() > 0 {}
+                while round(pipeline).unwrap() > 0 {}
             }
             until(|| stored() == expected);
         });
