@@ -171,11 +171,12 @@ impl<M: Machine> Effects<M> {
     pub fn split_records(&mut self, mut split: impl FnMut(&M::Record) -> Option<[M::Record; 2]>) {
         let mut at = 0;
         while let Some(record) = self.records.get(at) {
-            let Some(halves) = split(record) else {
+            let Some([first, second]) = split(record) else {
                 at += 1;
                 continue;
             };
-            self.records.splice(at..=at, halves);
+            self.records[at] = first;
+            self.records.insert(at + 1, second);
             for (records_before, _) in &mut self.promises {
                 *records_before += usize::from(*records_before > at);
             }
@@ -267,18 +268,24 @@ impl<M: Machine> Effects<M> {
         };
         let before = self.records.len();
         for (records_before, promise) in part.promises.drain(..) {
-            let promise = translated(promise);
-            self.promises
-                .extend(promise.map(|promise| (before + records_before, promise)));
+            if let Some(promise) = translated(promise) {
+                self.promises.push_back((before + records_before, promise));
+            }
         }
-        self.records.extend(part.records.drain(..).map(record));
-        self.immediate
-            .extend(part.immediate.drain(..).filter_map(translated));
-        self.timers
-            .extend(part.timers.drain(..).map(|effect| match effect {
+        for inner in part.records.drain(..) {
+            self.records.push(record(inner));
+        }
+        for promise in part.immediate.drain(..) {
+            if let Some(promise) = translated(promise) {
+                self.immediate.push(promise);
+            }
+        }
+        for effect in part.timers.drain(..) {
+            self.timers.push(match effect {
                 TimerEffect::Arm(inner, ticks) => TimerEffect::Arm(timer(inner), ticks),
                 TimerEffect::Disarm(inner) => TimerEffect::Disarm(timer(inner)),
-            }));
+            });
+        }
     }
 
     /// Whether there is nothing to do.

@@ -58,6 +58,20 @@ impl<'a, R: 'a> Remains<'a, R> {
         }
     }
 
+    /// The same log, with each record converted.
+    #[doc(hidden)]
+    pub fn convert<S: 'a>(self, record: fn(R) -> S) -> Remains<'a, S> {
+        let pieces = self.pieces.map(move |piece| match piece {
+            Piece::Record(own) => Piece::Record(record(own)),
+            Piece::Gap => Piece::Gap,
+            Piece::Outline(outline) => Piece::Outline(outline),
+        });
+        Remains {
+            has_answered: self.has_answered,
+            ..Remains::new(self.node, self.has_gaps, pieces)
+        }
+    }
+
     /// The records before the first gap.
     pub fn intact_prefix(self) -> impl Iterator<Item = R> + 'a {
         let pieces = self.pieces.take_while(|piece| !matches!(piece, Piece::Gap));
@@ -85,6 +99,22 @@ pub enum Repair<R> {
     },
     /// The protocol keeps data that no other node has.
     Unsupported,
+}
+
+impl<R> Repair<R> {
+    /// The same result, with its records converted.
+    #[doc(hidden)]
+    pub fn convert<S>(self, records: fn(Vec<R>) -> Vec<S>) -> Repair<S> {
+        match self {
+            Repair::Complete(all) => Repair::Complete(records(all)),
+            Repair::NeedsAll => Repair::NeedsAll,
+            Repair::Lost { what, rest } => {
+                let rest = records(rest);
+                Repair::Lost { what, rest }
+            }
+            Repair::Unsupported => Repair::Unsupported,
+        }
+    }
 }
 
 /// The default of [`Machine::repair`]: the node is [restored](Machine::restore) as if it had lost all its records.

@@ -270,12 +270,21 @@ impl Checks {
     ///
     /// [`SimulatedModel`](crate::SimulatedModel) has the parameters of a run.
     pub fn protocol<P: Protocol>(self, make: impl Fn() -> P + Send + Sync + 'static) -> Self {
+        self.protocol_as(make, |model| model)
+    }
+
+    /// [`Checks::protocol`], whose searches get the configurations that `wrap` makes of the model.
+    pub(crate) fn protocol_as<P: Protocol, C: Configuration + LivenessCheck + 'static>(
+        self,
+        make: impl Fn() -> P + Send + Sync + 'static,
+        wrap: fn(P) -> C,
+    ) -> Self {
         let model = make();
         let part = model.name().to_owned();
         let promises = !model.liveness().is_empty();
-        let checks = self.safety(model);
+        let checks = self.safety(wrap(model));
         let checks = match promises {
-            true => checks.liveness(make()),
+            true => checks.liveness(wrap(make())),
             false => checks,
         };
         let pace = Pace::default();

@@ -4,6 +4,7 @@ use crate::write::{counterexample, stem};
 use crate::{Checks, Progress, Settings, Summary, passed, replay, undecided};
 use quorate_model::{
     Counterexample, LivenessCheck, ModelScenario, Protocol, Replay, ReplayMismatch, SharedModel,
+    Typed,
 };
 use std::env;
 use std::ffi::OsString;
@@ -159,7 +160,8 @@ fn check_in<P: Protocol>(
     let make = Arc::new(make);
     let checks = || {
         let make = Arc::clone(&make);
-        Checks::new(&title).protocol(move || make())
+        // A search in a test has a time limit, so its speed matters even without optimisation.
+        Checks::new(&title).protocol_as(move || make(), Typed)
     };
     replay_and_check(folder, settings, &checks)
 }

@@ -12,7 +12,6 @@ use quorate_model::liveness::Followed;
 use quorate_model::{Envelope, Expectation, Liveness, Node, Property, Protocol, Request, State};
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake};
-use std::collections::BTreeSet;
 
 /// Longest time between two requests once faults are over.
 const THINK_CALM: Time = Time::millis(20);
@@ -399,8 +398,10 @@ impl<P: Protocol> SimulatedModel<P> {
         });
         let spares = random.below(OPTIONAL) == 0 && self.calm.is_none();
         // First a client, so that one with much to choose from is not heard more often.
-        let clients: BTreeSet<u8> = offered.iter().map(|request| request.client).collect();
-        let client = random.pick(&Vec::from_iter(clients))?;
+        let client = draw_client(
+            offered.iter().map(|request| request.client).collect(),
+            random,
+        )?;
         let mut requests = Vec::from_iter(offered.iter().filter(|one| one.client == client));
         while !requests.is_empty() {
             let drawn = random.below(requests.len() as u64) as usize;
@@ -411,6 +412,13 @@ impl<P: Protocol> SimulatedModel<P> {
         }
         None
     }
+}
+
+/// Draws one of the distinct `clients`.
+fn draw_client(mut clients: Vec<u8>, random: &mut Random) -> Option<u8> {
+    clients.sort_unstable();
+    clients.dedup();
+    random.pick(&clients)
 }
 
 impl<P: Protocol> Subject for SimulatedModel<P> {

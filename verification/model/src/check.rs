@@ -165,6 +165,20 @@ pub fn check_covered<P: Protocol>(
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
+    // The condition is a constant, so only one of the two forms is compiled.
+    if cfg!(unoptimised) {
+        check_any(AnyProtocol::shared(Arc::new(protocol)), options, tuning)
+    } else {
+        check_typed(protocol, options, tuning)
+    }
+}
+
+/// [`check_covered`] with a breadth-first search that is compiled for `P`.
+pub(crate) fn check_typed<P: Protocol>(
+    protocol: P,
+    options: Options,
+    tuning: &Tuning,
+) -> Result<Covered<Report>, CheckError> {
     let protocol = Arc::new(protocol);
     if tuning.actors.is_some() || options.search == Search::Dfs || protocol.damaged_records() > 0 {
         return check_any(AnyProtocol::shared(protocol), options, tuning);

@@ -1,7 +1,8 @@
 //! Configurations of any protocol in one list.
 //!
 //! There is a trait for each engine, because a protocol that implements one directly has that search compiled for its
-//! own types. [`boxed`] and [`liveness_checks`] use searches that are compiled once for all protocols.
+//! own types in an optimised build. [`boxed`] and [`liveness_checks`] use searches that are compiled once for all
+//! protocols.
 
 use crate::any::{AnyConfiguration, AnyProtocol};
 use crate::protocol::Bound;

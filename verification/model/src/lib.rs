@@ -100,6 +100,7 @@ mod report;
 mod scenario;
 mod scope;
 mod shorten;
+mod sorting;
 mod state;
 mod step;
 mod svg;
@@ -107,6 +108,7 @@ mod symmetry;
 mod system;
 mod trace;
 mod tuning;
+mod typed;
 mod watchdog;
 mod xml;
 
@@ -156,6 +158,8 @@ pub use symmetry::{NO_SYMMETRY, Renaming, Symmetry};
 pub use system::System;
 pub use trace::{ApplicationStep, Cycle, Effect, Trace, TraceStep, Underway, What};
 pub use tuning::Tuning;
+#[doc(hidden)]
+pub use typed::Typed;
 #[doc(hidden)]
 pub use watchdog::{Abandoned, Activities, Activity, Watchdog};
 pub use xml::escape;

@@ -4,6 +4,7 @@
 //! whose delivery changes nothing stays in flight. On an ordered link either message would block those behind it, so
 //! there a loss is a step, and every delivery removes its message.
 
+use crate::sorting::sort_few;
 use crate::{Cached, Envelope, Protocol, State};
 use quorate_machine::Machine;
 use std::borrow::Borrow;
@@ -38,8 +39,8 @@ impl<P: Protocol> State<P> {
 /// Brings messages into the order of a state's network. Those of an ordered link keep their order.
 pub(crate) fn sort<M: Machine>(network: &mut [impl Borrow<Sent<M>>], is_ordered: bool) {
     match is_ordered {
-        true => network.sort_by_key(|sent| (sent.borrow().from, sent.borrow().to)),
-        false => network.sort_by_key(|sent| sent.borrow().order()),
+        true => sort_few(network, |sent| (sent.borrow().from, sent.borrow().to)),
+        false => sort_few(network, |sent| sent.borrow().order()),
     }
 }
 

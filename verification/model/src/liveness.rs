@@ -64,7 +64,7 @@ mod report;
 mod watch;
 
 pub use check::{LivenessError, check_liveness, check_liveness_covered};
-pub(crate) use check::{decide_any, undecided};
+pub(crate) use check::{decide_any, decide_typed, undecided};
 pub use class::{Class, Pattern};
 pub use followed::Followed;
 pub(crate) use judge::arguments;

@@ -6,6 +6,7 @@ use crate::damage::DAMAGED_RECORDS;
 use crate::pool::Parts;
 use crate::recent::Played;
 use crate::scenario::LOST_DISKS;
+use crate::sorting::sort_few;
 use crate::step::Observer;
 use crate::{Bounds, Cached, Envelope, Property, Protocol, Request, State, Up};
 use quorate_machine::{Machine, NodeId, Value};
@@ -322,7 +323,7 @@ impl<'a, M: Machine, P: Protocol<Machine = M>> TurnLog<'a, P> {
 
     /// Puts the events of the latest step or sync into the order that [`Observed`] promises.
     fn order(&mut self) {
-        self.events[self.ordered..].sort_by_key(|event| match event {
+        sort_few(&mut self.events[self.ordered..], |event| match event {
             Logged::Stepped(_) => 0,
             Logged::Sent(..) => 1,
             Logged::Output(_) => 2,

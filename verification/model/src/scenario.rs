@@ -125,8 +125,8 @@ enum Named<M: Machine> {
     /// With the premise first.
     Whenever(&'static str, Condition<M>, Condition<M>),
     Sometimes(&'static str, Condition<M>),
-    NoDeadlock(Condition<M>),
-    NoDeadlockWithoutLosses(Condition<M>),
+    /// With the property's constructor, so that a scenario without it does not compile the steps that it takes.
+    NoDeadlock(Condition<M>, fn(Condition<M>) -> Property<Scenario<M>>),
 }
 
 /// The client requests and node outputs of a [`Scenario`], in the order in which they happened.
@@ -471,7 +471,9 @@ impl<M: Machine> Scenario<M> {
         self,
         is_final: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.property(Named::NoDeadlock(Arc::new(is_final)))
+        self.property(Named::NoDeadlock(Arc::new(is_final), |is_final| {
+            Property::no_deadlock(move |state, _| is_final(state))
+        }))
     }
 
     /// [`Scenario::no_deadlock`] if every message arrives; see [`Property::no_deadlock_without_losses`].
@@ -479,7 +481,9 @@ impl<M: Machine> Scenario<M> {
         self,
         is_final: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.property(Named::NoDeadlockWithoutLosses(Arc::new(is_final)))
+        self.property(Named::NoDeadlock(Arc::new(is_final), |is_final| {
+            Property::no_deadlock_without_losses(move |state, _| is_final(state))
+        }))
     }
 
     /// `check` must be `Ok` for every step of a node. It gets the node's configuration and its machine before and after the
@@ -767,14 +771,7 @@ impl<M: Machine> Protocol for Scenario<M> {
                 let condition = Arc::clone(condition);
                 Property::sometimes(name, move |state, _| condition(state))
             }
-            Named::NoDeadlock(is_final) => {
-                let is_final = Arc::clone(is_final);
-                Property::no_deadlock(move |state, _| is_final(state))
-            }
-            Named::NoDeadlockWithoutLosses(is_final) => {
-                let is_final = Arc::clone(is_final);
-                Property::no_deadlock_without_losses(move |state, _| is_final(state))
-            }
+            Named::NoDeadlock(is_final, make) => make(Arc::clone(is_final)),
         });
         properties.collect()
     }

@@ -49,19 +49,22 @@ impl<M: Machine> Feed<M> {
         for (outstanding, _) in &mut self.waiting {
             *outstanding = outstanding.saturating_sub(records.len() as u64);
         }
-        let due = self
-            .waiting
-            .partition_point(|(outstanding, _)| *outstanding == 0);
-        let mut due = Vec::from_iter(self.waiting.drain(..due).map(|(_, promise)| promise));
-        due.sort_by_key(|promise| match promise {
-            Promise::Send { to, .. } if *to == self.node => 2,
-            Promise::Send { .. } => 0,
-            Promise::Output(_) => 1,
-        });
-        for promise in &due {
-            notify(&self.disk, observed(promise));
+        // Messages to other nodes come first, then outputs, and then the node's messages to itself.
+        let mut due = [Vec::new(), Vec::new(), Vec::new()];
+        while let Some((_, promise)) = self.waiting.pop_front_if(|(records, _)| *records == 0) {
+            let rank = match promise {
+                Promise::Send { to, .. } if to == self.node => 2,
+                Promise::Send { .. } => 0,
+                Promise::Output(_) => 1,
+            };
+            due[rank].push(promise);
         }
-        self.reported.extend(due);
+        for promises in due {
+            for promise in promises {
+                notify(&self.disk, observed(&promise));
+                self.reported.push_back(promise);
+            }
+        }
     }
 
     /// A message or an output leaves the node, or the node handles a message to itself.

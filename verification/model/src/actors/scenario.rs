@@ -53,8 +53,7 @@ pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelH
     bounds: Bounds,
     liveness: Liveness<Self>,
     omitted: Vec<&'static str>,
-    /// The final states of each deadlock property.
-    final_states: Vec<Condition<A, C, H>>,
+    deadlocks: Vec<Deadlock<A, C, H, Self>>,
     /// Whether `bounds` are the user's.
     is_bounded: bool,
     repeats_crashes: bool,
@@ -64,6 +63,9 @@ pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelH
 
 type Condition<A, C, H> =
     Arc<dyn Fn(&ActorModel<A, C, H>, &ActorModelState<A, H>) -> bool + Send + Sync>;
+
+/// The final states of a deadlock property, and its constructor. A scenario without one does not compile the steps that it takes.
+type Deadlock<A, C, H, P> = (Condition<A, C, H>, fn(Condition<A, C, H>) -> Property<P>);
 
 /// The reason why an `ActorModel` cannot be converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -140,7 +142,7 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
             configs,
             bounds,
             omitted: Vec::new(),
-            final_states: Vec::new(),
+            deadlocks: Vec::new(),
             is_bounded: false,
             repeats_crashes: true,
             has_sent_to_itself: AtomicBool::new(false),
@@ -186,7 +188,10 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
         mut self,
         is_final: impl Fn(&ActorModel<A, C, H>, &ActorModelState<A, H>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.final_states.push(Arc::new(is_final));
+        self.deadlocks.push((Arc::new(is_final), |is_final| {
+            let is_final = Self::lift(move |model, state| is_final(model, state));
+            Property::deadlock(crate::NO_DEADLOCK, Self::is_lossy, is_final)
+        }));
         self
     }
 
@@ -470,10 +475,8 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
                 Expectation::Eventually => None,
             }
         });
-        let deadlocks = self.final_states.iter().cloned().map(|is_final| {
-            let is_final = Self::lift(move |model, state| is_final(model, state));
-            Property::deadlock(crate::NO_DEADLOCK, Self::is_lossy, is_final)
-        });
+        let deadlocks = self.deadlocks.iter();
+        let deadlocks = deadlocks.map(|(is_final, make)| make(Arc::clone(is_final)));
         properties.chain(deadlocks).collect()
     }
 

@@ -1,10 +1,12 @@
 //! A machine of any type.
 
 use super::AnyValue;
-use super::damage::{self, Change, Stopped};
+use super::damage::{self, Stopped};
 use super::value::WithFunction;
 use crate::Protocol;
-use quorate_machine::{Effects, Event, Machine, NodeId, Value};
+use quorate_machine::{
+    Checkpoint, Effects, Event, Machine, NodeId, Outline, Remains, Repair, Value,
+};
 use std::cell::RefCell;
 use std::collections::{HashSet, VecDeque};
 use std::fmt::{self, Debug};
@@ -19,7 +21,14 @@ const RECENT_TIMERS: usize = 8;
 pub(crate) struct AnyMachine(pub(super) AnyValue);
 
 pub(crate) type AnyMessage = WithFunction<fn(NodeId, &AnyValue, &AnyDurable) -> bool>;
-pub(crate) type AnyRecord = WithFunction<fn(&mut AnyDurable, &AnyValue)>;
+pub(crate) type AnyRecord = WithFunction<RecordFunctions>;
+
+/// [`Machine::apply`] and [`Machine::checkpoint`] for the value of a record.
+#[derive(Clone)]
+pub(crate) struct RecordFunctions {
+    pub(super) apply: fn(&mut AnyDurable, &AnyValue),
+    pub(super) checkpoint: fn(&AnyValue) -> Option<Checkpoint>,
+}
 
 /// A durable state; `None` for the one that `Default` makes, which has no type.
 #[derive(Clone, Default)]
@@ -35,9 +44,14 @@ pub(crate) struct AnyDurable {
 pub(crate) struct AnyTimer(&'static AnyValue);
 
 /// The configuration of a node, with the functions of its machine.
-pub(crate) struct AnyConfig(Box<dyn Rules>);
+pub(crate) struct AnyConfig {
+    pub(super) rules: Box<dyn Rules>,
+    /// Whether the node's records can be [damaged](super::damage).
+    keeps_log: bool,
+}
 
-trait Rules: Send + Sync {
+/// The functions of [`Machine`], for a node that is not stopped.
+pub(super) trait Rules: Send + Sync {
     fn start(&self, durable: &AnyDurable, fx: &mut Effects<AnyMachine>) -> AnyMachine;
     fn step(
         &self,
@@ -46,6 +60,15 @@ trait Rules: Send + Sync {
         fx: &mut Effects<AnyMachine>,
     );
     fn restore(&self, durable: &AnyDurable, peer: &AnyDurable) -> Option<Vec<AnyRecord>>;
+    /// The fold of `records`.
+    fn applied(&self, records: &[AnyRecord]) -> AnyDurable;
+    fn outline(&self, machine: &AnyMachine) -> Option<Outline>;
+    fn compact(&self, machine: &AnyMachine, last: Option<&AnyRecord>) -> Vec<AnyRecord>;
+    fn repair(
+        &self,
+        own: Remains<'_, AnyRecord>,
+        peers: Vec<Remains<'_, AnyRecord>>,
+    ) -> Repair<AnyRecord>;
 }
 
 impl Machine for AnyMachine {
@@ -58,15 +81,25 @@ impl Machine for AnyMachine {
     type Output = AnyValue;
 
     fn apply(durable: &mut AnyDurable, record: &AnyRecord) {
-        (record.function)(durable, &record.value);
+        (record.function.apply)(durable, &record.value);
+    }
+
+    fn checkpoint(record: &AnyRecord) -> Option<Checkpoint> {
+        (record.function.checkpoint)(&record.value)
     }
 
     fn start(config: &AnyConfig, durable: &AnyDurable, fx: &mut Effects<Self>) -> Self {
-        config.0.start(durable, fx)
+        match config.keeps_log {
+            true => damage::start(&*config.rules, durable, fx),
+            false => config.rules.start(durable, fx),
+        }
     }
 
     fn step(&mut self, config: &AnyConfig, event: Event<Self>, fx: &mut Effects<Self>) {
-        config.0.step(self, event, fx);
+        match config.keeps_log {
+            true => damage::step(&*config.rules, self, event, fx),
+            false => config.rules.step(self, event, fx),
+        }
     }
 
     fn backed(to: NodeId, message: &AnyMessage, sender: &AnyDurable) -> bool {
@@ -78,7 +111,7 @@ impl Machine for AnyMachine {
         durable: &AnyDurable,
         peer: &AnyDurable,
     ) -> Option<Vec<AnyRecord>> {
-        config.0.restore(durable, peer)
+        config.rules.restore(durable, peer)
     }
 }
 
@@ -91,64 +124,41 @@ impl AnyMachine {
 
 impl AnyConfig {
     pub(super) fn new<P: Protocol>(protocol: Arc<P>, node: NodeId, keeps_log: bool) -> Self {
-        AnyConfig(Box::new(NodeOf {
-            protocol,
-            node,
-            keeps_log,
-        }))
+        let rules = Box::new(NodeOf { protocol, node });
+        AnyConfig { rules, keeps_log }
     }
 }
 
 struct NodeOf<P> {
     protocol: Arc<P>,
     node: NodeId,
-    keeps_log: bool,
 }
 
 impl<M: Machine, P: Protocol<Machine = M>> NodeOf<P> {
     fn config(&self) -> &M::Config {
         self.protocol.config(self.node)
     }
+}
 
-    /// Takes over the effects of a start or step of `machine`.
-    fn finish(&self, machine: M, own: &mut Effects<M>, fx: &mut Effects<AnyMachine>) -> AnyMachine {
-        let records = if self.keeps_log { own.records() } else { &[] };
-        let end = damage::end_of_step(records, &machine);
-        fx.enclose(own, record::<M>, message::<M>, AnyTimer::new, AnyValue::new);
-        if let Some(end) = end {
-            fx.persist(end);
-        }
-        AnyMachine(AnyValue::new(machine))
-    }
-
-    /// Damages or repairs the node's log.
-    fn change(&self, command: &AnyValue, fx: &mut Effects<AnyMachine>) -> AnyMachine {
-        let mut own = Effects::new();
-        let (record, started) = damage::carry_out::<M>(self.config(), command, &mut own);
-        fx.persist(record);
-        match started {
-            Some(machine) => self.finish(machine, &mut own, fx),
-            None => AnyMachine(AnyValue::new(Stopped)),
-        }
-    }
+/// Takes over the effects of a start or step of `machine`.
+fn finish<M: Machine>(
+    machine: M,
+    own: &mut Effects<M>,
+    fx: &mut Effects<AnyMachine>,
+) -> AnyMachine {
+    fx.enclose(own, record::<M>, message::<M>, AnyTimer::new, AnyValue::new);
+    AnyMachine(AnyValue::new(machine))
 }
 
 impl<M: Machine, P: Protocol<Machine = M>> Rules for NodeOf<P> {
     fn start(&self, durable: &AnyDurable, fx: &mut Effects<AnyMachine>) -> AnyMachine {
-        if damage::is_damaged::<M>(durable) {
-            return AnyMachine(AnyValue::new(Stopped));
-        }
         let mut own = Effects::new();
         let machine = durable.read(|durable| M::start(self.config(), durable, &mut own));
-        self.finish(machine, &mut own, fx)
+        finish(machine, &mut own, fx)
     }
 
     fn step(&self, any: &mut AnyMachine, event: Event<AnyMachine>, fx: &mut Effects<AnyMachine>) {
         let event = match event {
-            Event::Command(command) if command.try_get::<Change<M::Record>>().is_some() => {
-                return *any = self.change(&command, fx);
-            }
-            _ if any.is_stopped() => return,
             Event::Command(command) => Event::Command(command.cloned()),
             Event::Receive { from, message } => Event::Receive {
                 from,
@@ -158,14 +168,52 @@ impl<M: Machine, P: Protocol<Machine = M>> Rules for NodeOf<P> {
         };
         let (mut machine, mut own) = (any.0.cloned::<M>(), Effects::new());
         machine.step(self.config(), event, &mut own);
-        *any = self.finish(machine, &mut own, fx);
+        *any = finish(machine, &mut own, fx);
     }
 
     fn restore(&self, durable: &AnyDurable, peer: &AnyDurable) -> Option<Vec<AnyRecord>> {
         let config = self.config();
         let records = durable.read(|own| peer.read(|peer| M::restore(config, own, peer)))?;
-        Some(records.into_iter().map(record::<M>).collect())
+        Some(erased::<M>(records))
     }
+
+    fn applied(&self, records: &[AnyRecord]) -> AnyDurable {
+        let mut durable = M::Durable::default();
+        for record in records {
+            M::apply(&mut durable, record.value.get());
+        }
+        AnyDurable::new(durable)
+    }
+
+    fn outline(&self, machine: &AnyMachine) -> Option<Outline> {
+        machine.0.get::<M>().outline()
+    }
+
+    fn compact(&self, machine: &AnyMachine, last: Option<&AnyRecord>) -> Vec<AnyRecord> {
+        let last = last.map(|last| last.value.get());
+        erased::<M>(machine.0.get::<M>().compact(self.config(), last))
+    }
+
+    fn repair(
+        &self,
+        own: Remains<'_, AnyRecord>,
+        peers: Vec<Remains<'_, AnyRecord>>,
+    ) -> Repair<AnyRecord> {
+        let typed: fn(AnyRecord) -> M::Record = |record| record.value.cloned();
+        let mut logs = Vec::new();
+        for peer in peers {
+            logs.push(peer.convert(typed));
+        }
+        M::repair(self.config(), own.convert(typed), logs).convert(erased::<M>)
+    }
+}
+
+fn erased<M: Machine>(records: Vec<M::Record>) -> Vec<AnyRecord> {
+    let mut erased = Vec::with_capacity(records.len());
+    for one in records {
+        erased.push(record::<M>(one));
+    }
+    erased
 }
 
 fn message<M: Machine>(message: M::Message) -> AnyMessage {
@@ -176,9 +224,8 @@ fn message<M: Machine>(message: M::Message) -> AnyMessage {
 }
 
 fn record<M: Machine>(record: M::Record) -> AnyRecord {
-    WithFunction {
-        value: AnyValue::new(record),
-        function: |any, record| {
+    let function = RecordFunctions {
+        apply: |any, record| {
             let mut durable = any.read(M::Durable::clone);
             M::apply(&mut durable, record.get());
             let log = any.log.take();
@@ -187,7 +234,10 @@ fn record<M: Machine>(record: M::Record) -> AnyRecord {
                 ..AnyDurable::new(durable)
             };
         },
-    }
+        checkpoint: |record| M::checkpoint(record.get()),
+    };
+    let value = AnyValue::new(record);
+    WithFunction { value, function }
 }
 
 impl AnyDurable {

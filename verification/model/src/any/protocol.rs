@@ -1,6 +1,6 @@
 //! A protocol of any type.
 
-use super::damage::{self, Change};
+use super::damage::{Change, Damage};
 use super::machine::{AnyConfig, AnyDurable, AnyMessage};
 use super::state::{envelope, node, observed, request, up};
 use super::{AnyMachine, AnyTimer, AnyValue, typed};
@@ -31,11 +31,26 @@ impl AnyProtocol {
     }
 
     fn new<P: Protocol>(protocol: Arc<P>, is_damaged: bool) -> Arc<Self> {
-        let nodes = protocol.nodes().iter();
-        let configs = nodes.map(|node| AnyConfig::new(Arc::clone(&protocol), *node, is_damaged));
+        let configs = || {
+            let mut configs = Vec::new();
+            for node in protocol.nodes() {
+                configs.push(AnyConfig::new(Arc::clone(&protocol), *node, is_damaged));
+            }
+            configs
+        };
+        let mut damage = None;
+        if is_damaged {
+            damage = Some(Arc::new(Damage {
+                nodes: protocol.nodes().to_vec(),
+                configs: configs(),
+                damaged_records: protocol.damaged_records(),
+                lost_disks: protocol.lost_disks(),
+                repairs: protocol.repairs(),
+            }));
+        }
         Arc::new(AnyProtocol {
-            configs: configs.collect(),
-            typed: Box::new((protocol, is_damaged)),
+            configs: configs(),
+            typed: Box::new((protocol, damage)),
         })
     }
 }
@@ -43,15 +58,15 @@ impl AnyProtocol {
 /// Writes each method of [`Protocol`] three times: in an object-safe trait, in its implementation for a typed protocol
 /// with the given body, and in [`AnyProtocol`], which calls that.
 macro_rules! forwarded {
-    ($protocol:ident, $is_damaged:ident; $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {
+    ($protocol:ident, $damage:ident; $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {
         trait Typed: Send + Sync {
             $(fn $name(&self, $($argument: $type),*) -> $result;)*
         }
 
-        impl<M: Machine, P: Protocol<Machine = M>> Typed for (Arc<P>, bool) {
+        impl<M: Machine, P: Protocol<Machine = M>> Typed for (Arc<P>, Option<Arc<Damage>>) {
             $(fn $name(&self, $($argument: $type),*) -> $result {
                 #[allow(unused_variables, reason = "most methods are the same with damage")]
-                let ($protocol, $is_damaged) = (&self.0, self.1);
+                let ($protocol, $damage) = (&self.0, &self.1);
                 $body
             })*
         }
@@ -73,23 +88,23 @@ macro_rules! forwarded {
 }
 
 forwarded! {
-    p, is_damaged;
+    p, damage;
     fn name() -> &str { P::name(p) }
     fn nodes() -> &[NodeId] { P::nodes(p) }
     fn bounds() -> &Bounds { P::bounds(p) }
-    fn lost_disks() -> u8 { if is_damaged { 0 } else { P::lost_disks(p) } }
+    fn lost_disks() -> u8 { if damage.is_some() { 0 } else { P::lost_disks(p) } }
     fn damaged_records() -> u8 { P::damaged_records(p) }
     fn disk_fault(made: &Request<AnyMachine>) -> Option<DiskFault> {
-        made.command.try_get().map(Change::<M::Record>::fault)
+        made.command.try_get().map(Change::fault)
     }
     fn disk_lost(state: &Any, node: NodeId) -> Option<AnyValue> {
         P::disk_lost(p, &typed(state), node).map(AnyValue::new)
     }
     fn disk(node: NodeId) -> AnyDurable {
-        let disk = P::disk(p, node);
-        let log = is_damaged.then(|| damage::initial_log::<M>(node, P::config(p, node), &disk));
-        let mut durable = AnyDurable::new(disk);
-        durable.log = log;
+        let mut durable = AnyDurable::new(P::disk(p, node));
+        if let Some(damage) = damage {
+            durable.log = Some(damage.initial_log(node, &durable));
+        }
         durable
     }
     fn is_up(node: NodeId) -> bool { P::is_up(p, node) }
@@ -120,17 +135,12 @@ forwarded! {
         for Request { client, node, command } in own {
             out.push(Request { client, node, command: AnyValue::new(command) });
         }
-        if is_damaged {
-            let nodes = P::nodes(p).iter().zip(state.nodes());
-            let stopped = nodes.filter(|(_, node)| node.machine().is_some_and(AnyMachine::is_stopped));
-            for (id, _) in stopped {
-                out.retain(|request| request.node != *id);
-            }
-            damage::requests(&**p, state, out);
+        if let Some(damage) = damage {
+            damage.requests(state, out);
         }
     }
     fn requested(clients: &mut AnyValue, made: &Request<AnyMachine>) -> () {
-        if made.command.try_get::<Change<M::Record>>().is_some() {
+        if made.command.try_get::<Change>().is_some() {
             return;
         }
         let mut own = clients.cloned();
@@ -166,12 +176,12 @@ forwarded! {
     fn within(state: &Any) -> bool { P::within(p, &typed(state)) }
     fn omitted() -> Vec<&'static str> { P::omitted(p) }
     fn symmetry() -> Symmetry<AnyMachine> {
-        if is_damaged { Symmetry::default() } else { P::symmetry(p).erased() }
+        if damage.is_some() { Symmetry::default() } else { P::symmetry(p).erased() }
     }
     fn properties() -> Vec<Property<AnyProtocol>> {
         let mut all = Vec::from_iter(P::properties(p).into_iter().map(|one| one.erased(p)));
-        if is_damaged {
-            all.extend(damage::properties(p));
+        if let Some(damage) = damage {
+            all.extend(damage.properties());
         }
         all
     }
@@ -192,7 +202,7 @@ forwarded! {
     fn about() -> String { P::about(p) }
     fn notation() -> &'static [(&'static str, &'static str)] { P::notation(p) }
     fn label(made: &Request<AnyMachine>) -> String {
-        let change = made.command.try_get::<Change<M::Record>>();
+        let change = made.command.try_get::<Change>();
         change.map_or_else(|| P::label(p, &request(made)), |change| format!("{change:?}"))
     }
 }

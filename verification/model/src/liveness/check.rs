@@ -60,6 +60,20 @@ pub fn check_liveness_covered<P: Protocol>(
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<LivenessReport>, CheckError> {
+    // The condition is a constant, so only one of the two forms is compiled.
+    if cfg!(unoptimised) {
+        decide_any(AnyProtocol::undamaged(Arc::new(protocol)), options, tuning)
+    } else {
+        decide_typed(protocol, options, tuning)
+    }
+}
+
+/// [`check_liveness_covered`] with an engine that is compiled for `P`.
+pub(crate) fn decide_typed<P: Protocol>(
+    protocol: P,
+    options: Options,
+    tuning: &Tuning,
+) -> Result<Covered<LivenessReport>, CheckError> {
     let protocol = Arc::new(protocol);
     match tuning.actors {
         Some(_) => decide_any(AnyProtocol::undamaged(protocol), options, tuning),

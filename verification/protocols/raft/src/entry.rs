@@ -2,7 +2,7 @@
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
-use quorate_model::{Configuration, LivenessCheck};
+use quorate_model::{Configuration, LivenessCheck, Typed};
 use quorate_simulator::{Simulated, run};
 
 /// The entry through which engines and commands find the protocol.
@@ -13,11 +13,11 @@ pub static ENTRY: Entry = Entry {
     // Raft has the largest searches, so they are compiled for its types.
     configurations: |scope| {
         let models = crate::scope(scope).into_iter();
-        Vec::from_iter(models.map(|model| Box::new(model) as Box<dyn Configuration>))
+        Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn Configuration>))
     },
     liveness: |scope| {
         let models = liveness::scope(scope).into_iter();
-        Vec::from_iter(models.map(|model| Box::new(model) as Box<dyn LivenessCheck>))
+        Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn LivenessCheck>))
     },
     simulations: &[
         Simulated {
