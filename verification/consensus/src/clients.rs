@@ -31,12 +31,32 @@ struct Saving {
     next: u64,
 }
 
+/// The operations and their answers. This type is not generic, so the tester is compiled once for all protocols.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct History(LinearizabilityTester<u8, Digits>);
+
+impl History {
+    fn new() -> Self {
+        History(LinearizabilityTester::new(Digits::default()))
+    }
+
+    /// Adds an invocation, and returns whether the client had no other operation outstanding.
+    fn invoke(&mut self, client: u8, op: Op) -> bool {
+        self.0.on_invoke(client, op).is_ok()
+    }
+
+    /// Adds an answer, and returns whether the history is linearizable.
+    fn answer(&mut self, client: u8, answer: u64) -> bool {
+        self.0.on_return(client, answer).is_ok() && self.0.is_consistent()
+    }
+}
+
 /// All clients, and the history variables of a run. `E` is the type of log entries, and `O` the protocol's own part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clients<E, O> {
     clients: Vec<Client>,
     retries: u8,
-    history: LinearizabilityTester<u8, Digits>,
+    history: History,
     pub(crate) linearizable: bool,
     /// Whether a retried command was answered from its session.
     pub(crate) repeated: bool,
@@ -65,7 +85,7 @@ impl<E: Value, O> Clients<E, O> {
         Clients {
             clients: clients.collect(),
             retries: 0,
-            history: LinearizabilityTester::new(Digits::default()),
+            history: History::new(),
             linearizable: true,
             repeated: false,
             steady: true,
@@ -147,7 +167,7 @@ impl<E: Value, O> Clients<E, O> {
         state.invoked += 1;
         let op = limits.scripts[client][number];
         if op != Op::Open {
-            self.linearizable &= self.history.on_invoke(client as u8, op).is_ok();
+            self.linearizable &= self.history.invoke(client as u8, op);
         }
     }
 
@@ -227,8 +247,7 @@ impl<E: Value, O> Clients<E, O> {
         }
         state.answers.push(answer);
         if limits.scripts[client][number] != Op::Open {
-            let is_returned = self.history.on_return(client as u8, answer).is_ok();
-            self.linearizable &= is_returned && self.history.is_consistent();
+            self.linearizable &= self.history.answer(client as u8, answer);
         }
     }
 

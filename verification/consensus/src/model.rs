@@ -315,7 +315,9 @@ impl<P: Safety> Protocol for Model<P> {
         let mut all = properties::safety();
         all.extend(properties::reachable(&self.limits));
         self.own.properties(&mut all);
-        all.sort_by_key(|property| property.expectation() == Expectation::Sometimes);
+        let is_sometimes = |one: &mut Property<Self>| one.expectation() == Expectation::Sometimes;
+        let mut last = Vec::from_iter(all.extract_if(.., is_sometimes));
+        all.append(&mut last);
         all
     }
 

@@ -333,42 +333,8 @@ impl<'a, S: Subject> Walk<'a, S> {
     /// Everything that is known about a step that should not be.
     fn tell(&self, bad: Bad, waiting: &Waiting<S>) -> Disagreement {
         let from = self.reached[bad.number as usize].spec;
-        let before = self.pool.value(self.graph.value(from));
-        let after = bad.after.map(|value| self.pool.value(value));
-        let name = bad.name;
-        let (_, steps) = self.graph.steps_from(from);
-        let mut enabled: Vec<String> = steps
-            .iter()
-            .map(|step| self.action(step).to_owned())
-            .collect();
-        enabled.sort_unstable();
-        enabled.dedup();
-        let choice = |to: u32| {
-            let other = self.pool.value(self.graph.value(to));
-            Choice {
-                changes: differences(&before, &other),
-                from_rust: after
-                    .as_ref()
-                    .map_or_else(Vec::new, |a| differences(&other, a)),
-            }
-        };
-        let named = steps.iter().filter(|step| self.action(step) == name);
-        let mut choices: Vec<Choice> = named.map(|step| choice(step.to)).collect();
-        // What comes nearest to what Rust does is most likely what was meant.
-        choices.sort_by_key(|choice| choice.from_rust.len());
-        choices.truncate(CHOICES_MAX);
-        Disagreement {
-            path: self.path(bad.number, bad.choice, waiting),
-            name,
-            wrong: bad.wrong,
-            changes: after
-                .as_ref()
-                .map_or_else(Vec::new, |after| differences(&before, after)),
-            before: Some(before),
-            after,
-            choices,
-            enabled,
-        }
+        let path = self.path(bad.number, bad.choice, waiting);
+        disagreement(self.graph, self.pool, from, bad, path)
     }
 
     /// The steps to a state, played again, and one step more.
@@ -416,30 +382,7 @@ impl<'a, S: Subject> Walk<'a, S> {
 
     fn report(&self, disagreement: Option<Disagreement>) -> Report {
         let graph = self.graph;
-        let names = graph.actions().iter();
-        let mut counts: Vec<ActionCount> = names.map(|name| ActionCount::new(name)).collect();
-        for (step, seen) in graph.steps().iter().zip(&self.seen_steps) {
-            // A step that changes nothing is a stutter, which everybody may take and nobody needs to.
-            if step.from == step.to {
-                continue;
-            }
-            let count = &mut counts[usize::from(step.action)];
-            count.spec_steps += 1;
-            if !*seen {
-                let reached = self.seen_states[step.from as usize];
-                *(if reached {
-                    &mut count.not_taken
-                } else {
-                    &mut count.not_reached
-                }) += 1;
-            }
-        }
-        for count in &mut counts {
-            let taken = self.taken.get(count.name.as_str());
-            let taken = taken.copied().unwrap_or_default();
-            (count.rust_steps, count.rust_stutters) = (taken.steps, taken.stutters);
-        }
-        counts.sort_by(|one, other| one.name.cmp(&other.name));
+        let counts = action_counts(graph, &self.seen_states, &self.seen_steps, &self.taken);
         Report {
             spec_states: graph.states() as usize,
             spec_steps: counts.iter().map(|count| count.spec_steps).sum(),
@@ -453,4 +396,82 @@ impl<'a, S: Subject> Walk<'a, S> {
             seconds: 0.0,
         }
     }
+}
+
+/// The report of the step `bad`, which leaves the specification's state `from`.
+fn disagreement(
+    graph: &Graph,
+    pool: &Pool,
+    from: u32,
+    bad: Bad,
+    path: Vec<String>,
+) -> Disagreement {
+    let action = |step: &Step| graph.actions()[usize::from(step.action)].as_str();
+    let before = pool.value(graph.value(from));
+    let after = bad.after.map(|value| pool.value(value));
+    let name = bad.name;
+    let (_, steps) = graph.steps_from(from);
+    let mut enabled: Vec<String> = steps.iter().map(|step| action(step).to_owned()).collect();
+    enabled.sort_unstable();
+    enabled.dedup();
+    let choice = |to: u32| {
+        let other = pool.value(graph.value(to));
+        Choice {
+            changes: differences(&before, &other),
+            from_rust: after
+                .as_ref()
+                .map_or_else(Vec::new, |a| differences(&other, a)),
+        }
+    };
+    let named = steps.iter().filter(|step| action(step) == name);
+    let mut choices: Vec<Choice> = named.map(|step| choice(step.to)).collect();
+    // What comes nearest to what Rust does is most likely what was meant.
+    choices.sort_by_key(|choice| choice.from_rust.len());
+    choices.truncate(CHOICES_MAX);
+    Disagreement {
+        path,
+        name,
+        wrong: bad.wrong,
+        changes: after
+            .as_ref()
+            .map_or_else(Vec::new, |after| differences(&before, after)),
+        before: Some(before),
+        after,
+        choices,
+        enabled,
+    }
+}
+
+/// The steps of each action of the specification, ordered by name.
+fn action_counts(
+    graph: &Graph,
+    seen_states: &[bool],
+    seen_steps: &[bool],
+    taken: &HashMap<&'static str, Taken>,
+) -> Vec<ActionCount> {
+    let names = graph.actions().iter();
+    let mut counts: Vec<ActionCount> = names.map(|name| ActionCount::new(name)).collect();
+    for (step, seen) in graph.steps().iter().zip(seen_steps) {
+        // A step that changes nothing is a stutter, which everybody may take and nobody needs to.
+        if step.from == step.to {
+            continue;
+        }
+        let count = &mut counts[usize::from(step.action)];
+        count.spec_steps += 1;
+        if !*seen {
+            let reached = seen_states[step.from as usize];
+            *(if reached {
+                &mut count.not_taken
+            } else {
+                &mut count.not_reached
+            }) += 1;
+        }
+    }
+    for count in &mut counts {
+        let taken = taken.get(count.name.as_str());
+        let taken = taken.copied().unwrap_or_default();
+        (count.rust_steps, count.rust_stutters) = (taken.steps, taken.stutters);
+    }
+    counts.sort_by(|one, other| one.name.cmp(&other.name));
+    counts
 }

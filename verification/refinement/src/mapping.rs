@@ -282,11 +282,19 @@ pub fn grouped<M: Machine>(
     batches: impl IntoIterator<Item = usize>,
     thing: impl Fn(&Promise<M>) -> Option<Value>,
 ) -> Value {
-    let mut promises: BTreeMap<u64, BTreeSet<Value>> = BTreeMap::new();
+    let mut things = Vec::new();
     for (needs, promise) in gate.waiting_for_batches(batches) {
         if let Some(value) = thing(promise) {
-            promises.entry(needs).or_default().insert(value);
+            things.push((needs, value));
         }
+    }
+    by_batches(things)
+}
+
+fn by_batches(things: Vec<(u64, Value)>) -> Value {
+    let mut promises: BTreeMap<u64, BTreeSet<Value>> = BTreeMap::new();
+    for (needs, value) in things {
+        promises.entry(needs).or_default().insert(value);
     }
     Value::sequence(promises.into_iter().map(|(needs, messages)| {
         Value::record([

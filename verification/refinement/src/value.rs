@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::iter::from_fn;
 
 /// A value of TLA+ in canonical form: equal values of TLA+ are equal here.
 ///
@@ -52,7 +53,13 @@ impl Value {
 
     /// A set.
     pub fn set(elements: impl IntoIterator<Item = Value>) -> Self {
-        Value::Set(elements.into_iter().collect())
+        let mut elements = elements.into_iter();
+        Value::set_of(&mut || elements.next())
+    }
+
+    // The constructors have hundreds of callers, so their B-trees and sorts are in functions that are not generic.
+    fn set_of(next: &mut dyn FnMut() -> Option<Value>) -> Self {
+        Value::Set(from_fn(next).collect())
     }
 
     /// A sequence.
@@ -62,8 +69,15 @@ impl Value {
 
     /// A record; of two fields with one name, the later counts.
     pub fn record<N: Into<String>>(fields: impl IntoIterator<Item = (N, Value)>) -> Self {
-        let fields = fields.into_iter();
-        let fields: BTreeMap<_, _> = fields.map(|(name, value)| (name.into(), value)).collect();
+        let mut fields = fields.into_iter();
+        Value::record_of(&mut || {
+            let (name, value) = fields.next()?;
+            Some((name.into(), value))
+        })
+    }
+
+    fn record_of(next: &mut dyn FnMut() -> Option<(String, Value)>) -> Self {
+        let fields: BTreeMap<_, _> = from_fn(next).collect();
         if fields.is_empty() {
             Value::Sequence(Vec::new())
         } else {
@@ -73,7 +87,12 @@ impl Value {
 
     /// A function; of two values at one argument, the later counts.
     pub fn function(pairs: impl IntoIterator<Item = (Value, Value)>) -> Self {
-        let pairs: BTreeMap<Value, Value> = pairs.into_iter().collect();
+        let mut pairs = pairs.into_iter();
+        Value::function_of(&mut || pairs.next())
+    }
+
+    fn function_of(next: &mut dyn FnMut() -> Option<(Value, Value)>) -> Self {
+        let pairs: BTreeMap<Value, Value> = from_fn(next).collect();
         let mut indices = pairs.keys().zip(1..);
         if indices.all(|(argument, index)| *argument == Value::Int(index)) {
             return Value::Sequence(pairs.into_values().collect());

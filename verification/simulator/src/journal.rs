@@ -3,7 +3,6 @@
 use crate::Time;
 use quorate_machine::NodeId;
 use std::collections::VecDeque;
-use std::fmt::Display;
 use xxhash_rust::xxh3::Xxh3;
 
 /// How much of a run's log is kept.
@@ -85,7 +84,7 @@ pub enum Consequence {
     Output(String),
 }
 
-/// A log that is being written.
+/// A log that is being written. The generic methods are compiled for each caller, so they leave their work to others.
 pub(crate) struct Journal {
     keep: Keep,
     lines: VecDeque<String>,
@@ -107,6 +106,7 @@ impl Journal {
     }
 
     /// The number of lines or events that are wanted.
+    #[inline]
     fn most(&self) -> Option<usize> {
         match self.keep {
             Keep::Nothing => None,
@@ -117,7 +117,12 @@ impl Journal {
 
     /// Logs an event of a node. `cause` is called only if there is a log.
     pub(crate) fn event(&mut self, at: Time, node: NodeId, cause: impl FnOnce() -> Cause) {
-        let Some(most) = self.most() else { return };
+        if let Some(most) = self.most() {
+            self.add_event(most, at, node, cause());
+        }
+    }
+
+    fn add_event(&mut self, most: usize, at: Time, node: NodeId, cause: Cause) {
         if self.events.len() >= most.min(EVENTS_MAX) {
             self.events.pop_front();
         }
@@ -126,17 +131,23 @@ impl Journal {
             number: self.number,
             at,
             node,
-            cause: cause(),
+            cause,
             effects: Vec::new(),
         });
     }
 
     /// Logs an effect of the node's latest event.
     pub(crate) fn effect(&mut self, node: NodeId, effect: impl FnOnce() -> Consequence) {
-        let mut events = self.events.iter_mut().rev();
-        if let Some(event) = events.find(|event| event.node == node) {
-            event.effects.push(effect());
+        if self.most().is_some()
+            && let Some(effects) = self.latest_effects(node)
+        {
+            effects.push(effect());
         }
+    }
+
+    fn latest_effects(&mut self, node: NodeId) -> Option<&mut Vec<Consequence>> {
+        let mut events = self.events.iter_mut().rev();
+        Some(&mut events.find(|event| event.node == node)?.effects)
     }
 
     /// The number of a node's latest event; 0 if it is not in the log.
@@ -147,9 +158,14 @@ impl Journal {
     }
 
     /// Adds a line, which is not even made if nobody wants it.
-    pub(crate) fn note<L: Display>(&mut self, now: Time, line: impl FnOnce() -> L) {
-        let Some(most) = self.most() else { return };
-        let line = format!("{now:>14}  {}", line());
+    pub(crate) fn note(&mut self, now: Time, line: impl FnOnce() -> String) {
+        if let Some(most) = self.most() {
+            self.add_line(most, now, line());
+        }
+    }
+
+    fn add_line(&mut self, most: usize, now: Time, line: String) {
+        let line = format!("{now:>14}  {line}");
         self.digest.update(line.as_bytes());
         self.digest.update(b"\n");
         if self.lines.len() >= most {

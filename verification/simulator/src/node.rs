@@ -5,7 +5,7 @@ use crate::{Random, Time};
 use quorate_machine::{
     Environment, Event, Host, Machine, NodeId, Outline, Retransmissions, StepLog, Ticks, Timers,
 };
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// Events that a node may have before it; what comes beyond is lost.
 pub(crate) const INBOX_MAX: usize = 1024;
@@ -39,8 +39,19 @@ pub(crate) struct Node<M: Machine> {
 pub(crate) struct Returning {
     /// Whether all have been asked once.
     pub(crate) learns: bool,
-    /// Who has answered this time.
-    pub(crate) answered: BTreeSet<usize>,
+    /// The peers that have answered in this round.
+    pub(crate) answered: Vec<usize>,
+}
+
+impl Returning {
+    /// Notes the answer of `peer`, and returns whether it is its first in this round.
+    pub(crate) fn add(&mut self, peer: usize) -> bool {
+        let is_first = !self.answered.contains(&peer);
+        if is_first {
+            self.answered.push(peer);
+        }
+        is_first
+    }
 }
 
 /// The progress of a repair.
@@ -48,8 +59,11 @@ pub(crate) struct Repairing<M: Machine> {
     /// The round of asking all peers; `None` before the attempt with some of them.
     pub(crate) round: Option<Returning>,
     /// The logs that peers have sent in the second round.
-    pub(crate) answers: BTreeMap<usize, StepLog<M::Record>>,
+    pub(crate) answers: Vec<Answer<M>>,
 }
+
+/// The log that a node has sent for a repair, if any. A list of these has one for each node.
+pub(crate) type Answer<M> = Option<StepLog<<M as Machine>::Record>>;
 
 /// What a running node has in memory.
 pub(crate) struct Up<M: Machine> {

@@ -39,6 +39,10 @@ impl Counts {
         self.faults.values().sum()
     }
 
+    pub(crate) fn add_fault(&mut self, kind: Kind) {
+        *self.faults.entry(kind).or_default() += 1;
+    }
+
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Counts) {
         for (kind, count) in &other.faults {

@@ -1,12 +1,13 @@
 //! One run of a protocol.
 
-use crate::fault::{self, Injected};
+use crate::fault::{self, Fault, Injected, Kind};
 use crate::journal::{Journal, Keep};
 use crate::report::{Failure, RunReport};
 use crate::subject::{Subject, Violation};
 use crate::world::{Streams, World};
 use crate::{Random, Time};
 use std::any::Any;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The parameters of one run.
@@ -43,26 +44,27 @@ impl Plan {
     }
 
     /// The faults, as far as the plan has them.
-    fn faults(&self, subject: &impl Subject) -> Vec<Injected> {
+    fn faults(
+        &self,
+        nodes: usize,
+        script: Option<Vec<(Range<Time>, Fault)>>,
+        tolerates: &dyn Fn(Kind) -> bool,
+    ) -> Vec<Injected> {
         let mut random = Random::new(self.seed, 2);
-        let mut faults = match subject.scripted_faults() {
+        let mut faults = match script {
             Some(script) => fault::numbered(
                 script
                     .into_iter()
                     .map(|(at, fault)| (at.start, at.end, fault)),
             ),
-            None => fault::schedule(
-                &mut random,
-                subject.nodes().len(),
-                Time::seconds(self.seconds),
-            ),
+            None => fault::schedule(&mut random, nodes, Time::seconds(self.seconds)),
         };
         let end = self.end();
         faults.retain_mut(|injected| {
             injected.until = injected.until.min(end);
             let wanted = self.only.as_ref();
             let wanted = wanted.is_none_or(|only| only.contains(&injected.number));
-            wanted && injected.from < end && subject.tolerates(injected.fault.kind())
+            wanted && injected.from < end && tolerates(injected.fault.kind())
         });
         faults
     }
@@ -73,11 +75,16 @@ pub type Runner = dyn Fn(&Plan) -> RunReport + Sync;
 
 /// Runs the protocol that `make` draws from the seed.
 pub fn run<S: Subject>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunReport {
+    run_subject(plan, make(&mut Random::new(plan.seed, 1)))
+}
+
+fn run_subject<S: Subject>(plan: &Plan, subject: S) -> RunReport {
     let stream = |number| Random::new(plan.seed, number);
-    let subject = make(&mut stream(1));
     let ids = subject.nodes().to_vec();
     let nodes = ids.len();
-    let faults = plan.faults(&subject);
+    let faults = plan.faults(nodes, subject.scripted_faults(), &|kind| {
+        subject.tolerates(kind)
+    });
     let streams = Streams {
         network: stream(3),
         disks: stream(4),

@@ -8,6 +8,7 @@
 mod damage;
 mod network;
 
+use self::network::LinkTimes;
 use crate::fault::{Fault, Injected};
 use crate::journal::{Cause, Consequence, Journal};
 use crate::node::{Collected, Disk, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
@@ -16,7 +17,6 @@ use crate::report::Counts;
 use crate::subject::{Happened, Subject, View, Violation};
 use crate::{Random, Time};
 use quorate_machine::{Effects, Event, Host, Machine, Turn};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Steps of a run, at most: a machine that talks to itself for ever is stopped here.
 const STEPS_MAX: u64 = 20_000_000;
@@ -42,14 +42,14 @@ pub(crate) struct World<S: Subject> {
     faults: Vec<Injected>,
     /// The faults that are on, by their place in `faults`.
     active: Vec<usize>,
-    /// The failing syncs that have failed.
-    failed: BTreeSet<usize>,
+    /// For each fault, whether it is a failing sync that has failed.
+    failed: Vec<bool>,
     /// Messages that will come again.
     kept: Vec<Delivery<S::Machine>>,
     /// When each link with limited bandwidth has sent what is queued on it, by sender and receiver.
-    busy_until: BTreeMap<(usize, usize), Time>,
+    busy_until: LinkTimes,
     /// For each ordered link, the time at which its latest message arrives.
-    latest_arrivals: BTreeMap<(usize, usize), Time>,
+    latest_arrivals: LinkTimes,
     random: Streams,
     pub(crate) counts: Counts,
     pub(crate) repairs: damage::Repairs,
@@ -61,6 +61,12 @@ pub(crate) struct World<S: Subject> {
 }
 
 type Step = Result<(), Violation>;
+
+/// Outside of [`World`], the sort is compiled only once.
+fn sorted(mut nodes: Vec<usize>) -> Vec<usize> {
+    nodes.sort_unstable();
+    nodes
+}
 
 impl<S: Subject> World<S> {
     pub(crate) fn new(
@@ -86,12 +92,12 @@ impl<S: Subject> World<S> {
             queue: Queue::new(),
             now: Time(0),
             steps: 0,
+            failed: vec![false; faults.len()],
             faults,
             active: Vec::new(),
-            failed: BTreeSet::new(),
             kept: Vec::new(),
-            busy_until: BTreeMap::new(),
-            latest_arrivals: BTreeMap::new(),
+            busy_until: LinkTimes::new(),
+            latest_arrivals: LinkTimes::new(),
             random,
             counts: Counts::default(),
             repairs: damage::Repairs::default(),
@@ -261,7 +267,7 @@ impl<S: Subject> World<S> {
             return Ok(());
         };
         for from in (0..self.nodes.len()).filter(|from| *from != node) {
-            if self.is_idle(from) && returning.answered.insert(from) {
+            if self.is_idle(from) && returning.add(from) {
                 self.answer(node, from, returning.learns);
             }
         }
@@ -273,7 +279,7 @@ impl<S: Subject> World<S> {
             }
             returning = Returning {
                 learns: true,
-                answered: BTreeSet::new(),
+                answered: Vec::new(),
             };
         }
         self.nodes[node].returning = Some(returning);
@@ -589,7 +595,8 @@ impl<S: Subject> World<S> {
                     self.queue.push(until, What::Synced(node, life));
                     return Ok(());
                 }
-                Fault::SyncError(failing) if failing == node && self.failed.insert(at) => {
+                Fault::SyncError(failing) if failing == node && !self.failed[at] => {
+                    self.failed[at] = true;
                     // The process stops and does not try again: what the disk has, nobody knows.
                     self.nodes[node].down += 1;
                     let kept = self.random.disks.below(101);
@@ -653,7 +660,7 @@ impl<S: Subject> World<S> {
         let injected = &self.faults[fault];
         self.journal
             .note(self.now, || format!("--- begins {injected}"));
-        *self.counts.faults.entry(injected.fault.kind()).or_default() += 1;
+        self.counts.add_fault(injected.fault.kind());
         self.active.push(fault);
         match injected.fault {
             Fault::Crash(node, kept) => {
@@ -693,7 +700,7 @@ impl<S: Subject> World<S> {
             .note(self.now, || format!("--- ends #{}", injected.number));
         match injected.fault {
             Fault::Crash(node, _) | Fault::LostDisk(node) => self.rise(node)?,
-            Fault::SyncError(node) if self.failed.contains(&fault) => self.rise(node)?,
+            Fault::SyncError(node) if self.failed[fault] => self.rise(node)?,
             Fault::Pause(node) if self.nodes[node].paused == Some(fault) => {
                 self.nodes[node].paused = None;
                 self.schedule_turn(node);
@@ -723,8 +730,7 @@ impl<S: Subject> World<S> {
     /// Faults are over. A core of nodes is up from now on; the others stay down for ever.
     fn heal(&mut self) -> Step {
         self.calm = Some(self.now);
-        let mut core = self.subject.core(&mut self.random.core);
-        core.sort_unstable();
+        let core = sorted(self.subject.core(&mut self.random.core));
         let names: Vec<_> = core.iter().map(|node| self.nodes[*node].id).collect();
         self.journal
             .note(self.now, || format!("--- calm, with {names:?}"));

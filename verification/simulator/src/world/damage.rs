@@ -4,12 +4,11 @@
 //! Each peer answers at another time, and may be damaged or repaired in between.
 
 use super::{Step, World};
-use crate::node::{Repairing, Returning};
+use crate::node::{Answer, Repairing, Returning};
 use crate::queue::What;
 use crate::subject::{Happened, Subject, Violation};
 use crate::{Random, Time};
-use quorate_machine::{Machine, Remains, Repair, StepLog};
-use std::collections::BTreeMap;
+use quorate_machine::{Machine, NodeId, Remains, Repair, StepLog};
 use std::ops::Range;
 
 /// The property that a repair completes unless a peer is damaged too.
@@ -94,6 +93,7 @@ impl<S: Subject> World<S> {
         }
         let kept = self.random.disks.below(101);
         self.crash(node, kept)?;
+        let answers = self.no_answers();
         let state = &mut self.nodes[node];
         if let Some(log) = &mut state.disk.log {
             let (id, all) = (state.id, log.steps());
@@ -104,9 +104,9 @@ impl<S: Subject> World<S> {
             });
             log.damage(steps, outlined);
         }
-        state.repairing.get_or_insert_with(|| Repairing {
+        state.repairing.get_or_insert(Repairing {
             round: None,
-            answers: BTreeMap::new(),
+            answers,
         });
         if state.down == 0 {
             let delay = Time(self.random.disks.within(0..=500_000));
@@ -122,11 +122,13 @@ impl<S: Subject> World<S> {
         };
         let peers = (0..self.nodes.len()).filter(|peer| *peer != node);
         let mut idle = Vec::from_iter(peers.filter(|peer| self.is_idle(*peer)));
-        let log = |world: &Self, peer: usize| Some((peer, world.nodes[peer].disk.log.clone()?));
         if repairing.round.is_none() {
             self.random.disks.shuffle(&mut idle);
             idle.truncate(self.random.disks.below(self.nodes.len().max(2) as u64 - 1) as usize);
-            let some = BTreeMap::from_iter(idle.drain(..).filter_map(|peer| log(self, peer)));
+            let mut some = self.no_answers();
+            for peer in idle.drain(..) {
+                some[peer] = self.nodes[peer].disk.log.clone();
+            }
             if let Repair::Complete(records) = self.attempt(node, &some) {
                 return self.complete(node, &records, &some);
             }
@@ -134,8 +136,8 @@ impl<S: Subject> World<S> {
         }
         let round = repairing.round.get_or_insert_default();
         for peer in idle {
-            if round.answered.insert(peer) && round.learns {
-                repairing.answers.extend(log(self, peer));
+            if round.add(peer) && round.learns {
+                repairing.answers[peer] = self.nodes[peer].disk.log.clone();
             }
         }
         if round.answered.len() + 1 == self.nodes.len() {
@@ -152,14 +154,18 @@ impl<S: Subject> World<S> {
         Ok(())
     }
 
-    fn attempt(
-        &self,
-        node: usize,
-        answers: &BTreeMap<usize, StepLog<Record<S>>>,
-    ) -> Repair<Record<S>> {
+    fn no_answers(&self) -> Vec<Answer<S::Machine>> {
+        vec![None; self.nodes.len()]
+    }
+
+    fn attempt(&self, node: usize, answers: &[Answer<S::Machine>]) -> Repair<Record<S>> {
         let remains = |at: usize| {
             let (id, own) = (self.nodes[at].id, self.nodes[at].disk.log.as_ref());
-            let log = if at == node { own } else { answers.get(&at) };
+            let log = if at == node {
+                own
+            } else {
+                answers[at].as_ref()
+            };
             log.map_or_else(|| Remains::absent(id), |log| log.remains(id))
         };
         let peers = (0..self.nodes.len()).filter(|peer| *peer != node);
@@ -171,9 +177,10 @@ impl<S: Subject> World<S> {
     }
 
     /// Repairs `node` with the answers of all peers. After a loss the damage is undone, so that the run can continue.
-    fn decide(&mut self, node: usize, answers: &BTreeMap<usize, StepLog<Record<S>>>) -> Step {
+    fn decide(&mut self, node: usize, answers: &[Answer<S::Machine>]) -> Step {
         let id = self.nodes[node].id;
-        let are_peers_intact = !answers.is_empty() && !answers.values().any(StepLog::is_damaged);
+        let (peers, is_any_damaged) = self.answerers(answers);
+        let are_peers_intact = !peers.is_empty() && !is_any_damaged;
         let what = match self.attempt(node, answers) {
             Repair::Complete(records) => return self.complete(node, &records, answers),
             Repair::NeedsAll => {
@@ -203,20 +210,14 @@ impl<S: Subject> World<S> {
         &mut self,
         node: usize,
         records: &[Record<S>],
-        answers: &BTreeMap<usize, StepLog<Record<S>>>,
+        answers: &[Answer<S::Machine>],
     ) -> Step {
         self.repairs.complete += 1;
-        self.repairs.with_absent_peers += u64::from(answers.len() + 1 < self.nodes.len());
-        self.repairs.with_damaged_peers += u64::from(answers.values().any(StepLog::is_damaged));
-        let (id, peers) = (
-            self.nodes[node].id,
-            answers.keys().map(|peer| self.nodes[*peer].id),
-        );
+        let (id, (peers, is_any_damaged)) = (self.nodes[node].id, self.answerers(answers));
+        self.repairs.with_absent_peers += u64::from(peers.len() + 1 < self.nodes.len());
+        self.repairs.with_damaged_peers += u64::from(is_any_damaged);
         self.journal.note(self.now, || {
-            format!(
-                "{id} is repaired from {:?}: {records:?}",
-                Vec::from_iter(peers)
-            )
+            format!("{id} is repaired from {peers:?}: {records:?}")
         });
         let disk = &mut self.nodes[node].disk;
         disk.durable = Default::default();
@@ -226,6 +227,18 @@ impl<S: Subject> World<S> {
         // The outline follows with the node's next write.
         disk.log = Some(StepLog::repaired(records, None));
         self.resume(node)
+    }
+
+    /// The nodes that have answered, and whether one of their logs is damaged.
+    fn answerers(&self, answers: &[Answer<S::Machine>]) -> (Vec<NodeId>, bool) {
+        let (mut peers, mut is_any_damaged) = (Vec::new(), false);
+        for (peer, answer) in answers.iter().enumerate() {
+            if let Some(log) = answer {
+                peers.push(self.nodes[peer].id);
+                is_any_damaged |= log.is_damaged();
+            }
+        }
+        (peers, is_any_damaged)
     }
 
     fn resume(&mut self, node: usize) -> Step {

@@ -7,7 +7,21 @@ use crate::node::INBOX_MAX;
 use crate::queue::{Delivery, What};
 use crate::subject::Subject;
 use quorate_machine::{Machine, NodeId, Retransmissions};
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// A time for each link. This type is not generic, so its map is compiled only once.
+pub(super) struct LinkTimes(BTreeMap<(usize, usize), Time>);
+
+impl LinkTimes {
+    pub(super) fn new() -> Self {
+        LinkTimes(BTreeMap::new())
+    }
+
+    fn of(&mut self, from: usize, to: usize) -> &mut Time {
+        self.0.entry((from, to)).or_default()
+    }
+}
 
 impl<S: Subject> World<S> {
     pub(super) fn send(
@@ -61,7 +75,7 @@ impl<S: Subject> World<S> {
         }
         if self.subject.has_ordered_links() {
             // The queue keeps the order of events that have the same time.
-            let latest = self.latest_arrivals.entry((from, to)).or_default();
+            let latest = self.latest_arrivals.of(from, to);
             arrival = arrival.max(*latest);
             *latest = arrival;
         }
@@ -95,7 +109,7 @@ impl<S: Subject> World<S> {
             return None;
         }
         let takes = Time(Time::seconds(bytes as u64).0 / rate.get());
-        let busy_until = self.busy_until.entry((from, to)).or_default();
+        let busy_until = self.busy_until.of(from, to);
         *busy_until = self.now.max(*busy_until) + takes;
         Some(*busy_until)
     }
