@@ -4,11 +4,11 @@ use proc_macro::{Delimiter, Group, TokenStream, TokenTree};
 
 /// Replaces `#[test]` and `#[tokio::test]`. The test runs in the simulation, with one seed.
 ///
-/// An async test gets a runtime with two workers, or with the arguments of `#[tokio::test]` if any are given.
+/// An async test gets a runtime with two workers, or with `flavor = "current_thread"` one without workers.
 ///
 /// # Panics
 ///
-/// If the item is not a function.
+/// If the item is not a function, or the arguments are others.
 #[proc_macro_attribute]
 pub fn simulated(runtime: TokenStream, function: TokenStream) -> TokenStream {
     let tokens = Vec::from_iter(function);
@@ -17,13 +17,17 @@ pub fn simulated(runtime: TokenStream, function: TokenStream) -> TokenStream {
     let (attributes, function) = tokens.split_at(position("async").unwrap_or(keyword));
     let name = &tokens[keyword + 1];
 
-    let mut body = match position("async") {
-        Some(_) if runtime.is_empty() => parse("#[::tokio::main(worker_threads = 2)]"),
-        Some(_) => parse(&format!("#[::tokio::main({runtime})]")),
-        None => TokenStream::new(),
+    let has_workers = match &*runtime.to_string().replace(' ', "") {
+        "" => true,
+        r#"flavor="current_thread""# => false,
+        other => panic!("`#[simulated]` does not know the arguments `{other}`"),
     };
-    body.extend(function.iter().cloned());
-    body.extend(parse(&format!("quorate_lockstep::simulate(1, {name});")));
+    let call = match position("async") {
+        Some(_) => format!("simulate_async({has_workers}, || Box::pin({name}()))"),
+        None => format!("simulate(1, {name} as fn())"),
+    };
+    let mut body = TokenStream::from_iter(function.iter().cloned());
+    body.extend(parse(&format!("quorate_lockstep::{call};")));
 
     let mut test = parse("#[test]");
     test.extend(attributes.iter().cloned());

@@ -20,7 +20,7 @@ mod test;
 
 pub use host::{Host, is_simulated, seed, set_names};
 pub use simulation::{Report, Simulation};
-pub use test::simulate;
+pub use test::{simulate, simulate_async};
 
 /// Whether this system can run the simulation.
 pub const IS_SUPPORTED: bool = cfg!(all(

@@ -4,8 +4,10 @@ use crate::request::Request;
 use crate::{IS_SUPPORTED, Simulation, is_simulated};
 use std::cell::Cell;
 use std::io::Write;
+use std::pin::Pin;
 use std::process::{ExitCode, Termination};
 use std::{env, io, process, thread};
+use tokio::runtime::Builder;
 
 /// The first seed, and by default the only one.
 const SEED: &str = "QUORATE_SEED";
@@ -54,6 +56,21 @@ pub fn simulate<R: Termination>(seeds: u64, test: impl FnOnce() -> R) {
         Request::Finish.send();
         process::exit(if has_passed { 0 } else { 101 });
     }
+}
+
+/// [`simulate`] with one seed, for an async test on a runtime with two workers, or with none. It is not generic, so that
+/// tokio's schedulers are not compiled again for each test.
+#[doc(hidden)]
+#[track_caller]
+pub fn simulate_async(has_workers: bool, test: fn() -> Pin<Box<dyn Future<Output = ()>>>) {
+    simulate(1, || {
+        let mut builder = match has_workers {
+            true => Builder::new_multi_thread(),
+            false => Builder::new_current_thread(),
+        };
+        let runtime = builder.worker_threads(2).enable_all().build();
+        runtime.expect("a runtime can be started").block_on(test());
+    });
 }
 
 #[track_caller]
