@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -149,12 +150,17 @@ func requireRunning(t *testing.T, c *Cluster) {
 	}
 }
 
-func TestARollingUpgradeLosesNothingAndAllowsUsersOnlyAtItsEnd(t *testing.T) {
+func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *testing.T) {
 	released := os.Getenv("QUORATE_ETCD_RELEASED")
 	if released == "" {
-		t.Fatal("QUORATE_ETCD_RELEASED must be the path of release 0.4; the part `upgrade` of tests/etcd/run sets it")
+		t.Fatal("QUORATE_ETCD_RELEASED must be the path of an earlier release; the part `upgrade` of tests/etcd/run sets it")
 	}
-	requireText(t, Run(t, released, "--version"), "quorate-etcd Version: 0.4.")
+	version := Run(t, released, "--version")
+	requireText(t, version, "quorate-etcd Version: ")
+	if version == Run(t, Ours(), "--version") {
+		t.Fatal("QUORATE_ETCD_RELEASED is no earlier release")
+	}
+	knowsUsers := !strings.Contains(version, "quorate-etcd Version: 0.4.")
 	c := New(t, released, 3, nil).Start()
 	stop := func(m *Member) {
 		if status := m.Signal(syscall.SIGTERM); status != 0 {
@@ -163,6 +169,17 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnlyAtItsEnd(t *testing.T) {
 	}
 	load := startUpgradeLoad(t, c)
 	load.awaitProgress(c)
+
+	// The users that were added before the upgrade has ended. Each one's name is its password.
+	var users []string
+	addUserAt := func(m *Member) {
+		name := fmt.Sprint("user", len(users))
+		Run(t, c.Etcdctl([]*Member{m}, "user", "add", name+":"+name)...)
+		users = append(users, name)
+	}
+	if knowsUsers {
+		addUserAt(c.Leader())
+	}
 
 	for i, m := range c.Members {
 		stop(m)
@@ -176,12 +193,17 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnlyAtItsEnd(t *testing.T) {
 		// Each release leads the mixed cluster. The old leader is the next member to stop.
 		for _, leader := range []*Member{m, old[0]} {
 			makeLeader(t, c, leader)
-			for _, asked := range upgraded {
-				requireFailure(t, "needs release 0.5", c.Etcdctl([]*Member{asked}, "user", "add", "app:app")...)
+			if knowsUsers {
+				addUserAt(m)
+				addUserAt(old[0])
+			} else {
+				for _, asked := range upgraded {
+					requireFailure(t, "needs release 0.5", c.Etcdctl([]*Member{asked}, "user", "add", "app:app")...)
+				}
+				requireFailure(t, "Unimplemented", c.Etcdctl(old, "user", "add", "app:app")...)
 			}
-			requireFailure(t, "Unimplemented", c.Etcdctl(old, "user", "add", "app:app")...)
 			load.awaitProgress(c)
-			// A linearizable read makes each member apply any command that the refused requests have left in the log.
+			// A linearizable read makes each member apply any command that these requests have left in the log.
 			c.AwaitReady(c.Members...)
 			requireRunning(t, c)
 		}
@@ -200,11 +222,19 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnlyAtItsEnd(t *testing.T) {
 		requireFailure(t, "permission denied", etcdctl("--user=app:app", "get", "leased")...)
 		requireFailure(t, "authentication failed", etcdctl("--user=app:wrong", "get", "load/last")...)
 		requireFailure(t, "user name is empty", etcdctl("get", "load/last")...)
+		// These users have no role, so this error shows that the member has accepted their passwords.
+		for _, name := range users {
+			requireFailure(t, "permission denied", etcdctl("--user="+name+":"+name, "get", "load/last")...)
+		}
 	}
 	for _, m := range c.Members {
 		requireAuthentication(m)
 	}
 	requireSameHashes(t, c)
+	requireRunning(t, c)
+	if knowsUsers {
+		return
+	}
 
 	// Release 0.4 would ignore the users and serve all keys. Its refusal must leave the directory usable.
 	m := c.Members[0]

@@ -10,7 +10,7 @@ use std::{env, fs};
 /// A command that runs the released program in place of its first argument.
 pub const INSTEAD: [&str; 3] = ["sh", "-c", r#"exec "$QUORATE_RELEASED" "$@""#];
 
-/// The version that the released program prints, such as `0.4.0`. Release 0.3 prints `0.2.0`.
+/// The version that the released program prints, such as `0.5.0`. Release 0.3 prints `0.2.0`.
 ///
 /// # Panics
 ///
