@@ -1,5 +1,6 @@
 //! A state machine that is slow, panics or misstates its sizes, on each consensus protocol.
 
+mod encodings;
 mod queries;
 mod sizes;
 mod slow;
@@ -8,6 +9,7 @@ use super::GROUP;
 use quorate::driver::{DrivenMachine, event_logs, replay};
 use quorate::raft::Raft;
 use quorate::storage::OpenError;
+use quorate::task::SpawnBoxed;
 use quorate::{
     Bytes, BytesMut, Consensus, Index, Malformed, Node, NodeError, NodeId, NodeOptions, Reads,
     Replica, RoleName, SnapshotFormat, StateMachine, Term, Tuning, Wire,
@@ -47,6 +49,8 @@ enum Call {
     },
     /// Logs the thread that evaluates it in [`queries::EVALUATED`].
     Traced(u64),
+    /// Counts its encodings under this number, in [`encodings`].
+    Counted(u8),
 }
 
 const QUICK: Call = Call::Sleep { ms: 0 };
@@ -64,7 +68,7 @@ impl Call {
             Call::Sleep { ms } => sleep(Duration::from_millis(*ms)),
             Call::Panic => panic!("division by zero"),
             Call::Traced(id) => queries::trace(*id),
-            Call::Data(_) | Call::Opaque(_) | Call::SlowLoad { .. } => {}
+            Call::Data(_) | Call::Opaque(_) | Call::SlowLoad { .. } | Call::Counted(_) => {}
         }
     }
 }
@@ -78,6 +82,10 @@ impl Wire for Call {
             Call::Opaque(Opaque(data)) => (3, data),
             Call::SlowLoad { ms } => (4, &ms.to_le_bytes()),
             Call::Traced(id) => (5, &id.to_le_bytes()),
+            Call::Counted(number) => {
+                encodings::count(*number, out);
+                (6, &[*number])
+            }
         };
         out.extend_from_slice(&[kind]);
         out.extend_from_slice(content);
@@ -92,7 +100,8 @@ impl Wire for Call {
             2 => Call::Data(content),
             3 => Call::Opaque(Opaque(content)),
             4 => Call::SlowLoad { ms: number() },
-            _ => Call::Traced(number()),
+            5 => Call::Traced(number()),
+            _ => Call::Counted(content[0]),
         })
     }
 }
@@ -227,7 +236,7 @@ impl Cluster {
     async fn start_member(&mut self, options: NodeOptions, restores: bool) -> Replica<Count> {
         let (runtime, _running) = spawn_runtime(options.id, self.workers);
         let (start, tuning) = (self.protocol.start, self.tuning.clone());
-        let started = runtime.spawn(async move {
+        let started = runtime.spawn_boxed(async move {
             let node = match restores {
                 true => Node::restore(options).await.unwrap(),
                 false => open(options).await,
@@ -310,7 +319,7 @@ async fn apply_at_once(replicas: &[Replica<Count>], count: usize, call: &Call) {
     let mut callers = tokio::task::JoinSet::new();
     for replica in replicas.iter().cycle().take(count) {
         let (replica, call) = (replica.clone(), call.clone());
-        callers.spawn(async move { replica.apply(call).await.unwrap() });
+        callers.spawn_boxed(async move { replica.apply(call).await.unwrap() });
     }
     callers.join_all().await;
 }

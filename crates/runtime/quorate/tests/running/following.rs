@@ -1,8 +1,9 @@
 //! Replicas that follow the members of another replica on the same nodes.
 
+use crate::Sum;
 use quorate::{
-    ChangeError, GroupId, Index, MembersChange, Network, Node, NodeId, NodeOptions, Replica,
-    RoleName, StateMachine, Tuning,
+    ChangeError, GroupId, MembersChange, Network, Node, NodeId, NodeOptions, Replica, RoleName,
+    Tuning,
 };
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
@@ -12,22 +13,6 @@ use tokio::time::{sleep, timeout};
 
 /// The limit of each wait, in virtual time.
 const DEADLINE: Duration = Duration::from_secs(30);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Sum(u64);
-
-impl StateMachine for Sum {
-    type Command = u64;
-    type Query = ();
-    type Response = u64;
-    fn apply(&mut self, _: Index, amount: &u64) -> u64 {
-        self.0 += amount;
-        self.0
-    }
-    fn query(&self, (): &()) -> u64 {
-        self.0
-    }
-}
 
 /// On each node, the first replica decides the members and the others follow it.
 struct Cluster {
@@ -80,7 +65,7 @@ impl Cluster {
         let mut network = Network::new();
         network.joins = joins;
         let node = Node::open_in(options, network).await.unwrap();
-        let start = |group| Replica::start(&node, GroupId(group), Tuning::default(), Sum(0));
+        let start = |group| Replica::start(&node, GroupId(group), Tuning::default(), Sum::ZERO);
         let replicas: Vec<_> = (1..=groups).map(|group| start(group).unwrap()).collect();
         for follower in &replicas[1..] {
             follower.follow_members_of(&replicas[0]);

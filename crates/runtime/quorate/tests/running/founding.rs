@@ -1,8 +1,8 @@
 //! Which data directories belong to a cluster: three nodes on loopback.
 
+use crate::Sum;
 use quorate::{
-    FoundingError, GroupId, Index, MembershipStatus, Node, NodeId, NodeOptions, Outcome, Replica,
-    StateMachine, Tuning,
+    FoundingError, GroupId, MembershipStatus, Node, NodeId, NodeOptions, Outcome, Replica, Tuning,
 };
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
@@ -10,22 +10,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 use tokio::time::timeout;
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Sum(u64);
-
-impl StateMachine for Sum {
-    type Command = u64;
-    type Query = ();
-    type Response = u64;
-    fn apply(&mut self, _: Index, add: &u64) -> u64 {
-        self.0 += add;
-        self.0
-    }
-    fn query(&self, (): &()) -> u64 {
-        self.0
-    }
-}
 
 struct Member {
     node: Node,
@@ -56,7 +40,7 @@ impl Cluster {
             heartbeat_ticks: 5,
             ..Tuning::default()
         };
-        let sum = Replica::start(&node, GroupId(1), tuning, Sum(0)).unwrap();
+        let sum = Replica::start(&node, GroupId(1), tuning, Sum::ZERO).unwrap();
         node.found_without(without.iter().map(|id| NodeId(*id)));
         node.connect();
         self.members.insert(id, Member { node, sum });

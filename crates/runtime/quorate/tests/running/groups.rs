@@ -24,7 +24,7 @@ struct Service {
 }
 
 fn start(node: &Node, group: u64) -> Result<Replica<Sum>, StartError> {
-    Replica::start(node, GroupId(group), Tuning::default(), Sum(0))
+    Replica::start(node, GroupId(group), Tuning::default(), Sum::ZERO)
 }
 
 async fn cluster(members: u32) -> Cluster<Service> {
@@ -192,7 +192,8 @@ async fn a_set_reports_a_failed_start_a_bad_range_and_its_last_number() {
                 return Err("no store".to_owned());
             }
             let (node, id, tuning) = (group.node(), group.id(), Tuning::default());
-            let table = Replica::start_on::<Zab<Sum>>(node, id, tuning, Reads::Confirmed, Sum(0));
+            let table =
+                Replica::start_on::<Zab<Sum>>(node, id, tuning, Reads::Confirmed, Sum::ZERO);
             table.map_err(|error| error.to_string())
         })
     };
@@ -307,7 +308,8 @@ async fn a_late_group_takes_no_request_until_it_has_the_present_voters() {
     assert!(late.knows_leader().await);
     assert_eq!(late.apply(1).await, Err(RequestError::Busy));
     let (node, tuning) = (cluster.node(IDS[0]), Tuning::default());
-    let fixed = Replica::start_on::<Zab<Sum>>(node, GroupId(3), tuning, Reads::Confirmed, Sum(0));
+    let fixed =
+        Replica::start_on::<Zab<Sum>>(node, GroupId(3), tuning, Reads::Confirmed, Sum::ZERO);
     assert!(matches!(
         fixed,
         Err(quorate::ConsensusError::Unsupported(_))
@@ -357,7 +359,7 @@ async fn a_group_that_is_damaged_before_its_first_start_may_use_any_protocol() {
         let first = start(node, 1)?;
         let tables = GroupSet::start(&first, 100..200, |group| {
             let (node, id, tuning) = (group.node(), group.id(), Tuning::default());
-            Replica::start_on::<Zab<Sum>>(node, id, tuning, Reads::Confirmed, Sum(0))
+            Replica::start_on::<Zab<Sum>>(node, id, tuning, Reads::Confirmed, Sum::ZERO)
         })?;
         Ok(Service { first, tables })
     });

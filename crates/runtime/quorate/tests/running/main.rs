@@ -3,12 +3,16 @@
 // What helpers of tests unwrap fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
+#[macro_use]
+mod matrix;
+
 mod application;
 mod checksums;
 mod failure_detection;
 mod following;
 mod founding;
 mod groups;
+mod internals;
 mod long_commands;
 #[cfg(feature = "check")]
 mod primary_backup;
@@ -20,14 +24,15 @@ mod resting;
 mod scenario;
 mod service;
 mod stored;
+mod sum;
 
 #[path = "../../examples/primary_backup/register.rs"]
 #[allow(unreachable_pub)]
 mod register;
 
 use quorate::{
-    GroupError, GroupId, Index, Node, NodeError, NodeId, NodeOptions, Outcome, Replica, RoleName,
-    Running, StateMachine, SubmitError, Tuning,
+    GroupError, GroupId, Node, NodeError, NodeId, NodeOptions, Outcome, Replica, RoleName, Running,
+    SubmitError, Tuning,
 };
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
@@ -37,6 +42,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
+use sum::Sum;
 use tokio::time::timeout;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -145,7 +151,7 @@ async fn groups_share_a_node_and_nothing_else() {
         let node = open(id, &peers, folder.path()).await.unwrap();
         let first = node.run::<Register>(GROUP, config(id), 16).unwrap();
         let other = node.run::<Register>(OTHER, config(id), 16).unwrap();
-        let sum = Replica::start(&node, SUM, tuning(), Sum(0)).unwrap();
+        let sum = Replica::start(&node, SUM, tuning(), Sum::ZERO).unwrap();
         assert!(matches!(
             node.run::<Register>(OTHER, config(id), 16).err(),
             Some(GroupError::Runs(OTHER))
@@ -197,22 +203,6 @@ async fn add<A, B>(nodes: &[(Node, A, B, Replica<Sum>)], number: u64) -> u64 {
     unreachable!("the nodes are asked again and again")
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Sum(u64);
-
-impl StateMachine for Sum {
-    type Command = u64;
-    type Query = ();
-    type Response = u64;
-    fn apply(&mut self, _: Index, add: &u64) -> u64 {
-        self.0 += add;
-        self.0
-    }
-    fn query(&self, (): &()) -> u64 {
-        self.0
-    }
-}
-
 #[simulated(flavor = "current_thread")]
 async fn a_group_whose_application_does_not_listen_stops() {
     let folder = DataDir::new().unwrap();
@@ -254,7 +244,7 @@ async fn a_leader_that_is_asked_to_or_stops_hands_over() {
     let mut members = BTreeMap::new();
     for id in NODES {
         let node = open(id, &peers, folder.path()).await.unwrap();
-        let sum = Replica::start(&node, GROUP, tuning(), Sum(0)).unwrap();
+        let sum = Replica::start(&node, GROUP, tuning(), Sum::ZERO).unwrap();
         node.connect();
         members.insert(id, sum);
     }

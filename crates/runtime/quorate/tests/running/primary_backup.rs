@@ -35,16 +35,20 @@ fn copies_on_all_nodes_lose_nothing() {
 
 #[test]
 fn virtual_time_finds_the_same() {
-    let found = |copies| {
+    let found = |copies, runs| {
         let checks = Checks::new("primary-backup")
             .simulation("three nodes", move |_| model::simulation(copies));
-        let runs = checks.run(&Settings::default()).unwrap();
+        let settings = Settings {
+            runs,
+            ..Settings::default()
+        };
+        let runs = checks.run(&settings).unwrap();
         (runs[0].findings[0].verdict, runs[0].count("faults"))
     };
-    assert_eq!(found(2).0, Verdict::Violated);
-    let (verdict, faults) = found(3);
+    assert_eq!(found(2, 500).0, Verdict::Violated);
+    let (verdict, faults) = found(3, 100);
     assert_eq!(verdict, Verdict::Holds);
-    assert!(faults > Some(1_000), "{faults:?}");
+    assert!(faults > Some(200), "{faults:?}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn start<M: Consensus<Sum> + DrivenMachine>(
     group: GroupId,
     reads: Reads,
 ) -> Result<Replica<Sum>, ConsensusError> {
-    Replica::start_on::<M>(node, group, tuning(), reads, Sum(0))
+    Replica::start_on::<M>(node, group, tuning(), reads, Sum::ZERO)
 }
 
 const RAFT: Start = start::<Raft<Sum>>;
@@ -156,7 +156,7 @@ async fn features_of_raft_fail_with_unsupported() {
             assert_eq!(changed, Err(error));
         }
         stop([replica]).await;
-        let salvaged = Replica::salvage(&cluster.options(NodeId(1)).data, GROUP, Sum(0));
+        let salvaged = Replica::salvage(&cluster.options(NodeId(1)).data, GROUP, Sum::ZERO);
         assert!(matches!(salvaged, Err(SalvageError::Unsupported(_))));
     }
 }

@@ -17,7 +17,8 @@ async fn cluster(reads: Reads, is_balanced: bool) -> Groups {
         if is_balanced {
             node.balance_leaders();
         }
-        let start = |id| Replica::start_with(node, GroupId(id), Tuning::default(), reads, Sum(0));
+        let start =
+            |id| Replica::start_with(node, GroupId(id), Tuning::default(), reads, Sum::ZERO);
         Ok((1..=GROUPS).map(start).collect::<Result<Vec<_>, _>>()?)
     });
     let cluster = cluster.await.unwrap();
@@ -93,7 +94,7 @@ async fn all_are_led_by(cluster: &Groups, members: &[NodeId]) {
 /// Waits until `member` has applied `sum` everywhere, again without a request.
 async fn has_applied(cluster: &Groups, member: NodeId, sum: u64) {
     for replica in &cluster[member] {
-        let has_applied = async || replica.state().await.unwrap().0 == Sum(sum);
+        let has_applied = async || replica.state().await.unwrap().0.total == sum;
         cluster
             .wait_until("the member catches up", has_applied)
             .await

@@ -4,7 +4,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
-mod encodings;
 mod guides;
 mod leadership;
 mod observers;
@@ -30,29 +29,6 @@ type Protocol = fn(&Node) -> Result<Shop, StartFailure>;
 const RAFT: Protocol = start::<Raft<Inventory>>;
 const MULTI_PAXOS: Protocol = start::<MultiPaxos<Inventory>>;
 const ZAB: Protocol = start::<Zab<Inventory>>;
-
-/// Declares a module that runs the test function `$name` on each protocol.
-macro_rules! on_each_protocol {
-    ($name:ident) => {
-        mod $name {
-            #[quorate_test_macros::simulated(flavor = "current_thread")]
-            async fn raft() {
-                super::$name(crate::service::RAFT).await;
-            }
-
-            #[quorate_test_macros::simulated(flavor = "current_thread")]
-            async fn multi_paxos() {
-                super::$name(crate::service::MULTI_PAXOS).await;
-            }
-
-            #[quorate_test_macros::simulated(flavor = "current_thread")]
-            async fn zab() {
-                super::$name(crate::service::ZAB).await;
-            }
-        }
-    };
-}
-use on_each_protocol;
 
 fn start<M>(node: &Node) -> Result<Shop, StartFailure>
 where

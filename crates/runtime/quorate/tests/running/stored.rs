@@ -40,29 +40,6 @@ const RAFT: Protocol = Replica::start_on::<Raft<Ordered>>;
 const MULTI_PAXOS: Protocol = Replica::start_on::<MultiPaxos<Ordered>>;
 const ZAB: Protocol = Replica::start_on::<Zab<Ordered>>;
 
-/// Declares a module that runs the test function `$name` on each protocol.
-macro_rules! on_each_protocol {
-    ($name:ident) => {
-        mod $name {
-            #[quorate_test_macros::simulated(flavor = "current_thread")]
-            async fn raft() {
-                super::$name(crate::stored::RAFT).await;
-            }
-
-            #[quorate_test_macros::simulated(flavor = "current_thread")]
-            async fn multi_paxos() {
-                super::$name(crate::stored::MULTI_PAXOS).await;
-            }
-
-            #[quorate_test_macros::simulated(flavor = "current_thread")]
-            async fn zab() {
-                super::$name(crate::stored::ZAB).await;
-            }
-        }
-    };
-}
-use on_each_protocol;
-
 /// Options with which the log keeps about 8 to 16 commands.
 fn short_log() -> StoreOptions {
     let mut options = StoreOptions::default();

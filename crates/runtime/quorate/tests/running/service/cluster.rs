@@ -1,9 +1,7 @@
 //! The faults that a test cluster injects, and what a service sees of them.
 
 use crate::service::inventory::Inventory;
-use crate::service::{
-    Protocol, RAFT, Shop, ZAB, apples, cluster, on_each_protocol, others, receive,
-};
+use crate::service::{Protocol, RAFT, Shop, ZAB, apples, cluster, others, receive};
 use quorate::task;
 use quorate::testing::{Cluster, ClusterError, ClusterOptions};
 use quorate::{ChangeError, GroupId, NodeId, Replica, RequestError, RoleName, Tuning};

@@ -1,7 +1,7 @@
 //! Leadership events and leader-only jobs on running replicas.
 
 use crate::service::inventory::Inventory;
-use crate::service::{Protocol, RAFT, cluster, on_each_protocol, receive};
+use crate::service::{Protocol, RAFT, cluster, receive};
 use parking_lot::Mutex;
 use quorate::task;
 use quorate::testing::Cluster;
@@ -52,7 +52,7 @@ impl Drop for Registered {
     }
 }
 
-on_each_protocol!(job_moves_with_the_leadership_and_sees_earlier_commands);
+on_any_protocol!(job_moves_with_the_leadership_and_sees_earlier_commands);
 async fn job_moves_with_the_leadership_and_sees_earlier_commands(protocol: Protocol) {
     let jobs = Jobs::default();
     let registry = jobs.clone();

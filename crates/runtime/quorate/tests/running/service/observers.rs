@@ -1,7 +1,7 @@
 //! Observers of running clusters: following, reads, forwarded commands, and who is admitted.
 
 use crate::service::inventory::{Command, Goods, Inventory, Response};
-use crate::service::{GROUP, Protocol, RAFT, Shop, apples, cluster, on_each_protocol, receive};
+use crate::service::{GROUP, Protocol, RAFT, Shop, apples, cluster, receive};
 use quorate::node::{KeyPair, PeerTls, Tls};
 use quorate::task::{self, SpawnBoxed};
 use quorate::testing::Cluster;
@@ -55,7 +55,7 @@ async fn assert_fails(observer: &Observer<Inventory>, expected: &str) {
     assert!(failed.is_ok(), "{:?}", observer.status());
 }
 
-on_each_protocol!(reads_and_writes_continue_when_the_source_fails);
+on_any_protocol!(reads_and_writes_continue_when_the_source_fails);
 async fn reads_and_writes_continue_when_the_source_fails(protocol: Protocol) {
     let mut cluster = observable(protocol, 3, ObserverAccess::read_write()).await;
     let observer = observe(cluster.observer_options(GROUP));

@@ -1,12 +1,12 @@
 //! Followers and observers have the same verbs as the leader, and their errors answer the same questions.
 
 use crate::service::inventory::{Inventory, Response};
-use crate::service::{GROUP, Protocol, on_each_protocol, others, receive};
+use crate::service::{GROUP, Protocol, others, receive};
 use quorate::RequestError;
 use quorate::replica::{Observer, ObserverAccess, Outcome};
 use quorate::testing::Cluster;
 
-on_each_protocol!(a_session_is_valid_at_every_member_and_observer);
+on_any_protocol!(a_session_is_valid_at_every_member_and_observer);
 async fn a_session_is_valid_at_every_member_and_observer(protocol: Protocol) {
     let cluster = Cluster::start(3, move |node, _| {
         let shop = protocol(node)?;

@@ -1,8 +1,6 @@
 //! Stores that have commands which the logs have lost.
 
-use crate::stored::{
-    DEADLINE, Protocol, RAFT, Replica, append, cluster_of, numbers, on_each_protocol,
-};
+use crate::stored::{DEADLINE, Protocol, RAFT, Replica, append, cluster_of, numbers};
 use quorate::NodeId;
 use quorate::stored::StoreOptions;
 use quorate::testing::Cluster;

@@ -1,8 +1,6 @@
 //! Stored groups whose record log is damaged.
 
-use crate::stored::{
-    Protocol, Replica, append, cluster, numbers, on_each_protocol, outrun, roles, short_log,
-};
+use crate::stored::{Protocol, Replica, append, cluster, numbers, outrun, roles, short_log};
 use quorate::NodeId;
 use quorate::stored::StoreOptions;
 use quorate::testing::Cluster;

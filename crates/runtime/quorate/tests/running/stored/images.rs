@@ -1,8 +1,6 @@
 //! Members that are behind, restored or new fetch an image.
 
-use crate::stored::{
-    DEADLINE, Protocol, RAFT, append, cluster, numbers, on_each_protocol, outrun, roles, short_log,
-};
+use crate::stored::{DEADLINE, Protocol, RAFT, append, cluster, numbers, outrun, roles, short_log};
 use quorate::{NotReady, Outcome};
 use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
@@ -39,7 +37,7 @@ async fn a_member_that_is_behind_gets_an_image_with_the_answers(protocol: Protoc
     }
 }
 
-on_each_protocol!(a_restored_member_is_not_ready_before_its_import);
+on_any_protocol!(a_restored_member_is_not_ready_before_its_import);
 async fn a_restored_member_is_not_ready_before_its_import(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let next = outrun(&cluster, 0).await;
@@ -92,7 +90,7 @@ async fn a_transfer_resumes_after_a_crash_and_a_damaged_image_is_fetched_again()
     }
 }
 
-on_each_protocol!(a_member_that_cannot_get_an_image_does_not_block_commands);
+on_any_protocol!(a_member_that_cannot_get_an_image_does_not_block_commands);
 async fn a_member_that_cannot_get_an_image_does_not_block_commands(protocol: Protocol) {
     let mut options = short_log();
     options.log_bytes_max = 8 * options.log_bytes;

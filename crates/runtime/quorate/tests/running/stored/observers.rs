@@ -3,8 +3,7 @@
 use crate::stored::list::{Controls, List, POISON};
 use crate::stored::rejection::{poison, restart_with};
 use crate::stored::{
-    DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, numbers, on_each_protocol, outrun,
-    short_log,
+    DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, numbers, outrun, short_log,
 };
 use quorate::replica::{Observer, ObserverAccess, Outcome};
 use quorate::stored::{Damaged, Ordered, StoreOptions, StoredObserver};
@@ -46,7 +45,7 @@ async fn observed(observer: &StoredObserver<List>) -> Vec<u64> {
         .unwrap()
 }
 
-on_each_protocol!(an_observer_keeps_its_store_and_fetches_an_image_only_if_it_must);
+on_any_protocol!(an_observer_keeps_its_store_and_fetches_an_image_only_if_it_must);
 async fn an_observer_keeps_its_store_and_fetches_an_image_only_if_it_must(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     allow(&cluster, &ObserverAccess::read_write());

@@ -3,7 +3,6 @@
 use crate::stored::list::{Controls, POISON};
 use crate::stored::{
     DEADLINE, Protocol, RAFT, Replica, append, assert_unready, cluster_of, numbers,
-    on_each_protocol,
 };
 use quorate::replica::SessionId;
 use quorate::stored::StoreOptions;
@@ -45,7 +44,7 @@ async fn with_two_numbers(members: u32, protocol: Protocol) -> (Cluster<Replica>
     (cluster, controls)
 }
 
-on_each_protocol!(a_command_is_skipped_once_it_has_failed_on_all_members);
+on_any_protocol!(a_command_is_skipped_once_it_has_failed_on_all_members);
 async fn a_command_is_skipped_once_it_has_failed_on_all_members(protocol: Protocol) {
     let (mut cluster, controls) = with_two_numbers(3, protocol).await;
     let (ids, (session, index)) = (cluster.ids(), poison(&cluster).await);

@@ -3,7 +3,7 @@
 use crate::stored::list::{Controls, List};
 use crate::stored::{
     DEADLINE, GROUP, Protocol, RAFT, Replica, append, assert_unready, cluster, cluster_of,
-    cluster_with, numbers, on_each_protocol, outrun, roles, short_log,
+    cluster_with, numbers, outrun, roles, short_log,
 };
 use quorate::NodeId;
 use quorate::stored::{Damaged, StoreOptions};
@@ -33,7 +33,7 @@ async fn wait_for_images(cluster: &Cluster<Replica>, id: NodeId, images: u64) {
         .unwrap();
 }
 
-on_each_protocol!(a_store_that_differs_is_replaced_even_at_the_leader);
+on_any_protocol!(a_store_that_differs_is_replaced_even_at_the_leader);
 async fn a_store_that_differs_is_replaced_even_at_the_leader(protocol: Protocol) {
     let (cluster, controls) = compared(3, protocol).await;
     let (leader, follower) = roles(&cluster).await;
@@ -108,7 +108,7 @@ async fn no_store_is_replaced_unless_a_majority_agrees() {
     assert_eq!(controls.imports.load(Relaxed), 0);
 }
 
-on_each_protocol!(damage_is_repaired_wherever_it_is_found);
+on_any_protocol!(damage_is_repaired_wherever_it_is_found);
 async fn damage_is_repaired_wherever_it_is_found(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let (leader, follower) = roles(&cluster).await;

@@ -2,8 +2,8 @@
 
 use crate::stored::list::Controls;
 use crate::stored::{
-    DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, cluster_of, numbers,
-    on_each_protocol, outrun, roles, short_log,
+    DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, cluster_of, numbers, outrun, roles,
+    short_log,
 };
 use quorate::stored::StoreOptions;
 use quorate::task;
@@ -79,7 +79,7 @@ async fn make_leader(cluster: &Cluster<Replica>, id: NodeId) {
     cluster.wait_until("the member leads", leads).await.unwrap();
 }
 
-on_each_protocol!(one_image_is_enough_although_commands_continue);
+on_any_protocol!(one_image_is_enough_although_commands_continue);
 async fn one_image_is_enough_although_commands_continue(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let (behind, next) = leave_behind(&mut cluster).await;

@@ -1,8 +1,6 @@
 //! Commands, retries and reads, with slow and failing stores.
 
-use crate::stored::{
-    DEADLINE, Protocol, RAFT, append, cluster, numbers, on_each_protocol, outrun, roles, short_log,
-};
+use crate::stored::{DEADLINE, Protocol, RAFT, append, cluster, numbers, outrun, roles, short_log};
 use quorate::stored::StoreOptions;
 use quorate::task;
 use quorate::{NotReady, Outcome, RequestError};
@@ -45,7 +43,7 @@ async fn a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer(protoc
     }
 }
 
-on_each_protocol!(a_slow_store_causes_no_election_and_no_failure);
+on_any_protocol!(a_slow_store_causes_no_election_and_no_failure);
 async fn a_slow_store_causes_no_election_and_no_failure(protocol: Protocol) {
     let mut options = StoreOptions::default();
     // Shorter than the work that waits for each store.
@@ -90,7 +88,7 @@ async fn a_read_waits_for_the_store_of_its_member() {
     assert_eq!(read.await, Ok(vec![0, 1, 2]));
 }
 
-on_each_protocol!(the_backlog_of_a_stuck_follower_is_bounded);
+on_any_protocol!(the_backlog_of_a_stuck_follower_is_bounded);
 async fn the_backlog_of_a_stuck_follower_is_bounded(protocol: Protocol) {
     let mut options = short_log();
     options.tuning.max_waiting_bytes = 1024;
