@@ -2,7 +2,7 @@
 
 mod jwt;
 pub(crate) mod passwords;
-mod tokens;
+pub(crate) mod tokens;
 
 pub(crate) use tokens::Tokens;
 

@@ -1,9 +1,9 @@
 //! The [`Store`] that the library replicates: it applies batches with the core's [`Writer`], and exports and imports images.
 
-mod gaps;
-mod lookups;
+pub(crate) mod gaps;
+pub(crate) mod lookups;
 mod shared;
-mod tree;
+pub(crate) mod tree;
 
 pub(crate) use shared::{Shared, State};
 pub use tree::Reader;

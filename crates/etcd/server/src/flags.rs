@@ -2,7 +2,7 @@
 //!
 //! A flag that is not implemented is ignored with a warning only if that cannot weaken security or durability.
 
-mod file;
+pub(crate) mod file;
 
 use crate::Fatal;
 use std::collections::BTreeMap;

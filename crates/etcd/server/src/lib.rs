@@ -24,6 +24,8 @@ pub mod disk;
 mod dispatcher;
 mod flags;
 mod identity;
+#[doc(hidden)]
+pub mod internals;
 mod metrics;
 mod offline;
 mod peers;

@@ -1,6 +1,6 @@
 //! The ports of clients: TCP and Unix sockets, each with TLS, without it, or both.
 
-mod authority;
+pub(crate) mod authority;
 
 use crate::Fatal;
 use crate::api::Port;

@@ -12,6 +12,8 @@ mod damage;
 #[cfg(target_os = "linux")]
 #[path = "store/host.rs"]
 mod host;
+#[path = "store/internals/mod.rs"]
+mod internals;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/members.rs"]
 mod members;

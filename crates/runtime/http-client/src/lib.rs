@@ -11,6 +11,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use quorate_process::task::Boxed;
 use quorate_tls::ClientConfig;
 use tokio::time::timeout;
 
@@ -136,30 +137,35 @@ impl HttpClient {
     }
 
     /// The answer without its body, which is still to be read.
-    async fn head(&self, mut request: Request<Bytes>) -> Result<(Answer, Incoming), HttpError> {
-        if let Some(value) = &self.authorization {
-            request
-                .headers_mut()
-                .insert(header::AUTHORIZATION, value.clone());
-        }
-        let answer = match &self.client {
-            Connections::Plain(client) => client.request(request.map(Full::new)).await,
-            Connections::Secured(client) => client.request(request.map(Full::new)).await,
-        };
-        let answer = answer.map_err(|error| match error.is_connect() {
-            true => HttpError::Unreachable(innermost(&error)),
-            false => HttpError::Connection(innermost(&error)),
-        })?;
-        let retry_after = answer.headers().get(header::RETRY_AFTER);
-        let retry_after = retry_after.and_then(|value| delay(value.to_str().ok()?));
-        let (parts, body) = answer.into_parts();
-        let head = Answer {
-            status: parts.status,
-            retry_after,
-            headers: parts.headers,
-            body: Bytes::new(),
-        };
-        Ok((head, body))
+    fn head(
+        &self,
+        mut request: Request<Bytes>,
+    ) -> Boxed<'_, Result<(Answer, Incoming), HttpError>> {
+        Box::pin(async move {
+            if let Some(value) = &self.authorization {
+                request
+                    .headers_mut()
+                    .insert(header::AUTHORIZATION, value.clone());
+            }
+            let answer = match &self.client {
+                Connections::Plain(client) => client.request(request.map(Full::new)).await,
+                Connections::Secured(client) => client.request(request.map(Full::new)).await,
+            };
+            let answer = answer.map_err(|error| match error.is_connect() {
+                true => HttpError::Unreachable(innermost(&error)),
+                false => HttpError::Connection(innermost(&error)),
+            })?;
+            let retry_after = answer.headers().get(header::RETRY_AFTER);
+            let retry_after = retry_after.and_then(|value| delay(value.to_str().ok()?));
+            let (parts, body) = answer.into_parts();
+            let head = Answer {
+                status: parts.status,
+                retry_after,
+                headers: parts.headers,
+                body: Bytes::new(),
+            };
+            Ok((head, body))
+        })
     }
 }
 

@@ -44,6 +44,8 @@ mod clock;
 mod counter;
 mod election;
 mod hold;
+#[doc(hidden)]
+pub mod internals;
 #[cfg(feature = "program")]
 pub mod program;
 pub mod saga;

@@ -6,7 +6,7 @@
 //! The program is stopped when the session is lost. A process that is killed or stopped cannot do that, so each program
 //! has a watchdog process: see [`init`].
 
-mod groups;
+pub(crate) mod groups;
 mod terminal;
 mod watchdog;
 

@@ -6,15 +6,15 @@
 
 #[cfg(feature = "worker")]
 mod caller;
-mod execution;
+pub(crate) mod execution;
 mod pending;
 #[cfg(feature = "worker")]
-mod request;
+pub(crate) mod request;
 mod secrets;
 #[cfg(feature = "worker")]
 mod step_program;
 #[cfg(feature = "worker")]
-mod steps;
+pub(crate) mod steps;
 #[cfg(feature = "worker")]
 mod worker;
 
@@ -33,12 +33,14 @@ use crate::{Error, Hold, LockRequest, Session};
 use bytes::Bytes;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::{Client, ClientError};
+use quorate_process::task::Boxed;
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Where sagas are kept, and the names of their locks begin.
-const PREFIX: &str = "saga/";
+#[doc(hidden)]
+pub const PREFIX: &str = "saga/";
 /// The first key after all of them.
 const AFTER: &str = "saga0";
 
@@ -178,26 +180,28 @@ pub async fn list(store: &Client) -> Result<Vec<(String, StoredSaga)>, Error> {
     list_where(store, |_| true).await
 }
 
-async fn list_where(
+fn list_where(
     store: &Client,
     wanted: fn(&StoredSaga) -> bool,
-) -> Result<Vec<(String, StoredSaga)>, Error> {
-    let mut all = Vec::new();
-    let mut start = Bytes::from(PREFIX);
-    loop {
-        let page = store.range(start, AFTER, 0).await?;
-        for item in page.items.iter().filter(|item| !is_restore_mark(item)) {
-            let name = String::from_utf8_lossy(&item.key[PREFIX.len()..]).into_owned();
-            match read(&item.value) {
-                Ok(kept) => all.extend(wanted(&kept).then_some((name, kept))),
-                Err(error) => tracing::warn!("the key {PREFIX}{name} is left out: {error}"),
+) -> Boxed<'_, Result<Vec<(String, StoredSaga)>, Error>> {
+    Box::pin(async move {
+        let mut all = Vec::new();
+        let mut start = Bytes::from(PREFIX);
+        loop {
+            let page = store.range(start, AFTER, 0).await?;
+            for item in page.items.iter().filter(|item| !is_restore_mark(item)) {
+                let name = String::from_utf8_lossy(&item.key[PREFIX.len()..]).into_owned();
+                match read(&item.value) {
+                    Ok(kept) => all.extend(wanted(&kept).then_some((name, kept))),
+                    Err(error) => tracing::warn!("the key {PREFIX}{name} is left out: {error}"),
+                }
+            }
+            match page.items.last() {
+                Some(last) if page.more => start = quorate_kv::client::key_after(&last.key),
+                _ => return Ok(all),
             }
         }
-        match page.items.last() {
-            Some(last) if page.more => start = quorate_kv::client::key_after(&last.key),
-            _ => return Ok(all),
-        }
-    }
+    })
 }
 
 /// Stores a new saga and runs it. Returns `None` if the name is taken.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_claims::{Answer, ClaimId, Command, LeaseId};
 use quorate_kv::client::{Client, ClientError, is_denied};
-use quorate_process::task::{self, SpawnBoxed};
+use quorate_process::task::{self, Boxed, SpawnBoxed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -56,28 +56,34 @@ impl Session {
     ///
     /// If no leader can be reached, or there are too many sessions.
     pub async fn open(store: &Client, ttl: Duration) -> Result<Self, Error> {
-        let ttl = ttl.clamp(Duration::from_secs(1), TTL_MAX);
-        let mut sent = now();
-        let (lease, store) = store.open_lease(ttl).await?.ok_or(Error::TooMany)?;
-        // Finding a leader may have taken long.
-        if now() > sent + ttl / SIGNS {
-            sent = now();
-            if !store.keep_alive(lease).await? {
-                return Err(Error::SessionOver);
+        Self::open_lease(store, ttl).await
+    }
+
+    fn open_lease(store: &Client, ttl: Duration) -> Boxed<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let ttl = ttl.clamp(Duration::from_secs(1), TTL_MAX);
+            let mut sent = now();
+            let (lease, store) = store.open_lease(ttl).await?.ok_or(Error::TooMany)?;
+            // Finding a leader may have taken long.
+            if now() > sent + ttl / SIGNS {
+                sent = now();
+                if !store.keep_alive(lease).await? {
+                    return Err(Error::SessionOver);
+                }
             }
-        }
-        let (until, _) = watch::channel(sent + trusted(ttl));
-        let inner = Arc::new(Inner {
-            store: store.clone(),
-            lease,
-            numbers: AtomicU64::new(1),
-            rounds: Mutex::default(),
-            until,
-            denial: Denial::default(),
-        });
-        let (until, denial) = (inner.until.clone(), inner.denial.clone());
-        task::spawn(give_signs(store, lease, ttl, until, denial));
-        Ok(Session { inner })
+            let (until, _) = watch::channel(sent + trusted(ttl));
+            let inner = Arc::new(Inner {
+                store: store.clone(),
+                lease,
+                numbers: AtomicU64::new(1),
+                rounds: Mutex::default(),
+                until,
+                denial: Denial::default(),
+            });
+            let (until, denial) = (inner.until.clone(), inner.denial.clone());
+            task::spawn(give_signs(store, lease, ttl, until, denial));
+            Ok(Session { inner })
+        })
     }
 
     /// The id of the session's lease.
@@ -240,7 +246,7 @@ fn trusted(ttl: Duration) -> Duration {
 
 /// The end of a session after a confirmed keep-alive. A session that has run out stays over: its holds were reported as lost and
 /// are never released, so a renewed lease would block them for ever.
-fn extended(until: Duration, now: Duration, renewed: Duration) -> Duration {
+pub fn extended(until: Duration, now: Duration, renewed: Duration) -> Duration {
     if now < until { renewed } else { Duration::ZERO }
 }
 
@@ -290,17 +296,5 @@ async fn give_signs(
             }
             Err(_) => {}
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_late_confirmation_does_not_revive_a_session() {
-        let at = Duration::from_secs;
-        assert_eq!(extended(at(8), at(7), at(10)), at(10));
-        assert_eq!(extended(at(8), at(9), at(10)), Duration::ZERO);
     }
 }

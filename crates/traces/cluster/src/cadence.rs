@@ -9,22 +9,30 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 /// The period of the probes, and of the checks that use their results.
-pub(crate) const BEAT: Duration = Duration::from_millis(200);
+pub const BEAT: Duration = Duration::from_millis(200);
 
 /// The shortest period in an idle cluster.
-const IDLE_BEAT: Duration = Duration::from_secs(1);
+pub const IDLE_BEAT: Duration = Duration::from_secs(1);
 
 /// The cluster is idle when nothing has happened for so long.
-const IDLE_AFTER: Duration = Duration::from_secs(10);
+pub const IDLE_AFTER: Duration = Duration::from_secs(10);
 
-pub(crate) struct Cadence {
+/// The beat of a node's periodic work, which slows down while the cluster is idle.
+pub struct Cadence {
     origin: Instant,
     active_at: Mutex<Instant>,
     is_idle: watch::Sender<bool>,
 }
 
+impl Default for Cadence {
+    fn default() -> Cadence {
+        Cadence::new()
+    }
+}
+
 impl Cadence {
-    pub(crate) fn new() -> Cadence {
+    /// Begins with the fast beat.
+    pub fn new() -> Cadence {
         Cadence {
             origin: Instant::now(),
             active_at: Mutex::new(Instant::now()),
@@ -34,7 +42,7 @@ impl Cadence {
 
     /// Sleeps until the next multiple of `period`. While the cluster is idle, sleeps until its next beat or until it becomes
     /// active.
-    pub(crate) async fn next(&self, period: Duration) {
+    pub async fn next(&self, period: Duration) {
         if !self.is_idle() || period >= IDLE_BEAT {
             return sleep_until(self.multiple_of(period)).await;
         }
@@ -55,11 +63,12 @@ impl Cadence {
     }
 
     /// Returns to the fast beat at once.
-    pub(crate) fn note_activity(&self) {
+    pub fn note_activity(&self) {
         self.note(true);
     }
 
-    fn note(&self, is_active: bool) {
+    /// Records activity, or becomes idle if there has been none for a while.
+    pub fn note(&self, is_active: bool) {
         let mut active_at = self.active_at.lock();
         if is_active {
             *active_at = Instant::now();
@@ -99,32 +108,5 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn next_beat(&self, period: Duration) {
         self.0.cadence.next(period).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tokio::time::sleep;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_beat_is_slow_from_a_long_rest_until_the_next_activity() {
-        let cadence = Cadence::new();
-        let beat = async || {
-            let begun = Instant::now();
-            cadence.note(false);
-            cadence.next(BEAT).await;
-            begun.elapsed()
-        };
-        while cadence.origin.elapsed() < IDLE_AFTER {
-            assert_eq!(beat().await, BEAT);
-        }
-        assert_eq!(beat().await, IDLE_BEAT);
-        let interrupt = async {
-            sleep(2 * BEAT).await;
-            cadence.note_activity();
-        };
-        assert_eq!(tokio::join!(beat(), interrupt).0, 2 * BEAT);
-        assert_eq!(beat().await, BEAT);
     }
 }

@@ -82,12 +82,15 @@ pub(crate) enum Introduction {
     EarlierRelease,
 }
 
+/// What a node learns when it joins a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Joined {
-    pub(crate) cluster: String,
-    pub(crate) node: NodeId,
+pub struct Joined {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The id that the new node is given.
+    pub node: NodeId,
     /// The peer addresses of the other nodes.
-    pub(crate) members: BTreeMap<u32, String>,
+    pub members: BTreeMap<u32, String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

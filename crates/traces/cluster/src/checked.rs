@@ -16,14 +16,14 @@ fn checksum_line(json: &[u8]) -> Vec<u8> {
 }
 
 /// Replaces the file durably; blocks.
-pub(crate) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
+pub fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let mut bytes = serde_json::to_vec_pretty(value)?;
     bytes.extend(checksum_line(&bytes));
     quorate_process::disk::replace(path, &bytes)
 }
 
 /// Reads a file, which need not have a checksum; blocks. Damage is an error of the kind `InvalidData`.
-pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     let bytes = std::fs::read(path)?;
     let (json, line) = bytes.split_at(bytes.trim_ascii_end().len());
     let damaged = |problem: String| io::Error::new(io::ErrorKind::InvalidData, problem);
@@ -35,25 +35,4 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 
 pub(crate) fn has_checksum(path: &Path) -> bool {
     std::fs::read(path).is_ok_and(|bytes| bytes.len() - bytes.trim_ascii_end().len() > BITS)
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_flipped_bit_changes_the_value() {
-        let dir = tempfile::tempdir().unwrap();
-        let (path, value) = (dir.path().join("file"), [12u64, 345]);
-        write(&path, &value).unwrap();
-        let bytes = std::fs::read(&path).unwrap();
-        assert_eq!(serde_json::from_slice::<[u64; 2]>(&bytes).unwrap(), value);
-        for bit in 0..bytes.len() * 8 {
-            let mut damaged = bytes.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            std::fs::write(&path, damaged).unwrap();
-            assert!(read::<[u64; 2]>(&path).is_err(), "bit {bit}");
-        }
-    }
 }

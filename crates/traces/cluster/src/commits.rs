@@ -11,19 +11,19 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 /// How long spans wait for those of the node's other ledgers.
-const SPANS_DELAY: Duration = Duration::from_millis(2);
+pub const SPANS_DELAY: Duration = Duration::from_millis(2);
 
 /// A large entry is usually one part of a request with many traces. It waits long enough for two hops between busy or distant
 /// nodes, which that request needs anyway. It may also be a single large trace, so it waits that long only if the entry
 /// before it had others near it.
-const LARGE_BYTES: usize = 8 << 10;
+pub const LARGE_BYTES: usize = 8 << 10;
 const LARGE_SPANS_DELAY: Duration = Duration::from_millis(10);
 
 /// How long sealed revisions wait for the sync of a request. No client waits for them.
-const REVISIONS_DELAY: Duration = Duration::from_millis(20);
+pub const REVISIONS_DELAY: Duration = Duration::from_millis(20);
 
 /// The entries that are written and wait for a sync.
-pub(crate) struct Commits {
+pub struct Commits {
     node: NodeId,
     /// The entries of spans that make a full round; 0 if no entry may wait.
     expected: usize,
@@ -35,7 +35,7 @@ pub(crate) struct Commits {
 
 impl Commits {
     /// The receiver is for [`keep_deadlines`].
-    pub(crate) fn new(node: NodeId) -> (Commits, watch::Receiver<Option<Instant>>) {
+    pub fn new(node: NodeId) -> (Commits, watch::Receiver<Option<Instant>>) {
         let (deadline, deadlines) = watch::channel(None);
         let commits = Commits {
             node,
@@ -48,7 +48,7 @@ impl Commits {
     }
 
     /// Follows the node's ledgers. A hand-over copies entries one at a time, so none waits until it has ended.
-    pub(crate) fn observe(&mut self, view: &View) {
+    pub fn observe(&mut self, view: &View) {
         let ledgers = || view.ledgers.values();
         let own = ledgers().filter(|ledger| ledger.holders.contains(&self.node));
         let is_settled = ledgers().all(|ledger| ledger.is_open());
@@ -56,7 +56,7 @@ impl Commits {
     }
 
     /// Notes a written entry, and returns whether it may wait. Otherwise the caller must sync the log.
-    pub(crate) fn delay(&mut self, kind: Kind, bytes: usize, now: Instant) -> bool {
+    pub fn delay(&mut self, kind: Kind, bytes: usize, now: Instant) -> bool {
         let expects_parts = self.waiting > 0 || self.latest.is_some_and(|(_, followed)| followed);
         if kind == Kind::Spans {
             let is_near = |(then, _)| now < then + LARGE_SPANS_DELAY;
@@ -82,7 +82,7 @@ impl Commits {
     }
 
     /// Notes that a sync of all written entries was requested.
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.waiting = 0;
         self.deadline
             .send_if_modified(|deadline| deadline.take().is_some());
@@ -112,61 +112,5 @@ pub(crate) async fn keep_deadlines(
             }
             () = passed => sync(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_ledger::{Ledger, LedgerId, Slots};
-
-    /// Node 1 of a ring of nodes with two copies.
-    fn in_ring(nodes: u32) -> (Commits, watch::Receiver<Option<Instant>>) {
-        let mut view = View::default();
-        for owner in 1..=nodes {
-            let holders = [owner, owner % nodes + 1].map(NodeId);
-            let ledger = Ledger::new(NodeId(owner), holders, Slots::ALL);
-            view.ledgers.insert(LedgerId(owner.into()), ledger);
-        }
-        let (mut commits, deadlines) = Commits::new(NodeId(1));
-        commits.observe(&view);
-        (commits, deadlines)
-    }
-
-    #[test]
-    fn entries_wait_until_each_ledger_of_the_node_can_have_one() {
-        let ((mut commits, deadline), now) = (in_ring(5), Instant::now());
-        for _ in 0..2 {
-            assert!(commits.delay(Kind::Sealed, 100, now));
-            assert_eq!(*deadline.borrow(), Some(now + REVISIONS_DELAY));
-            assert!(commits.delay(Kind::Spans, 100, now));
-            assert!(commits.delay(Kind::Sealed, 100, now));
-            assert_eq!(*deadline.borrow(), Some(now + SPANS_DELAY));
-            assert!(!commits.delay(Kind::Spans, 100, now));
-            commits.clear();
-            assert_eq!(*deadline.borrow(), None);
-        }
-    }
-
-    #[test]
-    fn a_large_entry_waits_longer_only_after_a_request_with_several_parts() {
-        let ((mut commits, deadline), mut now) = (in_ring(3), Instant::now());
-        let mut request = |parts: usize| {
-            now += Duration::from_millis(50);
-            assert!(commits.delay(Kind::Spans, LARGE_BYTES, now));
-            let wait = deadline.borrow().unwrap() - now;
-            for _ in 1..parts {
-                commits.delay(Kind::Spans, LARGE_BYTES, now + Duration::from_millis(4));
-            }
-            commits.clear();
-            wait.as_millis()
-        };
-        let waits = [1, 1, 2, 2, 2, 1, 1].map(&mut request);
-        assert_eq!(waits, [2, 2, 2, 10, 10, 10, 2]);
-    }
-
-    #[test]
-    fn spans_do_not_wait_on_a_node_with_one_ledger() {
-        assert!(!in_ring(1).0.delay(Kind::Spans, 100, Instant::now()));
     }
 }

@@ -17,7 +17,7 @@ pub(crate) const FILE: &str = "cluster.json";
 const FORMAT: u32 = 1;
 
 /// The folders that hold this node's copies, and the file that marks each.
-const MARKED: [&str; 2] = ["log", "store"];
+pub const MARKED: [&str; 2] = ["log", "store"];
 pub(crate) const MARK: &str = "node";
 
 /// The folder of the Raft node.
@@ -36,10 +36,11 @@ pub(crate) fn has_member_files(dir: &Path) -> bool {
 
 /// The contents of the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Identity {
+pub struct Identity {
     format: u32,
     pub(crate) cluster: String,
-    pub(crate) node: NodeId,
+    /// The node's id in its cluster.
+    pub node: NodeId,
     token: u64,
     /// The nodes at the time of joining. They are used only until the Raft group has added this one.
     pub(crate) seeds: BTreeMap<u32, String>,
@@ -58,11 +59,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Binds `dir` to a node.
-    pub(crate) fn create(
-        dir: &Path,
-        joined: Joined,
-        replaces: Vec<Claim>,
-    ) -> Result<Self, StartError> {
+    pub fn create(dir: &Path, joined: Joined, replaces: Vec<Claim>) -> Result<Self, StartError> {
         let identity = Identity {
             format: FORMAT,
             cluster: joined.cluster,
@@ -82,7 +79,7 @@ impl Identity {
     }
 
     /// The identity of `dir`; `None` if it belongs to no cluster.
-    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, StartError> {
+    pub fn read(dir: &Path) -> Result<Option<Self>, StartError> {
         let damaged = |problem: String| {
             StartError::Directory(format!(
                 "{}: {problem}. Move the directory away and start the node with --join: it then copies its traces from \
@@ -232,31 +229,4 @@ fn is_damaged(mark: &[u8], expected: &[u8]) -> bool {
 fn replace(path: &Path, contents: &[u8]) -> Result<(), StartError> {
     quorate_process::disk::replace(path, contents)
         .map_err(StartError::io(format!("writing {}", path.display())))
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_emptied_log_or_store_is_refused() {
-        for emptied in MARKED {
-            let dir = tempfile::tempdir().unwrap();
-            for folder in MARKED {
-                fs::create_dir(dir.path().join(folder)).unwrap();
-            }
-            assert!(Identity::read(dir.path()).unwrap().is_none());
-            let joined = Joined {
-                cluster: "c".to_owned(),
-                node: NodeId(2),
-                members: BTreeMap::new(),
-            };
-            Identity::create(dir.path(), joined, Vec::new()).unwrap();
-            assert_eq!(Identity::read(dir.path()).unwrap().unwrap().node, NodeId(2));
-            fs::remove_dir_all(dir.path().join(emptied)).unwrap();
-            let error = Identity::read(dir.path()).unwrap_err().to_string();
-            assert!(error.contains(&format!("`{emptied}` of node 2")), "{error}");
-        }
-    }
 }

@@ -14,7 +14,7 @@ pub(crate) const FILE: &str = "epochs.json";
 const ENTRIES_MAX: usize = 1024;
 
 /// The contents of the file.
-pub(crate) struct Epochs {
+pub struct Epochs {
     path: PathBuf,
     /// Ascending pairs. The position holds for the ledgers above that of the previous pair, up to this one.
     entries: Vec<(LedgerId, u64)>,
@@ -23,7 +23,7 @@ pub(crate) struct Epochs {
 impl Epochs {
     /// Reads or creates the file. `end` is the store's present position. If the file is missing or damaged although the store
     /// `has_revisions` of some ledger, every listing covers the whole store.
-    pub(crate) fn open(dir: &Path, has_revisions: bool, end: u64) -> io::Result<Self> {
+    pub fn open(dir: &Path, has_revisions: bool, end: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
         let saved = checked::read(&path).ok();
         let unknown = has_revisions.then_some((LedgerId(u64::MAX), 0));
@@ -49,7 +49,7 @@ impl Epochs {
     }
 
     /// Where the revisions of `since` and later ledgers begin; `None` if there are none.
-    pub(crate) fn position(&self, since: LedgerId) -> Option<u64> {
+    pub fn position(&self, since: LedgerId) -> Option<u64> {
         let first = self.entries.iter().find(|(ledger, _)| *ledger >= since);
         match since {
             LedgerId(0) => Some(0),
@@ -61,7 +61,7 @@ impl Epochs {
     ///
     /// The position is usually the store's end. It is an earlier one if the store has a revision already that now counts
     /// for `ledger` as well, because that ledger has adopted it.
-    pub(crate) fn note(&mut self, ledger: LedgerId, position: u64) -> io::Result<()> {
+    pub fn note(&mut self, ledger: LedgerId, position: u64) -> io::Result<()> {
         if self.position(ledger).is_some_and(|known| known <= position) {
             return Ok(());
         }
@@ -84,25 +84,5 @@ impl Epochs {
         checked::write(&self.path, &entries)?;
         self.entries = entries;
         Ok(())
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_listing_reaches_back_to_a_revision_that_a_later_ledger_has_adopted() {
-        let dir = tempfile::tempdir().unwrap();
-        let positions = |epochs: &Epochs| [0, 1, 2, 3, 5, 6].map(|n| epochs.position(LedgerId(n)));
-        let mut epochs = Epochs::open(dir.path(), false, 10).unwrap();
-        for (ledger, position) in [(1, 10), (1, 20), (3, 50), (5, 70), (3, 48)] {
-            epochs.note(LedgerId(ledger), position).unwrap();
-        }
-        let expected = [Some(0), Some(10), Some(48), Some(48), Some(70), None];
-        assert_eq!(positions(&epochs), expected);
-        let reopened = Epochs::open(dir.path(), true, 60).unwrap();
-        assert_eq!(positions(&reopened)[3..], [Some(48), Some(60), None]);
     }
 }

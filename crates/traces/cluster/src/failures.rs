@@ -12,7 +12,7 @@ const EXPIRY: Duration = Duration::from_secs(60);
 
 /// The failures since the latest successful write.
 #[derive(Default)]
-pub(crate) struct Failures(Mutex<Option<Run>>);
+pub struct Failures(Mutex<Option<Run>>);
 
 struct Run {
     first: Instant,
@@ -21,7 +21,8 @@ struct Run {
 }
 
 impl Failures {
-    pub(crate) fn note(&self, result: &Result<(), impl Display>, now: Instant) {
+    /// Records the result of a write. A success ends the run of failures.
+    pub fn note(&self, result: &Result<(), impl Display>, now: Instant) {
         let mut run = self.0.lock();
         let earlier = run.take().filter(|run| now < run.last + EXPIRY);
         *run = result.as_ref().err().map(|error| Run {
@@ -32,27 +33,9 @@ impl Failures {
     }
 
     /// The latest error, if writes keep failing.
-    pub(crate) fn lasting(&self, now: Instant) -> Option<String> {
+    pub fn lasting(&self, now: Instant) -> Option<String> {
         let run = self.0.lock();
         let run = run.as_ref()?;
         (run.last >= run.first + LASTING && now < run.last + EXPIRY).then(|| run.error.clone())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_repeated_failures_are_reported_until_a_success_or_their_expiry() {
-        let (failures, start) = (Failures::default(), Instant::now());
-        let at = |secs| start + Duration::from_secs(secs);
-        failures.note(&Err("first"), at(0));
-        assert_eq!(failures.lasting(at(4)), None);
-        failures.note(&Err("second"), at(4));
-        assert_eq!(failures.lasting(at(5)).as_deref(), Some("second"));
-        assert_eq!(failures.lasting(at(64)), None);
-        failures.note(&Ok::<(), &str>(()), at(6));
-        assert_eq!(failures.lasting(at(6)), None);
     }
 }

@@ -13,7 +13,7 @@ const SUSPENSION_MAX: Duration = Duration::from_secs(300);
 
 /// Why a node should be left out. The worst reasons come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Impairment {
+pub enum Impairment {
     FailingDisk,
     SlowDisk {
         sync_ms: u64,
@@ -114,7 +114,7 @@ impl Shared {
 /// Few nodes without which no broken link is left. A link leads from the node whose probes fail to their target.
 ///
 /// The target is preferred: a node that is left out still passes spans on to the owners, so it has to reach them.
-fn ends_to_leave_out(mut links: Vec<(NodeId, NodeId)>) -> Vec<(Impairment, NodeId)> {
+pub fn ends_to_leave_out(mut links: Vec<(NodeId, NodeId)>) -> Vec<(Impairment, NodeId)> {
     let mut ends = Vec::new();
     loop {
         let weight = |node: NodeId| {
@@ -133,7 +133,7 @@ fn ends_to_leave_out(mut links: Vec<(NodeId, NodeId)>) -> Vec<(Impairment, NodeI
 
 /// The suspensions that follow from the suspicions in the table.
 #[derive(Default)]
-pub(crate) struct Suspensions(BTreeMap<NodeId, Suspension>);
+pub struct Suspensions(BTreeMap<NodeId, Suspension>);
 
 struct Suspension {
     suspicions: u32,
@@ -149,7 +149,8 @@ impl Suspensions {
         }
     }
 
-    fn note(&mut self, node: NodeId, suspicions: u32, is_fit: bool, now: Instant) {
+    /// Records how often `node` has been suspected, and whether it is fit now.
+    pub fn note(&mut self, node: NodeId, suspicions: u32, is_fit: bool, now: Instant) {
         let own = self.0.entry(node).or_insert(Suspension {
             suspicions,
             until: None,
@@ -172,46 +173,9 @@ impl Suspensions {
         }
     }
 
-    fn is_suspended(&self, node: NodeId, now: Instant) -> bool {
+    /// Whether `node` must not take ledgers at `now`.
+    pub fn is_suspended(&self, node: NodeId, now: Instant) -> bool {
         let until = self.0.get(&node).and_then(|own| own.until);
         until.is_some_and(|until| now < until)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_fewest_ends_of_broken_links_are_left_out() {
-        let left_out = |links: &[(u32, u32)]| {
-            let links = links.iter().map(|&(from, to)| (NodeId(from), NodeId(to)));
-            let ends = ends_to_leave_out(links.collect()).into_iter();
-            Vec::from_iter(ends.map(|(_, node)| node.0))
-        };
-        assert_eq!(left_out(&[(3, 2)]), [2]);
-        assert_eq!(left_out(&[(3, 2), (2, 3)]), [3]);
-        assert_eq!(left_out(&[(1, 2), (1, 3), (1, 4)]), [1]);
-        assert_eq!(left_out(&[(1, 2), (3, 4)]), [4, 2]);
-    }
-
-    #[test]
-    fn a_repeated_suspension_doubles_until_the_node_restarts() {
-        let (node, start) = (NodeId(2), Instant::now());
-        let at = |secs| start + Duration::from_secs(secs);
-        let mut suspensions = Suspensions::default();
-        suspensions.note(node, 0, true, start);
-        let mut length = |suspicions, is_fit, secs| {
-            suspensions.note(node, suspicions, is_fit, at(secs));
-            (secs..)
-                .take_while(|now| suspensions.is_suspended(node, at(*now)))
-                .count()
-        };
-        assert_eq!(length(1, true, 0), 3);
-        assert_eq!(length(2, true, 1), 3);
-        assert_eq!(length(3, true, 10), 6);
-        assert_eq!(length(4, true, 20), 12);
-        assert_eq!(length(4, false, 21), 3);
-        assert_eq!(length(5, true, 30), 3);
     }
 }

@@ -15,7 +15,8 @@ use std::ops::RangeInclusive;
 /// Group 1 has the requests of a single collector.
 const GROUP: GroupId = GroupId(2);
 
-const PART_BYTES: usize = 16 << 20;
+/// A longer entry is written in several parts.
+pub const PART_BYTES: usize = 16 << 20;
 
 /// The record log of a cluster node must take records of this length.
 pub const RECORD_BYTES_MIN: usize = PART_BYTES;
@@ -30,14 +31,14 @@ struct Header {
 
 /// Where an entry is.
 #[derive(Clone, Debug)]
-pub(crate) struct Location {
+pub struct Location {
     pub(crate) position: Position,
     pub(crate) kind: Kind,
     batches: RangeInclusive<u64>,
 }
 
 /// The log, and the entries in it that are not released.
-pub(crate) struct Journal {
+pub struct Journal {
     log: RecordLog,
     entries: BTreeMap<LedgerId, VecDeque<Location>>,
     last_batch: u64,
@@ -45,7 +46,7 @@ pub(crate) struct Journal {
 
 impl Journal {
     /// Reads the log; blocks.
-    pub(crate) fn open(log: RecordLog) -> Result<(Journal, Durable), ReadError> {
+    pub fn open(log: RecordLog) -> Result<(Journal, Durable), ReadError> {
         let mut journal = Journal {
             log: log.clone(),
             entries: BTreeMap::new(),
@@ -78,7 +79,7 @@ impl Journal {
 
     /// Writes a record, with `bytes` if it is an entry. `done` runs when it is durable, which may take
     /// until after the next [`Journal::hurry`].
-    pub(crate) fn write(
+    pub fn write(
         &mut self,
         record: Record,
         bytes: &Bytes,
@@ -146,7 +147,7 @@ impl Journal {
     }
 
     /// The place of an entry that is not released.
-    pub(crate) fn locate(&self, ledger: LedgerId, position: Position) -> Option<Location> {
+    pub fn locate(&self, ledger: LedgerId, position: Position) -> Option<Location> {
         let entries = self.entries.get(&ledger)?;
         let at = entries.binary_search_by_key(&position, |entry| entry.position);
         entries.get(at.ok()?).cloned()
@@ -155,7 +156,7 @@ impl Journal {
 
 impl Location {
     /// The bytes of the entry; blocks.
-    pub(crate) fn read(&self, log: &RecordLog) -> Result<Bytes, ReadError> {
+    pub fn read(&self, log: &RecordLog) -> Result<Bytes, ReadError> {
         let mut parts = Vec::new();
         for batch in self.batches.clone() {
             parts.extend(log.read_batch(GROUP, batch)?.into_iter().skip(1));
@@ -164,59 +165,5 @@ impl Location {
             Ok([whole]) => whole,
             Err(parts) => parts.concat().into(),
         })
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-    use quorate::storage::{Disk, Options};
-
-    #[test]
-    fn entries_of_any_length_survive_a_restart_until_they_are_released() {
-        let dir = tempfile::tempdir().unwrap();
-        let open = || RecordLog::open(dir.path(), Options::default(), Disk::real()).unwrap();
-        let ledger = LedgerId(3);
-        let mut long = vec![7; PART_BYTES + 5];
-        long[PART_BYTES] = 8;
-        let contents = [Bytes::from("first"), long.into(), Bytes::new()];
-        let log = open();
-        let (mut journal, _) = Journal::open(log.clone()).unwrap();
-        for (position, bytes) in (1..).map(Position).zip(&contents) {
-            let kind = Kind::Spans;
-            let entry = Record::Entry {
-                ledger,
-                position,
-                kind,
-            };
-            journal.write(entry, bytes, Box::new(|| {})).unwrap();
-        }
-        let (stored, released) = (Position(2), Position(1));
-        let marks = Record::Marks {
-            ledger,
-            stored,
-            released,
-        };
-        journal
-            .write(marks, &Bytes::new(), Box::new(|| {}))
-            .unwrap();
-        drop(journal);
-        log.close().unwrap();
-
-        let log = open();
-        let (journal, durable) = Journal::open(log.clone()).unwrap();
-        assert_eq!(durable.ledgers[&ledger].last, Position(3));
-        let read = |position| {
-            Some(
-                journal
-                    .locate(ledger, Position(position))?
-                    .read(&log)
-                    .unwrap(),
-            )
-        };
-        assert_eq!(read(1), None);
-        assert!(read(2).as_ref() == Some(&contents[1]));
-        assert_eq!(read(3), Some(Bytes::new()));
     }
 }

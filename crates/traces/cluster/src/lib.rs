@@ -59,6 +59,8 @@ mod failures;
 mod findings;
 mod hand_over_trace;
 mod impairment;
+#[doc(hidden)]
+pub mod internals;
 mod inventory;
 mod journal;
 mod leader;
@@ -305,20 +307,5 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down, and will drop the caller.
         Err(_) => std::future::pending().await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sequential_trace_ids_spread_over_all_slots() {
-        let mut counts = [0u32; 256];
-        for number in 1..=25_600u128 {
-            let trace = TraceId::new(number.to_be_bytes()).expect("not zero");
-            counts[usize::from(slot_of(trace))] += 1;
-        }
-        assert!(counts.iter().all(|count| (50..150).contains(count)));
     }
 }

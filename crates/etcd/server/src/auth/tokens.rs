@@ -27,7 +27,7 @@ pub(crate) enum Tokens {
     Jwt(Box<Jwt>),
 }
 
-pub(crate) struct Simple {
+pub struct Simple {
     /// A token expires at a member that has not seen it for this time.
     idle_max: Duration,
     used: Mutex<Used>,
@@ -71,7 +71,13 @@ fn key(accounts: &Accounts) -> Option<hmac::Key> {
 }
 
 impl Simple {
-    fn issue(name: &str, revision: u64, accounts: &Accounts, now: Duration) -> Option<String> {
+    /// A token expires at this member when it has not been used here for `idle_max`.
+    pub fn new(idle_max: Duration) -> Self {
+        let used = Mutex::default();
+        Simple { idle_max, used }
+    }
+
+    pub fn issue(name: &str, revision: u64, accounts: &Accounts, now: Duration) -> Option<String> {
         let issued_at = now.as_millis() as u64;
         let mut token = [
             &revision.to_be_bytes()[..],
@@ -83,7 +89,7 @@ impl Simple {
         Some(BASE64.encode(token))
     }
 
-    fn verify(&self, token: &str, accounts: &Accounts, now: Duration) -> Option<Caller> {
+    pub fn verify(&self, token: &str, accounts: &Accounts, now: Duration) -> Option<Caller> {
         let bytes = BASE64.decode(token).ok()?;
         let token = Parsed::new(&bytes)?;
         hmac::verify(&key(accounts)?, token.signed, token.tag).ok()?;
@@ -111,10 +117,7 @@ impl Tokens {
     /// `options` is the value of `--auth-token`.
     pub(crate) fn new(options: &str, idle_max: Duration) -> Result<Self, Fatal> {
         match options.split_once(',').unwrap_or((options, "")) {
-            ("simple" | "", _) => Ok(Tokens::Simple(Simple {
-                idle_max,
-                used: Mutex::default(),
-            })),
+            ("simple" | "", _) => Ok(Tokens::Simple(Simple::new(idle_max))),
             ("jwt", options) => Ok(Tokens::Jwt(Box::new(Jwt::new(options)?))),
             _ => Err("use simple or jwt".into()),
         }
@@ -149,56 +152,6 @@ impl Tokens {
         match self {
             Tokens::Simple(simple) => simple.verify(token, accounts, since_epoch()),
             Tokens::Jwt(jwt) => jwt.verify(token),
-        }
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    fn with_secret(secret: &'static str) -> Accounts {
-        Accounts {
-            secret: secret.into(),
-            ..Accounts::default()
-        }
-    }
-
-    fn member() -> Simple {
-        Simple {
-            idle_max: Duration::from_secs(10),
-            used: Mutex::default(),
-        }
-    }
-
-    #[test]
-    fn a_token_lasts_while_a_member_sees_it() {
-        let (accounts, at, first) = (with_secret("a"), Duration::from_secs, member());
-        let token = Simple::issue("anna", 7, &accounts, at(100)).unwrap();
-        for time in [109, 118, 127] {
-            let caller = first.verify(&token, &accounts, at(time)).unwrap();
-            assert_eq!((&caller.name[..], caller.revision), ("anna", 7));
-        }
-        assert_eq!(first.verify(&token, &accounts, at(137)), None);
-        assert_eq!(member().verify(&token, &accounts, at(110)), None);
-    }
-
-    #[test]
-    fn a_changed_token_or_secret_is_refused() {
-        let (accounts, now) = (with_secret("a"), Duration::ZERO);
-        let token = Simple::issue("anna", 7, &accounts, now).unwrap();
-        assert!(member().verify(&token, &accounts, now).is_some());
-        for secret in ["", "b"] {
-            assert_eq!(member().verify(&token, &with_secret(secret), now), None);
-        }
-        let bytes = BASE64.decode(&token).unwrap();
-        for at in 0..bytes.len() {
-            let mut changed = bytes.clone();
-            changed[at] ^= 1;
-            for bytes in [&changed, &bytes[..at]] {
-                assert_eq!(member().verify(&BASE64.encode(bytes), &accounts, now), None);
-            }
         }
     }
 }

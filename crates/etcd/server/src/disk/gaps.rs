@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 /// A stretch that takes this long is reported. It is the time of about a thousand entries, or of many seeks.
-pub(super) const SLOW: Duration = Duration::from_micros(250);
+pub const SLOW: Duration = Duration::from_micros(250);
 
 /// The most gaps, and the most candidates. The oldest are forgotten.
 const GAPS_MAX: usize = 32;
@@ -28,7 +28,7 @@ impl Gap {
 
 /// A *generation* is the number of commits that have begun.
 #[derive(Default)]
-pub(super) struct Gaps {
+pub struct Gaps {
     generation: u64,
     /// Reported once. The scan may merely have been preempted, or may have read an outdated state.
     candidates: Vec<Gap>,
@@ -50,7 +50,7 @@ impl Gaps {
     }
 
     /// Must be called before each commit, with the keys of the present entries that it writes.
-    pub(super) fn begin_commit<'a>(&mut self, added: impl Iterator<Item = &'a [u8]>) {
+    pub fn begin_commit<'a>(&mut self, added: impl Iterator<Item = &'a [u8]>) {
         self.generation += 1;
         if self.candidates.is_empty() && self.confirmed.is_empty() {
             return;
@@ -74,7 +74,7 @@ impl Gaps {
     }
 
     /// A scan of `generation` has found no present entry from `first` to `end`, which took `time`.
-    pub(super) fn report(&mut self, first: &[u8], end: &[u8], generation: u64, time: Duration) {
+    pub fn report(&mut self, first: &[u8], end: &[u8], generation: u64, time: Duration) {
         // A very slow stretch is not worth a second scan.
         if time > 16 * SLOW && generation == self.generation {
             let (first, end, since) = (first.to_vec(), end.to_vec(), generation);
@@ -97,52 +97,11 @@ impl Gaps {
     }
 
     /// The ranges that a scan of `generation` may skip, in the order of their first keys. They may overlap.
-    pub(super) fn within(
-        &self,
-        first: &[u8],
-        end: &[u8],
-        generation: u64,
-    ) -> Vec<(Vec<u8>, Vec<u8>)> {
+    pub fn within(&self, first: &[u8], end: &[u8], generation: u64) -> Vec<(Vec<u8>, Vec<u8>)> {
         let applies = |it: &&Gap| it.since <= generation && it.overlaps(first, end);
         let gaps = self.confirmed.iter().filter(applies);
         let mut gaps: Vec<_> = gaps.map(|it| (it.first.clone(), it.end.clone())).collect();
         gaps.sort();
         gaps
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn no_scan_skips_a_key_although_reports_come_from_outdated_states() {
-        let (mut rng, mut gaps) = (StdRng::seed_from_u64(1), Gaps::default());
-        let (mut states, mut skipped) = (vec![BTreeSet::<u8>::new()], 0);
-        for _ in 0..20_000 {
-            if rng.random_bool(0.3) {
-                let (mut state, key) = (states[states.len() - 1].clone(), rng.random_range(0..20));
-                state.retain(|_| rng.random_bool(0.7));
-                state.insert(key);
-                gaps.begin_commit([&[key][..]].into_iter());
-                states.push(state);
-            }
-            let generation = rng.random_range(states.len().saturating_sub(4)..states.len());
-            let (state, first) = (&states[generation], rng.random_range(0..20));
-            for (first, end) in gaps.within(&[0], &[20], generation as u64) {
-                assert!(
-                    !state
-                        .iter()
-                        .any(|key| first[..] <= [*key][..] && [*key][..] < end[..])
-                );
-                skipped += 1;
-            }
-            let end = state.range(first..).next().unwrap_or(&20);
-            let time = SLOW * rng.random_range(1..20);
-            gaps.report(&[first], &[*end], generation as u64, time);
-        }
-        assert!(skipped > 10_000, "{skipped}");
     }
 }

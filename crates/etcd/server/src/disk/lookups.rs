@@ -6,16 +6,16 @@ use quorate_etcd_core::Result;
 use std::collections::HashMap;
 
 /// Versions, leases and the summary are shorter than this. Most of the users' values are not.
-const VALUE_BYTES_MAX: usize = 64;
+pub const VALUE_BYTES_MAX: usize = 64;
 /// An estimate for the memory of an entry without its key.
-const ENTRY_BYTES: usize = 192;
+pub const ENTRY_BYTES: usize = 192;
 /// All entries are forgotten when they have this size.
-const BYTES_MAX: usize = 4 << 20;
+pub const BYTES_MAX: usize = 4 << 20;
 
 #[derive(Default)]
-pub(super) struct Lookups {
+pub struct Lookups {
     /// `None` means that the table lacks the key.
-    values: HashMap<Vec<u8>, Option<Bytes>>,
+    pub values: HashMap<Vec<u8>, Option<Bytes>>,
     bytes: usize,
 }
 
@@ -25,7 +25,7 @@ fn is_short(value: Option<&[u8]>) -> bool {
 
 impl Lookups {
     /// Calls `read` unless the value of `key` is known.
-    pub(super) fn get(
+    pub fn get(
         &mut self,
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Bytes>>,
@@ -47,42 +47,11 @@ impl Lookups {
     }
 
     /// Must be called for each change of the table.
-    pub(super) fn change(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub fn change(&mut self, key: &[u8], value: Option<&[u8]>) {
         if !is_short(value) {
             self.values.remove(key);
         } else if let Some(known) = self.values.get_mut(key) {
             *known = value.map(Bytes::copy_from_slice);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The value of `key`, which is "read" if the table was asked.
-    fn look_up(lookups: &mut Lookups, key: &[u8]) -> Option<Bytes> {
-        lookups.get(key, || Ok(Some("read".into()))).unwrap()
-    }
-
-    #[test]
-    fn a_known_key_follows_its_changes_without_a_read() {
-        let mut lookups = Lookups::default();
-        look_up(&mut lookups, b"key");
-        lookups.change(b"key", Some(b"changed"));
-        assert_eq!(look_up(&mut lookups, b"key").unwrap(), "changed");
-        lookups.change(b"key", None);
-        assert_eq!(look_up(&mut lookups, b"key"), None);
-        lookups.change(b"key", Some(&[0; VALUE_BYTES_MAX + 1]));
-        assert_eq!(look_up(&mut lookups, b"key").unwrap(), "read");
-    }
-
-    #[test]
-    fn the_number_of_entries_is_limited() {
-        let (mut lookups, most) = (Lookups::default(), BYTES_MAX / ENTRY_BYTES);
-        for key in 0..2 * most {
-            look_up(&mut lookups, &key.to_be_bytes());
-            assert!(lookups.values.len() <= most);
         }
     }
 }

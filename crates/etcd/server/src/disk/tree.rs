@@ -49,19 +49,19 @@ fn failed(error: fjall::Error) -> Error {
 }
 
 #[derive(Clone)]
-pub(super) struct Tree {
+pub struct Tree {
     database: Database,
     keyspace: Keyspace,
     /// Only for the one open [`Transaction`], as readers see older states.
     lookups: Arc<Mutex<Lookups>>,
-    gaps: Arc<Mutex<Gaps>>,
+    pub gaps: Arc<Mutex<Gaps>>,
     /// Scans with the same first key take turns until their first entry, so that they do not all step over the same gap.
     turns: Arc<[Mutex<()>; 32]>,
 }
 
 impl Tree {
     /// A journal may be cut anywhere, because the replica catches up from its log or from an image.
-    pub(super) fn open(dir: &Path) -> Result<Self> {
+    pub fn open(dir: &Path) -> Result<Self> {
         open_fjall(dir, || Tree::open_once(dir))?
     }
 
@@ -93,7 +93,7 @@ impl Tree {
     }
 
     /// Must not be called during a commit.
-    pub(super) fn reader(&self) -> Reader {
+    pub fn reader(&self) -> Reader {
         Reader(Arc::new(Moment {
             snapshot: self.database.snapshot(),
             generation: self.gaps.lock().generation(),
@@ -129,8 +129,15 @@ struct Moment {
 }
 
 impl Reader {
+    /// The number of commits that this reader sees.
+    #[doc(hidden)]
+    pub fn generation(&self) -> u64 {
+        self.0.generation
+    }
+
     /// Must be called on the latest reader.
-    pub(super) fn begin(&self) -> Transaction {
+    #[doc(hidden)]
+    pub fn begin(&self) -> Transaction {
         Transaction {
             base: self.clone(),
             changes: BTreeMap::new(),
@@ -225,7 +232,7 @@ impl Table for Reader {
 type Scan = fn(&Reader, &[u8], &[u8], Visitor<'_>) -> Result<()>;
 
 /// The changes of one batch, on top of the table before it.
-pub(crate) struct Transaction {
+pub struct Transaction {
     base: Reader,
     changes: BTreeMap<Vec<u8>, Option<Slice>>,
     changed_bytes: u64,
@@ -233,7 +240,7 @@ pub(crate) struct Transaction {
 
 impl Transaction {
     /// Writes the changes atomically, so that they survive the process, but not a power failure.
-    pub(super) fn commit(&mut self) -> Result<()> {
+    pub fn commit(&mut self) -> Result<()> {
         let Tree {
             database,
             keyspace,
@@ -328,45 +335,5 @@ impl TableMut for Transaction {
             *self = self.base.0.tree.reader().begin();
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    fn present(table: &dyn Table) -> Vec<Vec<u8>> {
-        let mut keys = Vec::new();
-        let visit: Visitor<'_> = &mut |key, _| {
-            keys.push(key.to_vec());
-            Ok(true)
-        };
-        table.scan_present(b"a", b"b", visit).unwrap();
-        keys
-    }
-
-    #[test]
-    fn scans_seek_over_deleted_keys_and_find_those_that_are_added_later() {
-        let dir = tempfile::tempdir().unwrap();
-        let (tree, key) = (Tree::open(dir.path()).unwrap(), |number: u32| {
-            format!("a{number:05}").into_bytes()
-        });
-        let mut transaction = tree.reader().begin();
-        transaction.put(key(0), b"");
-        // No machine steps over so many entries within `SLOW`.
-        (1..50_000).for_each(|number| transaction.remove(key(number)));
-        transaction.commit().unwrap();
-        let before = tree.reader();
-        assert_eq!([present(&before), present(&before)], [[key(0)], [key(0)]]);
-        let known = tree.gaps.lock().within(&key(1), b"b", before.0.generation);
-        assert_eq!(known, [([key(0), vec![0]].concat(), b"b".to_vec())]);
-
-        let mut transaction = before.begin();
-        transaction.put(key(7), b"");
-        assert_eq!(present(&transaction), [key(0), key(7)]);
-        transaction.commit().unwrap();
-        assert_eq!(present(&tree.reader()), [key(0), key(7)]);
-        assert_eq!(present(&before), [key(0)]);
     }
 }

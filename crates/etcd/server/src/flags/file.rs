@@ -4,7 +4,7 @@ use crate::Fatal;
 use yaml_rust2::{Yaml, YamlLoader};
 
 /// Returns the flags that `text` sets, with their values.
-pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Fatal> {
+pub fn parse(text: &str) -> Result<Vec<(String, String)>, Fatal> {
     let document = YamlLoader::load_from_str(text)?.into_iter().next();
     let mut flags = Vec::new();
     for (name, value) in entries(&document.unwrap_or(Yaml::Null))? {
@@ -58,32 +58,4 @@ fn scalar(name: &str, value: &Yaml) -> Result<String, Fatal> {
         }
         _ => return Err(format!("the value of {name} must be a text, a number or a list").into()),
     })
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::parse;
-
-    #[test]
-    fn sections_lists_and_durations_become_flags() {
-        let text = "name: 'a'\ndata-dir:\ncipher-suites: [x, y]\nwatch-progress-notify-interval: 5000\n\
-                    client-transport-security:\n  cert-file: c\n  allowed-hostname: [h]\n\
-                    peer-transport-security:\n  client-cert-auth: true\n  allowed-cn: n\n";
-        let flags = parse(text)
-            .unwrap()
-            .into_iter()
-            .map(|(name, value)| format!("{name}={value}"));
-        let expected = "name=a cipher-suites=x,y watch-progress-notify-interval=5000ns cert-file=c \
-                        client-cert-allowed-hostname=h peer-client-cert-auth=true peer-cert-allowed-cn=n";
-        assert_eq!(Vec::from_iter(flags).join(" "), expected);
-        for text in [
-            "- a",
-            "name: {a: b}",
-            "name: [",
-            "peer-transport-security: x",
-        ] {
-            assert!(parse(text).is_err(), "{text}");
-        }
-    }
 }

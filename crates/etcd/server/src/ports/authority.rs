@@ -7,9 +7,9 @@ use axum::http::uri::Authority;
 use bytes::{Buf, BufMut, BytesMut};
 use httlib_huffman::DecoderSpeed;
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const FRAME_HEADER_BYTES: usize = 9;
-const HEADERS: u8 = 1;
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub const FRAME_HEADER_BYTES: usize = 9;
+pub const HEADERS: u8 = 1;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 /// The index of `:authority` in HPACK's static table.
@@ -19,7 +19,7 @@ const FRAME_BYTES_MAX: usize = 8 << 10;
 
 /// Filters the bytes that a client sends.
 #[derive(Default)]
-pub(super) struct Filter {
+pub struct Filter {
     /// The beginning of the preface or of a frame, which is needed whole.
     held: BytesMut,
     /// The number of bytes that pass unchanged next. A connection of HTTP/1 never reaches the end of them.
@@ -28,7 +28,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    pub(super) fn feed(&mut self, mut input: &[u8], out: &mut BytesMut) {
+    pub fn feed(&mut self, mut input: &[u8], out: &mut BytesMut) {
         while !input.is_empty() {
             let passed = (input.len() as u64).min(self.passing) as usize;
             out.put(&input[..passed]);
@@ -142,73 +142,4 @@ fn replace_authority(frame: &mut BytesMut) -> Option<()> {
     let length = (frame.len() - FRAME_HEADER_BYTES) as u32;
     frame[..3].copy_from_slice(&length.to_be_bytes()[1..]);
     Some(())
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
-
-    fn filtered(input: &[u8], piece: usize) -> Vec<u8> {
-        let (mut filter, mut out) = (Filter::default(), BytesMut::new());
-        input.chunks(piece).for_each(|it| filter.feed(it, &mut out));
-        out.to_vec()
-    }
-
-    /// A request with the encoded `authority`, whose body looks like the request itself.
-    fn connection(authority: &[u8]) -> Vec<u8> {
-        let frame =
-            |kind, body: &[u8]| [&[0, 0, body.len() as u8, kind, 4, 0, 0, 0, 1], body].concat();
-        let headers = |authority: &[u8]| {
-            frame(
-                HEADERS,
-                &[b"\x83\x44\x02/a\x41", authority, b"\x40\x02te\x01t"].concat(),
-            )
-        };
-        [
-            PREFACE,
-            &frame(4, b""),
-            &headers(authority),
-            &frame(0, &headers(b"\x01#")),
-        ]
-        .concat()
-    }
-
-    #[test]
-    fn only_an_invalid_authority_is_replaced() {
-        let mut coded = vec![0];
-        httlib_huffman::encode(b"http://a:1", &mut coded).unwrap();
-        coded[0] = 0x80 + coded.len() as u8 - 1;
-        let long = |byte| [&[0x7f, 3][..], &[byte; 130]].concat();
-        for piece in [1, 7, 1000] {
-            assert_eq!(
-                filtered(&connection(&coded), piece),
-                connection(b"\x0axxxxxxxxxx")
-            );
-            assert_eq!(
-                filtered(&connection(&long(b'#')), piece),
-                connection(&long(b'x'))
-            );
-            for unchanged in [&connection(b"\x03a:1")[..], b"POST /v3 HTTP/1.1\r\n\r\n"] {
-                assert_eq!(filtered(unchanged, piece), unchanged);
-            }
-        }
-    }
-
-    #[test]
-    fn damaged_frames_cause_no_panic_however_they_are_divided() {
-        let mut rng = StdRng::seed_from_u64(1);
-        for _ in 0..20_000 {
-            let mut input = connection(b"\x83abc");
-            for _ in 0..3 {
-                let at = rng.random_range(PREFACE.len() + FRAME_HEADER_BYTES + 2..input.len());
-                input[at] = rng.random();
-            }
-            assert_eq!(
-                filtered(&input, rng.random_range(1..20)),
-                filtered(&input, 1000)
-            );
-        }
-    }
 }

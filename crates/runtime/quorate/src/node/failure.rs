@@ -1,11 +1,12 @@
 //! Handling of a failed disk: the node ends the process, or stops and calls the program's hook.
 
-use super::{Inner, Node};
+use super::{Inner, Network, Node, NodeError, NodeOptions};
 use parking_lot::Mutex;
-use quorate_storage::{Options as LogOptions, StorageError};
+use quorate_storage::{Disk, Options as LogOptions, StorageError};
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Weak};
+use tokio::net::TcpListener;
 
 type Hook = Box<dyn FnOnce(StorageError) + Send>;
 
@@ -102,83 +103,16 @@ impl Node {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{GroupId, Index, Network, NodeId, NodeOptions, Replica, StateMachine, Tuning};
-    use quorate_storage::{Disk, DiskError, Faults};
-    use tokio::net::TcpListener;
-    use tokio::sync::oneshot;
+/// Opens a node on a disk into which a test can inject faults.
+pub fn open_on_disk(
+    listener: TcpListener,
+    options: NodeOptions,
+    disk: Disk,
+) -> Result<Node, NodeError> {
+    Node::open_on_disk(listener, options, Network::new(), disk)
+}
 
-    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-    struct Sum(u64);
-
-    impl StateMachine for Sum {
-        type Command = u64;
-        type Query = ();
-        type Response = u64;
-        fn apply(&mut self, _: Index, amount: &u64) -> u64 {
-            self.0 += amount;
-            self.0
-        }
-        fn query(&self, (): &()) -> u64 {
-            self.0
-        }
-    }
-
-    async fn open(dir: &Path, disk: Disk) -> Node {
-        let options = NodeOptions::new("test", NodeId(1), [(NodeId(1), "127.0.0.1:0")], dir);
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        Node::open_on_disk(listener, options, Network::new(), disk).unwrap()
-    }
-
-    fn start(node: &Node, group: u64) -> Option<Replica<Sum>> {
-        Replica::start(node, GroupId(group), Tuning::default(), Sum(0)).ok()
-    }
-
-    fn hook(node: &Node) -> oneshot::Receiver<StorageError> {
-        let (failed, failure) = oneshot::channel();
-        node.on_disk_failure(move |error| drop(failed.send(error)));
-        failure
-    }
-
-    #[tokio::test]
-    async fn a_failed_sync_stops_every_group_and_calls_the_hook() {
-        let (dir, faults) = (tempfile::tempdir().unwrap(), Faults::new());
-        let node = open(dir.path(), Disk::faulty(&faults)).await;
-        let failure = hook(&node);
-        let replicas = [1, 2].map(|group| start(&node, group).unwrap());
-        node.connect();
-        for replica in &replicas {
-            assert_eq!(replica.apply(1).await, Ok(1));
-        }
-
-        faults.fail_sync(1, DiskError::Io);
-        assert!(replicas[0].apply(10).await.is_err());
-        let failure = failure.await.unwrap();
-        // The second group had no write under way.
-        replicas[1].stopped().await;
-        assert!(replicas[1].query(()).await.is_err());
-        assert!(start(&node, 3).is_none());
-        let closed = node.shutdown().await.unwrap_err();
-        assert_eq!(closed.to_string(), failure.to_string());
-
-        drop(replicas);
-        let node = open(dir.path(), Disk::real()).await;
-        let replica = start(&node, 2).unwrap();
-        node.connect();
-        assert_eq!(replica.query(()).await, Ok(1));
-        node.shutdown().await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_failure_before_the_hook_is_set_reaches_the_hook() {
-        let dir = tempfile::tempdir().unwrap();
-        let node = open(dir.path(), Disk::real()).await;
-        let source = io::Error::other("a broken disk");
-        node.0.failure.report_identity(dir.path(), source);
-        assert_eq!(hook(&node).await.unwrap().operation, "writing the identity");
-        assert!(start(&node, 1).is_none());
-        assert!(node.shutdown().await.is_err());
-    }
+/// Fails `node` as if it could not write its identity.
+pub fn report_identity_failure(node: &Node, source: io::Error) {
+    node.0.failure.report_identity(&node.options().data, source);
 }

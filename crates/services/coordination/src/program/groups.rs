@@ -96,12 +96,12 @@ fn members(table: &[Process], group: Pid) -> impl Iterator<Item = &Process> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Process {
-    id: i32,
-    parent: i32,
-    group: i32,
-    session: i32,
-    is_zombie: bool,
+pub struct Process {
+    pub id: i32,
+    pub parent: i32,
+    pub group: i32,
+    pub session: i32,
+    pub is_zombie: bool,
 }
 
 fn processes() -> Vec<Process> {
@@ -116,7 +116,7 @@ fn processes() -> Vec<Process> {
 }
 
 /// Parses the format of `proc_pid_stat(5)`.
-fn parse_stat(id: i32, stat: &str) -> Option<Process> {
+pub fn parse_stat(id: i32, stat: &str) -> Option<Process> {
     let (_, after_name) = stat.rsplit_once(") ")?;
     let fields: Vec<&str> = after_name.split(' ').collect();
     let number = |index: usize| fields.get(index)?.parse::<i32>().ok();
@@ -129,23 +129,4 @@ fn parse_stat(id: i32, stat: &str) -> Option<Process> {
         // A process whose main thread has exited is shown as a zombie while its other threads run.
         is_zombie: matches!(fields.first(), Some(&("Z" | "X"))) && threads <= 1,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_zombie_has_no_running_threads_and_any_name() {
-        let stat = |threads| format!("9 (a) S (b) Z 1 7 5 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0");
-        let process = |is_zombie| Process {
-            id: 9,
-            parent: 1,
-            group: 7,
-            session: 5,
-            is_zombie,
-        };
-        assert_eq!(parse_stat(9, &stat(1)), Some(process(true)));
-        assert_eq!(parse_stat(9, &stat(2)), Some(process(false)));
-    }
 }

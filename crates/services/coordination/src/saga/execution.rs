@@ -16,7 +16,7 @@ use crate::hold::Retained;
 use crate::{Error, Hold};
 
 /// The time before a request is repeated for the first time; it doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+pub const FIRST_PAUSE: Duration = Duration::from_millis(200);
 /// The longest one.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -39,7 +39,6 @@ pub struct Attempt<'a> {
 
 /// A [`StepResult`], or one of the responses whose meaning depends on earlier attempts.
 #[derive(Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "worker"), expect(dead_code))]
 pub enum Reply {
     Plain(StepResult),
     /// The request may have arrived, and the participant may still be executing it.
@@ -100,7 +99,7 @@ impl Slot {
 
 /// What follows a reply.
 #[derive(Debug, PartialEq, Eq)]
-enum Decision {
+pub enum Decision {
     Done,
     Refused(String),
     Retry(Duration),
@@ -108,7 +107,7 @@ enum Decision {
 }
 
 /// The attempts at one step or compensation.
-struct Retries {
+pub struct Retries {
     attempts_max: u32,
     failed: u32,
     postponed: u32,
@@ -120,7 +119,7 @@ struct Retries {
 }
 
 impl Retries {
-    fn new(attempts_max: u32, is_resumed: bool) -> Self {
+    pub fn new(attempts_max: u32, is_resumed: bool) -> Self {
         Retries {
             attempts_max,
             failed: 0,
@@ -131,7 +130,7 @@ impl Retries {
         }
     }
 
-    fn decide(&mut self, reply: Reply, next: Next, now: Instant) -> Decision {
+    pub fn decide(&mut self, reply: Reply, next: Next, now: Instant) -> Decision {
         let can_refuse = matches!(next, Next::Do(_));
         // Most requests of an earlier worker have ended, so a conflict that outlasts all attempts is a refusal.
         let in_doubt =
@@ -342,51 +341,5 @@ async fn execute_stored(
         if !stored.update(encoded(&kept)).await? || has_more && is_restoring(hold).await? {
             return Ok(None);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const STEP: Next = Next::Do(0);
-
-    fn conflict(retries: &mut Retries) -> Decision {
-        retries.decide(Reply::Conflict("409".into()), STEP, Instant::now())
-    }
-
-    #[test]
-    fn a_conflict_is_a_refusal_only_if_no_request_may_be_running() {
-        let refused = Decision::Refused("409".into());
-        assert_eq!(conflict(&mut Retries::new(3, false)), refused);
-
-        let mut retries = Retries::new(3, false);
-        retries.decide(Reply::Unanswered(String::new()), STEP, Instant::now());
-        assert_eq!(conflict(&mut retries), Decision::Retry(2 * FIRST_PAUSE));
-        assert_eq!(conflict(&mut retries), Decision::Stuck("409".into()));
-
-        let mut resumed = Retries::new(2, true);
-        assert_eq!(conflict(&mut resumed), Decision::Retry(FIRST_PAUSE));
-        assert_eq!(conflict(&mut resumed), refused);
-    }
-
-    #[test]
-    fn a_participant_can_postpone_a_step_for_an_hour_without_using_attempts() {
-        let (mut retries, start) = (Retries::new(1, false), Instant::now());
-        let mut ask = |at, after| {
-            let reply = Reply::Postponed {
-                why: String::new(),
-                after: Some(Duration::from_secs(after)),
-                is_running: false,
-            };
-            match retries.decide(reply, STEP, start + Duration::from_secs(at)) {
-                Decision::Retry(pause) => Some(pause.as_secs()),
-                _ => None,
-            }
-        };
-        assert_eq!(ask(0, 0), Some(1));
-        assert_eq!(ask(1, 3599), Some(3599));
-        assert_eq!(ask(3600, 1), None);
-        assert_eq!(ask(0, u64::MAX), None);
     }
 }

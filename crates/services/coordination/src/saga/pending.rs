@@ -39,17 +39,32 @@ impl Pending {
     ///
     /// If no leader can be reached.
     pub async fn watch(store: &Client) -> Result<Self, Error> {
-        let mut pending = Pending {
-            store: store.clone(),
-            // The watch begins before the read, so that no change falls between them.
-            changes: forward(store.watch(PREFIX, AFTER).await?),
-            unfinished: BTreeMap::new(),
-            offers: BTreeSet::new(),
-        };
+        // The watch begins before the read, so that no change falls between them.
+        let changes = forward(store.watch(PREFIX, AFTER).await?);
+        let mut pending = Pending::with_changes(store.clone(), changes);
         for (name, kept) in list_where(store, needs_worker).await? {
             pending.update(name, Some(kept));
         }
         Ok(pending)
+    }
+
+    #[doc(hidden)]
+    pub fn with_changes(
+        store: Client,
+        changes: mpsc::Receiver<Result<Event, ClientError>>,
+    ) -> Self {
+        Pending {
+            store,
+            changes,
+            unfinished: BTreeMap::new(),
+            offers: BTreeSet::new(),
+        }
+    }
+
+    /// The number of sagas that will be offered, for tests.
+    #[doc(hidden)]
+    pub fn offer_count(&self) -> usize {
+        self.offers.len()
     }
 
     /// The next saga with its name: a new one at once, and each unfinished one again after some seconds. Cancel safe.
@@ -96,7 +111,8 @@ impl Pending {
         Some((name, saga.kept.clone()))
     }
 
-    fn update(&mut self, name: String, kept: Option<StoredSaga>) {
+    #[doc(hidden)]
+    pub fn update(&mut self, name: String, kept: Option<StoredSaga>) {
         let Some(kept) = kept.filter(needs_worker) else {
             return self.skip(&name);
         };
@@ -128,45 +144,4 @@ fn forward(mut watch: Watch) -> mpsc::Receiver<Result<Event, ClientError>> {
         }
     });
     receiver
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_kv::ClientOptions;
-    use quorate_saga::Saga;
-
-    #[tokio::test]
-    async fn a_backlog_that_others_have_finished_is_not_offered() {
-        let (sender, changes) = mpsc::channel(64);
-        let mut pending = Pending {
-            // It is never asked.
-            store: Client::new(["127.0.0.1:1"], ClientOptions::default()).unwrap(),
-            changes,
-            unfinished: BTreeMap::new(),
-            offers: BTreeSet::new(),
-        };
-        let kept = StoredSaga {
-            steps: vec![String::new()],
-            progress: Saga::new(1),
-            stuck: None,
-        };
-        for number in 0..12 {
-            pending.update(number.to_string(), Some(kept.clone()));
-        }
-        for revision in 0..10 {
-            let key = format!("{PREFIX}{revision}").into();
-            sender
-                .send(Ok(Event {
-                    revision,
-                    key,
-                    value: None,
-                }))
-                .await
-                .unwrap();
-        }
-        pending.skip("10");
-        assert_eq!(pending.next().await.unwrap().0, "11");
-        assert_eq!(pending.offers.len(), 1, "it is offered again later");
-    }
 }

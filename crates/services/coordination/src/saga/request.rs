@@ -14,7 +14,7 @@ use super::steps::Accepted;
 use super::{Next, StepResult};
 
 /// The header of draft-ietf-httpapi-idempotency-key-header.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// The characters that are percent-encoded in that header's quoted string, besides those that are not ASCII.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\\').add(b'%');
@@ -26,7 +26,7 @@ const REASON_CHARS_MAX: usize = 200;
 pub(super) const BODY_BYTES_MAX: usize = 4096;
 
 /// Builds the request. Credentials in the URL are sent by Basic authentication (RFC 7617).
-pub(super) fn build(
+pub fn build(
     url: &str,
     key: &str,
     next: Next,
@@ -66,7 +66,7 @@ fn basic(credentials: &str) -> String {
 }
 
 /// The start of a response's body, without the secrets of the request: error pages often quote them.
-fn reason(url: &str, body: &[u8]) -> String {
+pub fn reason(url: &str, body: &[u8]) -> String {
     let mut secrets = Vec::new();
     if let Some(credentials) = credentials(url) {
         // A user without a password is an API key.
@@ -120,24 +120,5 @@ pub(super) fn interpret(
         StatusCode::CONFLICT => Reply::Conflict(why),
         _ if is_unanswered => Reply::Unanswered(why),
         _ => Reply::Plain(StepResult::Later(why)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn credentials_move_to_a_header_and_any_key_fits_into_one() {
-        let url = "http://shop:p%40ss@host:81/pay?a=b";
-        let request = build(url, "é \"/1", Next::Undo(1), &Value::Null).unwrap();
-        assert_eq!(request.uri(), "http://host:81/pay?a=b");
-        let headers = request.headers();
-        assert_eq!(headers[header::AUTHORIZATION], "Basic c2hvcDpwQHNz");
-        assert_eq!(headers[IDEMPOTENCY_KEY], "\"%C3%A9%20%22/1/undo\"");
-        assert_eq!(
-            reason(url, b"p@ss, c2hvcDpwQHNz, /pay?a=b"),
-            "***, ***, /pay?***"
-        );
     }
 }

@@ -16,7 +16,7 @@ pub(super) const INPUT: &str = "QUORATE_SAGA_INPUT";
 const ARGUMENT_BYTES_MAX: usize = 128 << 10;
 
 /// The longest input that fits into `NAME=VALUE`.
-const INPUT_BYTES_MAX: usize = ARGUMENT_BYTES_MAX - INPUT.len() - 2;
+pub const INPUT_BYTES_MAX: usize = ARGUMENT_BYTES_MAX - INPUT.len() - 2;
 
 /// Why a saga file or the address of a participant is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -212,7 +212,8 @@ pub enum Allowed {
 
 impl Allowed {
     /// Whether a stored step comes from a saga file and is allowed. Other steps belong to other workers.
-    pub(super) fn includes(&self, step: &str) -> bool {
+    #[doc(hidden)]
+    pub fn includes(&self, step: &str) -> bool {
         serde_json::from_str(step)
             .is_ok_and(|step: Step| self.allows(&step.act) && self.allows(&step.undo))
     }
@@ -224,88 +225,6 @@ impl Allowed {
             (Allowed::Origins(origins), Call::Url(url)) => {
                 Origin::of(url).is_some_and(|origin| origins.contains(&origin))
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_program_written_as_a_url_is_refused() {
-        let error = parse_steps("[[step]]\ndo = './book.sh'\nundo = []").unwrap_err();
-        assert!(error.to_string().contains("[\"./book.sh\"]"), "{error}");
-    }
-
-    #[test]
-    fn errors_do_not_quote_passwords() {
-        for rest in [
-            "do = 'http://shop:horse@a/' x",
-            "do = 'htp://shop:horse@a/'",
-            "do = 'http://shop:horse #1@a/'",
-            "do = 'shop:horse@a/'",
-            "do = 'ftp://a/?token=horse'",
-            "do = []\nstdin = 'http://shop:horse@a/'",
-        ] {
-            let error = parse_steps(&format!("[[step]]\nundo = []\n{rest}")).unwrap_err();
-            assert!(!error.to_string().contains("horse"), "{error}");
-        }
-    }
-
-    #[test]
-    fn a_program_that_could_never_start_is_refused() {
-        let parse = |rest: String| parse_steps(&format!("[[step]]\ndo = []\n{rest}"));
-        let input = |bytes| format!("undo = ['true']\ninput = '{}'", "a".repeat(bytes - 2));
-        assert!(parse(input(INPUT_BYTES_MAX)).is_ok());
-        let too_long = parse(input(INPUT_BYTES_MAX + 1));
-        assert!(matches!(too_long, Err(StepsError::InputTooLong(0))));
-        let nul = parse("undo = [\"a\\u0000\"]".to_owned());
-        assert!(matches!(nul, Err(StepsError::Argument(0))));
-    }
-
-    #[test]
-    fn default_options_are_not_stored() {
-        let steps = parse_steps("[[step]]\ndo = []\nundo = []\naccepted = 'done'\nstdin = false");
-        assert_eq!(steps.unwrap(), [r#"{"do":[],"undo":[]}"#]);
-    }
-
-    #[test]
-    fn a_worker_takes_only_steps_that_it_may_run() {
-        let step = |undo| {
-            parse_steps(&format!(
-                "[[step]]\ndo = 'http://localhost/'\nundo = {undo}"
-            ))
-            .unwrap()
-            .remove(0)
-        };
-        assert!(Allowed::Http.includes(&step("[]")));
-        assert!(Allowed::All.includes(&step("['true']")));
-        assert!(!Allowed::Http.includes(&step("['true']")));
-        assert!(!Allowed::All.includes("a step for a participant in Rust"));
-        let listed = Allowed::Origins(["http://LOCALHOST:80".parse().unwrap()].into());
-        assert!(listed.includes(&step("'http://localhost/refund?all'")));
-        for other in [
-            "['true']",
-            "'http://localhost:81/'",
-            "'https://localhost:80/'",
-            "'http://localhost.test/'",
-            "'http://localhost@a.test/'",
-        ] {
-            assert!(!listed.includes(&step(other)), "{other}");
-        }
-    }
-
-    #[test]
-    fn an_origin_has_a_scheme_a_valid_port_and_no_path() {
-        for text in [
-            "a:80",
-            "http://a/pay",
-            "http://a:99999",
-            "http://:80",
-            "ftp://a",
-        ] {
-            assert!(text.parse::<Origin>().is_err(), "{text}");
         }
     }
 }

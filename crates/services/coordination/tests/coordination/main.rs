@@ -1,0 +1,16 @@
+//! Tests of single modules of the library. The recipes are tested with running members.
+
+// A failed `unwrap` in a helper fails the test, as it should.
+#![allow(clippy::unwrap_used)]
+
+#[cfg(feature = "worker")]
+mod caller;
+#[cfg(feature = "program")]
+mod groups;
+mod pending;
+#[cfg(feature = "worker")]
+mod request;
+mod retries;
+mod session;
+#[cfg(feature = "worker")]
+mod steps;

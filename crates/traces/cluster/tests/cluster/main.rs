@@ -1,0 +1,14 @@
+//! Tests of single modules of the library. Whole clusters are tested with the collector.
+
+// A failed `unwrap` in a helper fails the test, as it should.
+#![allow(clippy::unwrap_used)]
+
+mod cadence;
+mod checked;
+mod commits;
+mod directory;
+mod epochs;
+mod failures;
+mod impairment;
+mod journal;
+mod slots;
