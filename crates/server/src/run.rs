@@ -1,6 +1,6 @@
 //! Serving until the member is asked to stop or fails, and the graceful shutdown.
 
-use quorate_process::task::{self, SpawnBoxed};
+use quorate_process::task::{self, Boxed, SpawnBoxed};
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
@@ -92,97 +92,99 @@ impl Server {
     }
 
     /// The first stop request begins the graceful shutdown, and the second one abandons it.
-    async fn serve(mut self, mut stop_requests: mpsc::Receiver<()>) -> Result<(), Error> {
-        let node = self.node().clone();
-        let health = Health::new(&self.services);
-        health.set(ServingStatus::NotServing).await;
-        let mut routes = health.routes(&self.services)?.into_axum_router();
-        if let Some(access) = &self.access {
-            routes = crate::access::protect_standard_services(routes, access);
-        }
-        let mut stopped_services = JoinSet::new();
-        for service in &mut self.services {
-            routes = routes.merge(std::mem::take(&mut service.routes).reset_fallback());
-            if let Some(stopped) = service.stopped.take() {
-                let name = service.name.clone();
-                stopped_services.spawn_boxed(async move {
-                    stopped.await;
-                    name
-                });
-            }
-        }
-        let clients_at = self.client_port.local_addr().ok();
-        if let Some(warning) = self.config.security.warning(node.listens_on(), clients_at) {
-            tracing::warn!("{warning}");
-        }
-        self.connect();
-
-        let data = self.data.clone();
-        let monitoring = Monitoring::new(self.kv, self.services, self.data, self.certificates);
-        let monitoring = Arc::new(monitoring);
-        // These tasks end when this function returns, so metrics are served during the shutdown too.
-        let mut background = JoinSet::new();
-        if let Some(port) = self.monitoring_port {
-            let routes = exposition::router(monitoring.clone());
-            background.spawn_boxed(http::serve(port, None, routes));
-        }
-        let (stop_clients, clients_stopped) = oneshot::channel::<()>();
-        let mut client_port = task::spawn(serve_clients_with(
-            Routes::from(routes),
-            self.client_port,
-            self.client_tls,
-            self.accepts_http1,
-            async { clients_stopped.await.unwrap_or_default() },
-        ));
-        let (stop_worker, worker_stopped) = oneshot::channel::<()>();
-        let worker = task::spawn(run_sagas(self.worker, node.clone(), worker_stopped));
-        let report = self.report;
-        report(self.config.ready_event());
-
-        let result = tokio::select! {
-            // A data loss also stops a service, and is the better message.
-            biased;
-            _ = stop_requests.recv() => Ok(()),
-            loss = node.data_loss() => Err(Error::DataLoss(loss)),
-            refusal = wait_for_refusal(&node, &report) => match refusal {
-                // A removal is not a failure: a supervisor should not restart the member.
-                FoundingError::Removed { .. } => {
-                    report(Event::Removed(refusal));
-                    let _ = timeout(REDIRECT, stop_requests.recv()).await;
-                    Ok(())
-                }
-                refusal => Err(Error::Refused(refusal)),
-            },
-            Some(name) = stopped_services.join_next() => {
-                let name = name.unwrap_or_else(|panic| panic.to_string());
-                Err(match data.find(&name).and_then(|(_, data)| data.store_status()?.fault) {
-                    Some(fault) => Error::StoreFailed { name, fault },
-                    None => Error::ServiceStopped(name),
-                })
-            }
-            ended = &mut client_port => Err(Error::ClientPort(format!("{ended:?}"))),
-            never = health.follow(&monitoring.findings) => match never {},
-        };
-
-        let graceful = async {
-            monitoring.findings.set_stopping();
+    fn serve(mut self, mut stop_requests: mpsc::Receiver<()>) -> Boxed<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let node = self.node().clone();
+            let health = Health::new(&self.services);
             health.set(ServingStatus::NotServing).await;
-            // The worker closes its session while the member still serves. A panic has already been printed.
-            drop(stop_worker);
-            let _ = timeout(DRAIN, worker).await;
-            // Stopping the groups answers the requests that wait for them. A disk failure ends the process.
-            let _ = node.clone().shutdown().await;
-            drop(stop_clients);
-            if !matches!(result, Err(Error::ClientPort(_))) {
-                let _ = timeout(DRAIN, &mut client_port).await;
+            let mut routes = health.routes(&self.services)?.into_axum_router();
+            if let Some(access) = &self.access {
+                routes = crate::access::protect_standard_services(routes, access);
             }
-        };
-        let event = tokio::select! {
-            () = graceful => Event::Stopped(node.id()),
-            _ = stop_requests.recv() => Event::Aborted(node.id()),
-        };
-        client_port.abort();
-        result.inspect(|()| report(event))
+            let mut stopped_services = JoinSet::new();
+            for service in &mut self.services {
+                routes = routes.merge(std::mem::take(&mut service.routes).reset_fallback());
+                if let Some(stopped) = service.stopped.take() {
+                    let name = service.name.clone();
+                    stopped_services.spawn_boxed(async move {
+                        stopped.await;
+                        name
+                    });
+                }
+            }
+            let clients_at = self.client_port.local_addr().ok();
+            if let Some(warning) = self.config.security.warning(node.listens_on(), clients_at) {
+                tracing::warn!("{warning}");
+            }
+            self.connect();
+
+            let data = self.data.clone();
+            let monitoring = Monitoring::new(self.kv, self.services, self.data, self.certificates);
+            let monitoring = Arc::new(monitoring);
+            // These tasks end when this function returns, so metrics are served during the shutdown too.
+            let mut background = JoinSet::new();
+            if let Some(port) = self.monitoring_port {
+                let routes = exposition::router(monitoring.clone());
+                background.spawn_boxed(http::serve(port, None, routes));
+            }
+            let (stop_clients, clients_stopped) = oneshot::channel::<()>();
+            let mut client_port = task::spawn(serve_clients_with(
+                Routes::from(routes),
+                self.client_port,
+                self.client_tls,
+                self.accepts_http1,
+                async { clients_stopped.await.unwrap_or_default() },
+            ));
+            let (stop_worker, worker_stopped) = oneshot::channel::<()>();
+            let worker = task::spawn(run_sagas(self.worker, node.clone(), worker_stopped));
+            let report = self.report;
+            report(self.config.ready_event());
+
+            let result = tokio::select! {
+                // A data loss also stops a service, and is the better message.
+                biased;
+                _ = stop_requests.recv() => Ok(()),
+                loss = node.data_loss() => Err(Error::DataLoss(loss)),
+                refusal = wait_for_refusal(&node, &report) => match refusal {
+                    // A removal is not a failure: a supervisor should not restart the member.
+                    FoundingError::Removed { .. } => {
+                        report(Event::Removed(refusal));
+                        let _ = timeout(REDIRECT, stop_requests.recv()).await;
+                        Ok(())
+                    }
+                    refusal => Err(Error::Refused(refusal)),
+                },
+                Some(name) = stopped_services.join_next() => {
+                    let name = name.unwrap_or_else(|panic| panic.to_string());
+                    Err(match data.find(&name).and_then(|(_, data)| data.store_status()?.fault) {
+                        Some(fault) => Error::StoreFailed { name, fault },
+                        None => Error::ServiceStopped(name),
+                    })
+                }
+                ended = &mut client_port => Err(Error::ClientPort(format!("{ended:?}"))),
+                never = health.follow(&monitoring.findings) => match never {},
+            };
+
+            let graceful = async {
+                monitoring.findings.set_stopping();
+                health.set(ServingStatus::NotServing).await;
+                // The worker closes its session while the member still serves. A panic has already been printed.
+                drop(stop_worker);
+                let _ = timeout(DRAIN, worker).await;
+                // Stopping the groups answers the requests that wait for them. A disk failure ends the process.
+                let _ = node.clone().shutdown().await;
+                drop(stop_clients);
+                if !matches!(result, Err(Error::ClientPort(_))) {
+                    let _ = timeout(DRAIN, &mut client_port).await;
+                }
+            };
+            let event = tokio::select! {
+                () = graceful => Event::Stopped(node.id()),
+                _ = stop_requests.recv() => Event::Aborted(node.id()),
+            };
+            client_port.abort();
+            result.inspect(|()| report(event))
+        })
     }
 }
 

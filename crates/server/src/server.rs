@@ -10,6 +10,7 @@ use quorate::{
 use quorate_access::{Access, warn_if_reachable};
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
+use quorate_process::task::Boxed;
 use tokio::net::TcpListener;
 
 use crate::built_in::{self, BUILT_IN, KV, KV_NAME};
@@ -130,92 +131,94 @@ impl Server {
         .await
     }
 
-    async fn open_by(
+    fn open_by(
         config: Config,
         start: Start,
         consensus: &str,
         start_store: fn(&Node, &Config) -> Result<Replica<Map>, ConsensusError>,
-    ) -> Result<Self, Error> {
-        if start == Start::Join {
-            Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)
-                .map_err(|error| Error::Config(format!("cannot join a cluster: {error}")))?;
-        }
-        // Ports and certificates come first, so that a mistake in them is found before anything is written.
-        let client_port = listen("clients", config.client_listen_address()).await?;
-        let monitoring_port = match &config.metrics {
-            Some(address) => Some(listen("monitoring", address).await?),
-            None => None,
-        };
-        let mut network = config.network()?;
-        network.joins = start == Start::Join;
-        let client_tls = config.security.clients()?;
-        let clients = client_tls.iter().map(|tls| ("clients", tls.clone()));
-        let peers = network.tls.iter().map(|peers| ("peers", peers.tls.clone()));
-        let certificates = clients.chain(peers).collect();
-        let worker = config.worker()?;
-        let access = config.access()?;
-        if let Start::FoundWithout(absent) = &start
-            && let Some(id) = absent
-                .iter()
-                .find(|id| !config.node.members.contains_key(id))
-            && !config.node.founders().contains(id)
-        {
-            return Err(Error::Config(format!("there is no member {}", id.0)));
-        }
-
-        let options = config.node.clone();
-        let node = match start {
-            Start::Restore => {
-                Node::restore_in(options, network)
-                    .await
-                    .map_err(|error| match error {
-                        RestoreError::Node(error) => Error::node(error),
-                        error => Error::Restore(error),
-                    })?
+    ) -> Boxed<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            if start == Start::Join {
+                Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)
+                    .map_err(|error| Error::Config(format!("cannot join a cluster: {error}")))?;
             }
-            _ => Node::open_in(options, network).await.map_err(Error::node)?,
-        };
-        if let Some(bytes) = config.memory_bytes {
-            node.limit_memory(bytes);
-        }
-        if let Some(rate) = config.scrub_bytes_per_second {
-            node.limit_scrubbing(rate);
-        }
-        let repairing = Repairing::report(&node, monitoring_port.as_ref());
-        let _repairing = repairing.map_err(Error::io("answering health checks"))?;
-        let kv = start_store(&node, &config).map_err(Error::replica(KV_NAME));
-        let kv = kv.map_err(Error::or_repair(&node))?;
-        let data = DataTable::new(access.clone());
-        data.guard_restores(&node);
-        let mut services = built_in::start_all(&kv, &data).map_err(Error::or_repair(&node))?;
-        services.push(crate::data::service(data.clone(), node.clone()));
-        match &access {
-            Some(access) => services.push(access::upkeep(access.clone())),
-            None => warn_if_reachable(
-                client_port.local_addr().ok(),
-                "read and write all data, and remove members",
-            ),
-        }
-        if let Start::FoundWithout(absent) = &start {
-            node.found_without(absent.iter().copied());
-        }
-        let mut server = Server {
-            config,
-            kv,
-            services: Vec::new(),
-            data,
-            client_port,
-            client_tls,
-            accepts_http1: false,
-            monitoring_port,
-            certificates,
-            access,
-            worker,
-            report: Box::new(|event| tracing::info!("{event}")),
-            is_restoring: start == Start::Restore,
-        };
-        services.into_iter().for_each(|service| server.add(service));
-        Ok(server)
+            // Ports and certificates come first, so that a mistake in them is found before anything is written.
+            let client_port = listen("clients", config.client_listen_address()).await?;
+            let monitoring_port = match &config.metrics {
+                Some(address) => Some(listen("monitoring", address).await?),
+                None => None,
+            };
+            let mut network = config.network()?;
+            network.joins = start == Start::Join;
+            let client_tls = config.security.clients()?;
+            let clients = client_tls.iter().map(|tls| ("clients", tls.clone()));
+            let peers = network.tls.iter().map(|peers| ("peers", peers.tls.clone()));
+            let certificates = clients.chain(peers).collect();
+            let worker = config.worker()?;
+            let access = config.access()?;
+            if let Start::FoundWithout(absent) = &start
+                && let Some(id) = absent
+                    .iter()
+                    .find(|id| !config.node.members.contains_key(id))
+                && !config.node.founders().contains(id)
+            {
+                return Err(Error::Config(format!("there is no member {}", id.0)));
+            }
+
+            let options = config.node.clone();
+            let node = match start {
+                Start::Restore => {
+                    Node::restore_in(options, network)
+                        .await
+                        .map_err(|error| match error {
+                            RestoreError::Node(error) => Error::node(error),
+                            error => Error::Restore(error),
+                        })?
+                }
+                _ => Node::open_in(options, network).await.map_err(Error::node)?,
+            };
+            if let Some(bytes) = config.memory_bytes {
+                node.limit_memory(bytes);
+            }
+            if let Some(rate) = config.scrub_bytes_per_second {
+                node.limit_scrubbing(rate);
+            }
+            let repairing = Repairing::report(&node, monitoring_port.as_ref());
+            let _repairing = repairing.map_err(Error::io("answering health checks"))?;
+            let kv = start_store(&node, &config).map_err(Error::replica(KV_NAME));
+            let kv = kv.map_err(Error::or_repair(&node))?;
+            let data = DataTable::new(access.clone());
+            data.guard_restores(&node);
+            let mut services = built_in::start_all(&kv, &data).map_err(Error::or_repair(&node))?;
+            services.push(crate::data::service(data.clone(), node.clone()));
+            match &access {
+                Some(access) => services.push(access::upkeep(access.clone())),
+                None => warn_if_reachable(
+                    client_port.local_addr().ok(),
+                    "read and write all data, and remove members",
+                ),
+            }
+            if let Start::FoundWithout(absent) = &start {
+                node.found_without(absent.iter().copied());
+            }
+            let mut server = Server {
+                config,
+                kv,
+                services: Vec::new(),
+                data,
+                client_port,
+                client_tls,
+                accepts_http1: false,
+                monitoring_port,
+                certificates,
+                access,
+                worker,
+                report: Box::new(|event| tracing::info!("{event}")),
+                is_restoring: start == Start::Restore,
+            };
+            services.into_iter().for_each(|service| server.add(service));
+            Ok(server)
+        })
     }
 
     /// The member's node, for [running a protocol of your own](Node::run) in a group from [`FIRST_USER_GROUP`] on.

@@ -14,6 +14,9 @@ use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
 
 /// A future whose type is erased.
+///
+/// An `async fn` is compiled in every crate that awaits it, with all that it awaits in turn. A function without type
+/// parameters that returns this is compiled once, in its own crate.
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Like [`tokio::spawn`].

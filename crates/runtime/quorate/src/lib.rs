@@ -18,6 +18,8 @@ pub mod checking;
 #[doc(hidden)]
 pub mod checksums;
 mod compat;
+#[doc(hidden)]
+pub mod internals;
 pub mod node;
 mod pending;
 pub mod process;

@@ -18,7 +18,7 @@ mod damage;
 mod data_loss;
 mod detector;
 mod error;
-mod failure;
+pub(crate) mod failure;
 mod fetched;
 mod findings;
 mod identity;
@@ -72,7 +72,7 @@ use lifecycle::Lifecycle;
 use memory::Memory;
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, DriverConfig, Filter, Handle};
-use quorate_process::task;
+use quorate_process::task::{self, Boxed};
 use quorate_storage::{Disk, OpenError, RecordLog, StorageError};
 use quorate_transport::{Identity, Membership, Transport};
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,10 +229,19 @@ impl Node {
     ///
     /// See [`NodeError`].
     pub async fn open_in(options: NodeOptions, network: Network) -> Result<Self, NodeError> {
-        let listener = Self::listen(&options, &network).await?;
-        let node = Self::open_with(listener, options, network)?;
-        node.prepare_repairs().await;
-        Ok(node)
+        Self::bind_and_open(options, network).await
+    }
+
+    fn bind_and_open(
+        options: NodeOptions,
+        network: Network,
+    ) -> Boxed<'static, Result<Self, NodeError>> {
+        Box::pin(async move {
+            let listener = Self::listen(&options, &network).await?;
+            let node = Self::open_with(listener, options, network)?;
+            node.prepare_repairs().await;
+            Ok(node)
+        })
     }
 
     /// Binds this node's address for peers.
@@ -715,39 +724,45 @@ impl Node {
     ///
     /// If the disk has failed.
     pub async fn shutdown(self) -> Result<(), StorageError> {
-        self.0.lifecycle.end().await;
-        self.stop_answering();
-        let (finishes, stops, peers) = {
-            let mut groups = self.0.groups.lock();
-            groups.stopped = true;
-            groups.settles.clear();
-            groups.unlinks.clear();
-            let finishes = std::mem::take(&mut groups.finishes);
-            let stops = std::mem::take(&mut groups.stops);
-            (finishes, stops, groups.peers.take())
-        };
-        let finishes: JoinSet<()> = finishes.iter().map(|(_, finish)| finish()).collect();
-        // An error means that a majority is away: nobody knows what becomes of the rest.
-        let _ = timeout(FINISH_TIMEOUT, finishes.join_all()).await;
-        let stops = stops.into_values().map(|stop| task::spawn(stop()));
-        for stopped in stops.collect::<Vec<_>>() {
-            // An error means that a machine panicked, which was reported where it happened.
-            let _ = stopped.await;
-        }
-        self.0.transport.shutdown();
-        if let Some(Peers { stop, server }) = peers {
-            drop(stop);
-            let _ = server.await;
-        }
-        let (log, transport) = (self.0.log.clone(), self.0.transport.clone());
-        // Both wait for the disk.
-        let closed = task::spawn_blocking(move || {
-            transport.release_identity();
-            log.close()
+        self.stop_all().await
+    }
+
+    fn stop_all(self) -> Boxed<'static, Result<(), StorageError>> {
+        Box::pin(async move {
+            self.0.lifecycle.end().await;
+            self.stop_answering();
+            let (finishes, stops, peers) = {
+                let mut groups = self.0.groups.lock();
+                groups.stopped = true;
+                groups.settles.clear();
+                groups.unlinks.clear();
+                let finishes = std::mem::take(&mut groups.finishes);
+                let stops = std::mem::take(&mut groups.stops);
+                (finishes, stops, groups.peers.take())
+            };
+            let finishes: JoinSet<()> = finishes.iter().map(|(_, finish)| finish()).collect();
+            // An error means that a majority is away: nobody knows what becomes of the rest.
+            let _ = timeout(FINISH_TIMEOUT, finishes.join_all()).await;
+            let stops = stops.into_values().map(|stop| task::spawn(stop()));
+            for stopped in stops.collect::<Vec<_>>() {
+                // An error means that a machine panicked, which was reported where it happened.
+                let _ = stopped.await;
+            }
+            self.0.transport.shutdown();
+            if let Some(Peers { stop, server }) = peers {
+                drop(stop);
+                let _ = server.await;
+            }
+            let (log, transport) = (self.0.log.clone(), self.0.transport.clone());
+            // Both wait for the disk.
+            let closed = task::spawn_blocking(move || {
+                transport.release_identity();
+                log.close()
+            })
+            .await;
+            closed.unwrap_or(Ok(()))?;
+            self.0.failure.error().map_or(Ok(()), Err)
         })
-        .await;
-        closed.unwrap_or(Ok(()))?;
-        self.0.failure.error().map_or(Ok(()), Err)
     }
 }
 

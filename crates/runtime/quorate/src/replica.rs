@@ -135,7 +135,7 @@ mod options;
 mod outputs;
 mod ready;
 mod requests;
-mod snapshots;
+pub(crate) mod snapshots;
 mod start;
 pub(crate) mod stored;
 

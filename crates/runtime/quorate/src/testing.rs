@@ -60,6 +60,7 @@ use files::TempDir;
 use host::{Host, is_simulated};
 use parking_lot::RwLock;
 use process::{Launch, Mode, Process};
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::ops::Index;
@@ -77,7 +78,10 @@ const POLL_EVERY: Duration = Duration::from_millis(5);
 /// The error of a start function. The operator `?` converts any error to it.
 pub type StartFailure = Box<dyn Error + Send + Sync>;
 
-type StartFn<T> = Arc<dyn Fn(&Node, &Path) -> Result<T, StartFailure> + Send + Sync>;
+/// A service whose type is erased, so that the code of a member's thread is compiled only once.
+type Service = Box<dyn Any + Send>;
+
+type StartFn = Arc<dyn Fn(&Node, &Path) -> Result<Service, StartFailure> + Send + Sync>;
 
 /// The pairs of sender and receiver whose messages are dropped.
 type Cuts = Arc<RwLock<BTreeSet<(NodeId, NodeId)>>>;
@@ -120,7 +124,7 @@ pub struct Cluster<T> {
     members: BTreeMap<NodeId, Member<T>>,
     root: TempDir,
     options: ClusterOptions,
-    start: StartFn<T>,
+    start: StartFn,
     cuts: Cuts,
 }
 
@@ -170,13 +174,12 @@ impl<T: Send + 'static> Cluster<T> {
         if options.members == 0 {
             return Err(ClusterError::NoMembers);
         }
-        let addresses = (1..=options.members).map(|id| Ok((NodeId(id), reserve_address()?)));
-        let addresses: BTreeMap<_, _> = addresses.collect::<Result<_, ClusterError>>()?;
+        let addresses = reserve_addresses(options.members)?;
         let mut cluster = Cluster {
             members: BTreeMap::new(),
             root: TempDir::new(&options.parent_dir)?,
             options,
-            start: Arc::new(start),
+            start: Arc::new(move |node, dir| Ok(Box::new(start(node, dir)?))),
             cuts: Cuts::default(),
         };
         for id in addresses.keys() {
@@ -227,9 +230,14 @@ impl<T: Send + 'static> Cluster<T> {
             cuts: self.cuts.clone(),
             start: self.start.clone(),
         };
-        let running = launch.run().await?;
+        let (process, node, service) = launch.run().await?;
+        let service = *service.downcast().expect("the start function returns it");
         let member = self.member_mut(id);
-        member.running = Some(running);
+        member.running = Some(Running {
+            process,
+            node,
+            service,
+        });
         if member.mode == Mode::Restore {
             member.mode = Mode::Open;
         }
@@ -356,7 +364,10 @@ impl<T> Cluster<T> {
     /// The peer address of each member. A member keeps its address across restarts.
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let own = |(id, member): (&NodeId, &Member<T>)| (*id, member.addresses[id].clone());
-        self.members.iter().map(own).collect()
+        // Unlike `collect`, `extend` compiles no sort.
+        let mut addresses = BTreeMap::new();
+        addresses.extend(self.members.iter().map(own));
+        addresses
     }
 
     /// The options for an [`Observer`](crate::Observer) of `group`. Cuts do not affect its connections.
@@ -438,12 +449,16 @@ impl<T> Cluster<T> {
             }
         };
         let found = timeout(self.options.timeout, waiting).await;
-        found.map_err(|_| ClusterError::Timeout {
+        found.map_err(|_| self.timed_out(what))
+    }
+
+    fn timed_out(&self, what: &str) -> ClusterError {
+        ClusterError::Timeout {
             what: what.to_owned(),
             waited: self.options.timeout,
             down: Vec::from_iter(self.ids().into_iter().filter(|id| !self.is_running(*id))),
             cut: self.cuts.read().iter().copied().collect(),
-        })
+        }
     }
 
     fn is_connected(&self, a: NodeId, b: NodeId) -> bool {
@@ -500,6 +515,14 @@ impl<T> Index<NodeId> for Cluster<T> {
     fn index(&self, id: NodeId) -> &T {
         &self.running_member(id).service
     }
+}
+
+fn reserve_addresses(count: u32) -> Result<BTreeMap<NodeId, String>, ClusterError> {
+    let mut addresses = BTreeMap::new();
+    for id in 1..=count {
+        addresses.insert(NodeId(id), reserve_address()?);
+    }
+    Ok(addresses)
 }
 
 fn reserve_address() -> Result<String, ClusterError> {

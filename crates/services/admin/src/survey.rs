@@ -5,7 +5,7 @@ mod faults;
 mod findings;
 mod states;
 
-use quorate_process::task::SpawnBoxed;
+use quorate_process::task::{Boxed, SpawnBoxed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -71,26 +71,32 @@ impl Survey {
 
     /// Asks `members`, and then those that they name.
     pub async fn take(members: &Cluster, max_wait: Duration) -> Result<Self, ClientError> {
-        let mut survey = Survey::default();
-        let endpoints = members.endpoints.clone();
-        survey.ask(endpoints, members, max_wait).await?;
-        let mut named = survey.named();
-        for seen in &mut survey.members {
-            if seen.id.is_none() {
-                let known = named.iter().find(|(_, address)| **address == seen.address);
-                seen.id = known.map(|(id, _)| *id);
+        Self::ask_members(members, max_wait).await
+    }
+
+    fn ask_members(members: &Cluster, max_wait: Duration) -> Boxed<'_, Result<Self, ClientError>> {
+        Box::pin(async move {
+            let mut survey = Survey::default();
+            let endpoints = members.endpoints.clone();
+            survey.ask(endpoints, members, max_wait).await?;
+            let mut named = survey.named();
+            for seen in &mut survey.members {
+                if seen.id.is_none() {
+                    let known = named.iter().find(|(_, address)| **address == seen.address);
+                    seen.id = known.map(|(id, _)| *id);
+                }
             }
-        }
-        // A member may answer at other addresses than the one by which others know it.
-        for seen in &survey.members {
-            seen.id.and_then(|id| named.remove(&id));
-        }
-        let named = named.into_values().collect();
-        survey.ask(named, members, max_wait).await?;
-        survey
-            .members
-            .sort_by_key(|seen| (seen.id.is_none(), seen.id));
-        Ok(survey)
+            // A member may answer at other addresses than the one by which others know it.
+            for seen in &survey.members {
+                seen.id.and_then(|id| named.remove(&id));
+            }
+            let named = named.into_values().collect();
+            survey.ask(named, members, max_wait).await?;
+            survey
+                .members
+                .sort_by_key(|seen| (seen.id.is_none(), seen.id));
+            Ok(survey)
+        })
     }
 
     async fn ask(

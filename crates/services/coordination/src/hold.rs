@@ -9,7 +9,7 @@ use quorate_kv::client::Client;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_kv::{Guard, WriteOptions};
-use quorate_process::task::SpawnBoxed;
+use quorate_process::task::{Boxed, SpawnBoxed};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -128,60 +128,65 @@ impl Hold {
         Retained(Arc::clone(&self.claim))
     }
 
-    pub(crate) async fn ask(session: &Session, ask: LockRequest) -> Result<Option<Self>, Error> {
-        let deadline = ask.within.map(|time| Instant::now() + time);
-        let claim = Claim {
-            session: session.clone(),
-            id: session.claim_id(),
-            is_open: AtomicBool::new(true),
-        };
-        let asked = session.insist(Command::Claim {
-            id: claim.id,
-            name: ask.name.clone(),
-            holders: ask.holders,
-            value: ask.value,
-            waits: ask.within != Some(Duration::ZERO),
-        });
-        let mut status = match asked.await? {
-            Answer::Claim(status) => status,
-            _ => ClaimStatus::None,
-        };
-        loop {
-            match status {
-                ClaimStatus::Held { token } => {
-                    return Ok(Some(Hold {
-                        session: session.clone(),
-                        claim: Arc::new(claim),
-                        name: ask.name,
-                        token,
-                    }));
-                }
-                ClaimStatus::None if session.remaining().is_zero() => {
-                    return Err(session.why_over());
-                }
-                ClaimStatus::None => {
-                    claim.is_open.store(false, Ordering::Relaxed);
-                    return Ok(None);
-                }
-                ClaimStatus::Waiting { .. } => {}
-            }
-            let granted = wait(session, claim.id);
-            status = match deadline {
-                None => granted.await?,
-                Some(deadline) => match timeout_at(deadline, granted).await {
-                    Ok(status) => status?,
-                    Err(_) => {
-                        match timeout(WITHDRAW_TIMEOUT, claim.release()).await {
-                            Ok(released) => released?,
-                            Err(_) => tracing::warn!(
-                                "the time to wait is over, and the cluster does not answer"
-                            ),
-                        }
+    pub(crate) fn ask(
+        session: &Session,
+        ask: LockRequest,
+    ) -> Boxed<'_, Result<Option<Self>, Error>> {
+        Box::pin(async move {
+            let deadline = ask.within.map(|time| Instant::now() + time);
+            let claim = Claim {
+                session: session.clone(),
+                id: session.claim_id(),
+                is_open: AtomicBool::new(true),
+            };
+            let asked = session.insist(Command::Claim {
+                id: claim.id,
+                name: ask.name.clone(),
+                holders: ask.holders,
+                value: ask.value,
+                waits: ask.within != Some(Duration::ZERO),
+            });
+            let mut status = match asked.await? {
+                Answer::Claim(status) => status,
+                _ => ClaimStatus::None,
+            };
+            loop {
+                match status {
+                    ClaimStatus::Held { token } => {
+                        return Ok(Some(Hold {
+                            session: session.clone(),
+                            claim: Arc::new(claim),
+                            name: ask.name,
+                            token,
+                        }));
+                    }
+                    ClaimStatus::None if session.remaining().is_zero() => {
+                        return Err(session.why_over());
+                    }
+                    ClaimStatus::None => {
+                        claim.is_open.store(false, Ordering::Relaxed);
                         return Ok(None);
                     }
-                },
-            };
-        }
+                    ClaimStatus::Waiting { .. } => {}
+                }
+                let granted = wait(session, claim.id);
+                status = match deadline {
+                    None => granted.await?,
+                    Some(deadline) => match timeout_at(deadline, granted).await {
+                        Ok(status) => status?,
+                        Err(_) => {
+                            match timeout(WITHDRAW_TIMEOUT, claim.release()).await {
+                                Ok(released) => released?,
+                                Err(_) => tracing::warn!(
+                                    "the time to wait is over, and the cluster does not answer"
+                                ),
+                            }
+                            return Ok(None);
+                        }
+                    },
+                };
+            }
+        })
     }
 
     /// The fencing token, greater than that of every earlier holder. Pass it to each resource that the lock protects,

@@ -21,6 +21,7 @@ use crate::{MESSAGE_BYTES_MAX, proto};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
+use quorate::task::Boxed;
 use quorate_broadcast::Clock;
 use quorate_client::{Channel, Failed, Members, cluster_id};
 use std::collections::VecDeque;
@@ -394,25 +395,27 @@ impl Follow {
         Ok(())
     }
 
-    async fn connect(&mut self) -> Result<(), ClientError> {
-        use proto::follow_request::From as Asked;
-        let from = match &self.from {
-            From::Now => Asked::Now(proto::Now {}),
-            From::Kept => Asked::Kept(proto::Kept {}),
-            From::After(clock) => Asked::After(proto_of(clock)),
-        };
-        let request = proto::FollowRequest { from: Some(from) };
-        let ClientOptions {
-            timeout,
-            attempt_timeout,
-        } = self.client.0.options;
-        let (readers, cluster) = (&self.client.0.readers, &self.client.0.cluster);
-        let responses = readers.call(Instant::now() + timeout, attempt_timeout, |mut stub| {
-            let request = cluster.request(request.clone());
-            async move { cluster.learn(stub.follow(request).await) }
-        });
-        self.responses = Some(responses.await?);
-        Ok(())
+    fn connect(&mut self) -> Boxed<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            use proto::follow_request::From as Asked;
+            let from = match &self.from {
+                From::Now => Asked::Now(proto::Now {}),
+                From::Kept => Asked::Kept(proto::Kept {}),
+                From::After(clock) => Asked::After(proto_of(clock)),
+            };
+            let request = proto::FollowRequest { from: Some(from) };
+            let ClientOptions {
+                timeout,
+                attempt_timeout,
+            } = self.client.0.options;
+            let (readers, cluster) = (&self.client.0.readers, &self.client.0.cluster);
+            let responses = readers.call(Instant::now() + timeout, attempt_timeout, |mut stub| {
+                let request = cluster.request(request.clone());
+                async move { cluster.learn(stub.follow(request).await) }
+            });
+            self.responses = Some(responses.await?);
+            Ok(())
+        })
     }
 
     fn take(&mut self, response: proto::FollowResponse) -> Result<(), ClientError> {

@@ -14,6 +14,7 @@ mod leases;
 mod levels;
 mod pipeline;
 mod sessions;
+mod snapshot;
 mod spaces;
 mod timeouts;
 
@@ -21,10 +22,11 @@ use crate::item::Item;
 use crate::state::{Command, Expected, WriteOptions};
 use crate::transaction::{Decided, Transaction};
 use crate::wire::{self, Invalid};
-use crate::{ANY_MEMBER, EXPIRING, NOT_HELD, TOKEN, proto};
+use crate::{ANY_MEMBER, NOT_HELD, proto};
 use bytes::Bytes;
 use pipeline::Stub;
 use quorate_client::{Failed, Members, cluster_id, describe};
+use quorate_process::task::Boxed;
 use sessions::{InUse, Sessions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,6 +39,7 @@ pub use extensions::{Deleted, is_not_upgraded};
 pub use leases::is_not_held;
 pub use levels::{Entries, Entry};
 pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried, is_denied};
+pub use snapshot::Snapshot;
 pub use spaces::{Export, SavedValue, SpaceChanged};
 pub use timeouts::refusals;
 
@@ -245,7 +248,7 @@ impl Client {
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Item>, ClientError> {
         let key = wire::key(key.into())?;
         match self.consistency.level {
-            Some(_) => Box::pin(self.get_at_level(key)).await,
+            Some(_) => self.get_at_level(key).await,
             None => self.get_bytes(key).await,
         }
     }
@@ -289,23 +292,25 @@ impl Client {
         let (start, end) = (wire::key(start.into())?, wire::key(end.into())?);
         let request = proto::RangeRequest { start, end, limit };
         match self.consistency.level {
-            Some(_) => Box::pin(self.page_at_level(request)).await,
+            Some(_) => self.page_at_level(request).await,
             None => self.read_page(request).await,
         }
     }
 
-    async fn read_page(&self, request: proto::RangeRequest) -> Result<Page, ClientError> {
-        let found = self
-            .read(|mut stub| {
-                let request = read_request(request.clone(), self.any_member);
-                async move { stub.range(request).await }
+    fn read_page(&self, request: proto::RangeRequest) -> Boxed<'_, Result<Page, ClientError>> {
+        Box::pin(async move {
+            let found = self
+                .read(|mut stub| {
+                    let request = read_request(request.clone(), self.any_member);
+                    async move { stub.range(request).await }
+                })
+                .await?;
+            self.consistency.note_read(found.revision);
+            Ok(Page {
+                items: found.items.into_iter().map(Into::into).collect(),
+                more: found.more,
+                revision: found.revision,
             })
-            .await?;
-        self.consistency.note_read(found.revision);
-        Ok(Page {
-            items: found.items.into_iter().map(Into::into).collect(),
-            more: found.more,
-            revision: found.revision,
         })
     }
 
@@ -434,57 +439,6 @@ impl Client {
         Ok(watch)
     }
 
-    /// All items as of one revision, which reflects every write that was answered before this call.
-    ///
-    /// # Errors
-    ///
-    /// If no leader can be reached, or the leader is of a release without snapshots.
-    pub async fn snapshot(&self) -> Result<Snapshot, ClientError> {
-        let attempt_timeout = self.inner.options.attempt_timeout;
-        let open = |mut stub: Stub| {
-            let request = read_request(proto::SnapshotRequest {}, self.any_member);
-            async move {
-                let opened = stub.snapshot(request).await?;
-                let number = |name| {
-                    opened
-                        .metadata()
-                        .get(name)?
-                        .to_str()
-                        .ok()?
-                        .parse::<u64>()
-                        .ok()
-                };
-                let numbers = [TOKEN, EXPIRING].map(number);
-                Ok(opened.map(|parts| (parts, numbers)))
-            }
-        };
-        let opened = self
-            .readers()
-            .call(self.deadline(), attempt_timeout, open)
-            .await;
-        let (mut parts, [token, expiring]) = match opened {
-            Ok(opened) => opened,
-            Err(failed) => {
-                // An address of something else fails here as well, and with a better explanation.
-                if failed.code == Some(Code::Unimplemented) && self.get(Bytes::new()).await.is_ok()
-                {
-                    let why = "the leader is of a release without snapshots";
-                    return Err(ClientError::Unexpected(why.to_owned()));
-                }
-                return Err(failed.into());
-            }
-        };
-        let head = parts.message().await.map_err(|status| lost(&status))?;
-        let head = head.ok_or_else(|| ClientError::Ended(STOPPED.to_owned()))?;
-        Ok(Snapshot {
-            revision: head.revision,
-            token: token.unwrap_or(head.revision),
-            keys: head.keys,
-            expiring,
-            parts,
-        })
-    }
-
     /// Transfers leadership from `from` to the member `to`, or by default to one with the most complete log. Returns
     /// the new leader, if known. The client must know the leader's address.
     ///
@@ -542,10 +496,10 @@ impl Client {
 
     async fn write(&self, command: Command) -> Result<proto::WriteResponse, ClientError> {
         if self.consistency.level.is_some() {
-            return Box::pin(self.write_at_level(command)).await;
+            return self.write_at_level(command).await;
         }
         if self.consistency.has_space_timeouts {
-            return Box::pin(self.write_in_time(command)).await;
+            return self.write_in_time(command).await;
         }
         Ok(self.write_issued(command).await?.0)
     }
@@ -632,14 +586,20 @@ impl Client {
                 _ => return Ok(session),
             }
         }
-        let attempt_timeout = self.inner.options.attempt_timeout;
-        let open = |mut stub: Stub| async move {
-            let opened = stub.open_session(proto::OpenSessionRequest {}).await;
-            opened.map(cluster_id::with_issuer)
-        };
-        let opened = self.ask_leader(deadline, attempt_timeout, open);
-        let (opened, cluster) = opened.await?;
-        Ok(self.inner.sessions.adopt(opened.session, cluster))
+        self.open_session(deadline).await
+    }
+
+    fn open_session(&self, deadline: Instant) -> Boxed<'_, Result<InUse, Failed>> {
+        Box::pin(async move {
+            let attempt_timeout = self.inner.options.attempt_timeout;
+            let open = |mut stub: Stub| async move {
+                let opened = stub.open_session(proto::OpenSessionRequest {}).await;
+                opened.map(cluster_id::with_issuer)
+            };
+            let opened = self.ask_leader(deadline, attempt_timeout, open);
+            let (opened, cluster) = opened.await?;
+            Ok(self.inner.sessions.adopt(opened.session, cluster))
+        })
     }
 }
 
@@ -648,32 +608,6 @@ const STOPPED: &str = "the member stopped";
 
 fn lost(status: &Status) -> ClientError {
     ClientError::Ended(describe(status))
-}
-
-/// All items of the store at one moment, in parts as they come from the member.
-pub struct Snapshot {
-    /// The last change that the items reflect.
-    pub revision: u64,
-    /// The highest fencing token that can have been granted by then, for [`Client::continue_above`].
-    pub token: u64,
-    /// The number of items.
-    pub keys: u64,
-    /// The number of keys that are left out because they end with a lease; `None` from releases up to 0.3.
-    pub expiring: Option<u64>,
-    parts: Streaming<proto::SnapshotResponse>,
-}
-
-impl Snapshot {
-    /// The next items, for [`SnapshotWriter::write`](crate::backup::SnapshotWriter::write), which sees whether any are
-    /// missing; `None` after the last ones.
-    ///
-    /// # Errors
-    ///
-    /// If the member is lost. Another one cannot go on: take a new snapshot.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
-        let part = self.parts.message().await.map_err(|status| lost(&status))?;
-        Ok(part.map(|part| part.items))
-    }
 }
 
 /// A stream of changes, each of them once.
@@ -747,42 +681,44 @@ impl Watch {
         self.request.after
     }
 
-    async fn connect(&mut self) -> Result<(), ClientError> {
-        self.skip = self.told;
-        let members = &self.client.inner.watched;
-        // Leaders that writes and reads have found.
-        for (address, _) in self.client.inner.members.all() {
-            members.learn(&address);
-        }
-        let known = members.all().len();
-        let refusals = AtomicUsize::new(0);
-        let attempt_timeout = self.client.inner.options.attempt_timeout;
-        let opened = members.call(self.client.deadline(), attempt_timeout, |mut stub| {
-            let request = cluster_id::request(self.request.clone(), self.cluster);
-            let refusals = &refusals;
-            async move {
-                let opened = stub.watch(request).await.map(cluster_id::with_issuer);
-                opened.map_err(|status| match status.code() {
-                    // Another member may have kept more.
-                    Code::DataLoss if refusals.fetch_add(1, Ordering::Relaxed) + 1 >= known => {
-                        Status::out_of_range(status.message())
-                    }
-                    _ => status,
-                })
+    fn connect(&mut self) -> Boxed<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            self.skip = self.told;
+            let members = &self.client.inner.watched;
+            // Leaders that writes and reads have found.
+            for (address, _) in self.client.inner.members.all() {
+                members.learn(&address);
             }
-        });
-        let (opened, cluster) = opened.await.map_err(|failed| match failed.code {
-            _ if let Some(why) = cluster_id::refusal(&failed) => {
-                ClientError::Lagged(why.to_owned())
-            }
-            Some(Code::OutOfRange) => {
-                let last = failed.tried.into_iter().next_back();
-                ClientError::Lagged(last.map_or_else(String::new, |tried| tried.answer))
-            }
-            _ => failed.into(),
-        })?;
-        self.cluster = self.cluster.or(cluster);
-        self.changes = Some(opened);
-        Ok(())
+            let known = members.all().len();
+            let refusals = AtomicUsize::new(0);
+            let attempt_timeout = self.client.inner.options.attempt_timeout;
+            let opened = members.call(self.client.deadline(), attempt_timeout, |mut stub| {
+                let request = cluster_id::request(self.request.clone(), self.cluster);
+                let refusals = &refusals;
+                async move {
+                    let opened = stub.watch(request).await.map(cluster_id::with_issuer);
+                    opened.map_err(|status| match status.code() {
+                        // Another member may have kept more.
+                        Code::DataLoss if refusals.fetch_add(1, Ordering::Relaxed) + 1 >= known => {
+                            Status::out_of_range(status.message())
+                        }
+                        _ => status,
+                    })
+                }
+            });
+            let (opened, cluster) = opened.await.map_err(|failed| match failed.code {
+                _ if let Some(why) = cluster_id::refusal(&failed) => {
+                    ClientError::Lagged(why.to_owned())
+                }
+                Some(Code::OutOfRange) => {
+                    let last = failed.tried.into_iter().next_back();
+                    ClientError::Lagged(last.map_or_else(String::new, |tried| tried.answer))
+                }
+                _ => failed.into(),
+            })?;
+            self.cluster = self.cluster.or(cluster);
+            self.changes = Some(opened);
+            Ok(())
+        })
     }
 }

@@ -8,6 +8,7 @@ use crate::listing::{Merged, merge};
 use crate::proto::registers_client::RegistersClient;
 use crate::{Held, Invalid, Key, MESSAGE_BYTES_MAX, RESPONSE_BYTES_MAX, Value, proto};
 use bytes::Bytes;
+use quorate::task::Boxed;
 use quorate_client::{Channel, Failed, Members};
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,38 +134,43 @@ impl Client {
     }
 
     /// The union of the pages of a majority.
-    async fn page(&self, request: &proto::ListRequest) -> Result<Merged, ClientError> {
-        let ClientOptions {
-            timeout,
-            attempt_timeout,
-        } = self.0.options;
-        let deadline = Instant::now() + timeout;
-        loop {
-            let ask = |mut stub: Stub| async move { stub.list(request.clone()).await };
-            let (mut pages, mut tried) = (Vec::new(), Vec::new());
-            for (endpoint, answer) in self.0.members.each(attempt_timeout, ask).await {
-                let answer = match answer {
-                    Ok(page) => {
-                        pages.push(page);
-                        "listed its registers, but a majority must".to_owned()
-                    }
-                    Err(why)
-                        if quorate_client::is_denied(&ClientError::Unexpected(why.clone())) =>
-                    {
-                        return Err(ClientError::Unexpected(why));
-                    }
-                    Err(why) => format!(
-                        "did not list its registers, which needs this release or a later one: {why}"
-                    ),
-                };
-                tried.push(Tried { endpoint, answer });
+    fn page<'a>(
+        &'a self,
+        request: &'a proto::ListRequest,
+    ) -> Boxed<'a, Result<Merged, ClientError>> {
+        Box::pin(async move {
+            let ClientOptions {
+                timeout,
+                attempt_timeout,
+            } = self.0.options;
+            let deadline = Instant::now() + timeout;
+            loop {
+                let ask = |mut stub: Stub| async move { stub.list(request.clone()).await };
+                let (mut pages, mut tried) = (Vec::new(), Vec::new());
+                for (endpoint, answer) in self.0.members.each(attempt_timeout, ask).await {
+                    let answer = match answer {
+                        Ok(page) => {
+                            pages.push(page);
+                            "listed its registers, but a majority must".to_owned()
+                        }
+                        Err(why)
+                            if quorate_client::is_denied(&ClientError::Unexpected(why.clone())) =>
+                        {
+                            return Err(ClientError::Unexpected(why));
+                        }
+                        Err(why) => format!(
+                            "did not list its registers, which needs this release or a later one: {why}"
+                        ),
+                    };
+                    tried.push(Tried { endpoint, answer });
+                }
+                match merge(pages) {
+                    Some(merged) => return Ok(merged),
+                    None if Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
+                    None => return Err(ClientError::Unavailable { tried }),
+                }
             }
-            match merge(pages) {
-                Some(merged) => return Ok(merged),
-                None if Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
-                None => return Err(ClientError::Unavailable { tried }),
-            }
-        }
+        })
     }
 
     /// The status of every known member.

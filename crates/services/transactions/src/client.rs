@@ -13,6 +13,7 @@ use crate::{MESSAGE_BYTES_MAX, Share, TransactionId, proto};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
+use quorate::task::Boxed;
 use quorate_client::{Channel, Members, Tried, cluster_id};
 use quorate_commit::Mode;
 use std::collections::BTreeMap;
@@ -332,18 +333,20 @@ impl Client {
     }
 
     /// Adds the members of the cluster to the endpoints, and returns whether any was new.
-    async fn discover(&self, deadline: Instant) -> bool {
-        // After a timeout, the members that were learned earlier still count.
-        let _ = tokio::time::timeout_at(deadline, self.0.directory.discover()).await;
-        let mut endpoints = self.0.endpoints.lock();
-        let before = endpoints.len();
-        for (address, _) in self.0.directory.all() {
-            let is_at = |it: &Arc<Endpoint>| it.address.rsplit("://").next() == Some(&address);
-            if !endpoints.iter().any(is_at) {
-                endpoints.extend(Endpoint::new(address, &self.0.credentials).ok());
+    fn discover(&self, deadline: Instant) -> Boxed<'_, bool> {
+        Box::pin(async move {
+            // After a timeout, the members that were learned earlier still count.
+            let _ = tokio::time::timeout_at(deadline, self.0.directory.discover()).await;
+            let mut endpoints = self.0.endpoints.lock();
+            let before = endpoints.len();
+            for (address, _) in self.0.directory.all() {
+                let is_at = |it: &Arc<Endpoint>| it.address.rsplit("://").next() == Some(&address);
+                if !endpoints.iter().any(is_at) {
+                    endpoints.extend(Endpoint::new(address, &self.0.credentials).ok());
+                }
             }
-        }
-        endpoints.len() > before
+            endpoints.len() > before
+        })
     }
 
     fn deadline(&self) -> Instant {
@@ -436,17 +439,19 @@ impl Client {
     }
 
     /// Learns who answers where; returns who did not.
-    async fn look_around(&self) -> Vec<Tried> {
-        let mut silent = Vec::new();
-        for (index, (endpoint, answer)) in self.status().await.into_iter().enumerate() {
-            match answer {
-                Ok(status) => {
-                    self.0.members.lock().insert(NodeId(status.id), index);
+    fn look_around(&self) -> Boxed<'_, Vec<Tried>> {
+        Box::pin(async move {
+            let mut silent = Vec::new();
+            for (index, (endpoint, answer)) in self.status().await.into_iter().enumerate() {
+                match answer {
+                    Ok(status) => {
+                        self.0.members.lock().insert(NodeId(status.id), index);
+                    }
+                    Err(answer) => silent.push(Tried { endpoint, answer }),
                 }
-                Err(answer) => silent.push(Tried { endpoint, answer }),
             }
-        }
-        silent
+            silent
+        })
     }
 
     fn is(&self, endpoint: &Endpoint, member: NodeId) -> bool {

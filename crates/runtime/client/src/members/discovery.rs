@@ -4,7 +4,7 @@
 //! member of the same cluster has answered there. So a client behind a proxy or NAT, for which the announced addresses
 //! lead nowhere or elsewhere, keeps using only its endpoints.
 
-use quorate_process::task::{self, SpawnBoxed};
+use quorate_process::task::{self, Boxed, SpawnBoxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -45,17 +45,19 @@ struct Member {
 }
 
 /// A member's status and the id of its cluster, if it answers.
-async fn status(channel: Channel) -> Option<(Status, Option<u64>)> {
-    let mut grpc = Grpc::new(channel);
-    let asked = async {
-        grpc.ready().await.ok()?;
-        let path = PathAndQuery::from_static("/quorate.kv.v1.Kv/Status");
-        let codec = ProstCodec::<(), Status>::default();
-        grpc.unary(Request::new(()), path, codec).await.ok()
-    };
-    let response = timeout(ANSWER_TIMEOUT, asked).await.ok()??;
-    let cluster_id = StatusDetails::of(response.metadata()).cluster_id;
-    Some((response.into_inner(), cluster_id))
+fn status(channel: Channel) -> Boxed<'static, Option<(Status, Option<u64>)>> {
+    Box::pin(async move {
+        let mut grpc = Grpc::new(channel);
+        let asked = async {
+            grpc.ready().await.ok()?;
+            let path = PathAndQuery::from_static("/quorate.kv.v1.Kv/Status");
+            let codec = ProstCodec::<(), Status>::default();
+            grpc.unary(Request::new(()), path, codec).await.ok()
+        };
+        let response = timeout(ANSWER_TIMEOUT, asked).await.ok()??;
+        let cluster_id = StatusDetails::of(response.metadata()).cluster_id;
+        Some((response.into_inner(), cluster_id))
+    })
 }
 
 impl<S: Send + 'static> Members<S> {

@@ -2,7 +2,7 @@
 
 use crate::{GroupId, Index, Node, NodeId};
 use parking_lot::Mutex;
-use quorate_process::task;
+use quorate_process::task::{self, Boxed};
 use quorate_storage::OpenError;
 use quorate_transport::Transport;
 use std::path::{Path, PathBuf};
@@ -135,17 +135,19 @@ pub(crate) struct Alarm {
 
 impl Alarm {
     /// Disconnects all groups, because they share the disk that `loss` is about.
-    pub(crate) async fn raise(self, loss: DataLoss) {
-        tracing::error!("{loss}");
-        self.transport.shutdown();
-        if !matches!(loss, DataLoss::Diverged { .. } | DataLoss::Ahead { .. }) {
-            let path = self.dir.join(INCOMPLETE);
-            let mark =
-                move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());
-            if let Ok(Err(error)) = task::spawn_blocking(mark).await {
-                tracing::error!(%error, "cannot mark the data directory as incomplete: do not start the member with it");
+    pub(crate) fn raise(self, loss: DataLoss) -> Boxed<'static, ()> {
+        Box::pin(async move {
+            tracing::error!("{loss}");
+            self.transport.shutdown();
+            if !matches!(loss, DataLoss::Diverged { .. } | DataLoss::Ahead { .. }) {
+                let path = self.dir.join(INCOMPLETE);
+                let mark =
+                    move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());
+                if let Ok(Err(error)) = task::spawn_blocking(mark).await {
+                    tracing::error!(%error, "cannot mark the data directory as incomplete: do not start the member with it");
+                }
             }
-        }
-        self.found.send_replace(Some(loss));
+            self.found.send_replace(Some(loss));
+        })
     }
 }

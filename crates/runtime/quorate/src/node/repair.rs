@@ -96,6 +96,9 @@ fn unread(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> GroupEr
     GroupError::Driver(StartError::Replay(error.into()))
 }
 
+/// Repairs a group, given the members that have answered and those that are absent. Returns `None` if it needs more answers.
+type TryRepair<'a> = dyn Fn(&[NodeId], &[NodeId]) -> Option<Result<(), GroupError>> + 'a;
+
 /// Runs `work` on a runtime of its own, because the caller may be blocking the only thread of the program's.
 fn run_apart<F: Future>(work: impl FnOnce() -> F) -> io::Result<F::Output> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -304,6 +307,22 @@ impl Node {
         group: GroupId,
         config: &M::Config,
     ) -> Result<(), GroupError> {
+        self.repair_with(group, &|answered, absent| match merge::<M>(
+            &self.0.log,
+            self.id(),
+            group,
+            config,
+            answered,
+            absent,
+        ) {
+            Err(error) => Some(Err(unread(error))),
+            Ok(Repair::NeedsAll) => None,
+            Ok(repair) => Some(self.apply::<M>(group, repair, answered)),
+        })
+    }
+
+    /// The part of [`Node::repair`] that is the same for all machines.
+    fn repair_with(&self, group: GroupId, try_repair: &TryRepair<'_>) -> Result<(), GroupError> {
         let log = &self.0.log;
         log.suspect(group).map_err(unread)?;
         if !log.is_damaged(group) {
@@ -339,10 +358,8 @@ impl Node {
             let waits = is_early && !repairs.absent.is_empty();
             if !waits && tried.replace(attempt.clone()) != Some(attempt) {
                 let absent = Vec::from_iter(repairs.absent.keys().copied());
-                let repair = merge::<M>(log, self.id(), group, config, &repairs.answered, &absent);
-                match repair.map_err(unread)? {
-                    Repair::NeedsAll => {}
-                    repair => return self.apply::<M>(group, repair, &repairs.answered),
+                if let Some(result) = try_repair(&repairs.answered, &absent) {
+                    return result;
                 }
             }
             let Some((&member, reason)) = repairs.absent.first_key_value() else {

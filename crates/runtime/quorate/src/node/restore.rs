@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, StartError};
+use quorate_process::task::Boxed;
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog, pieces};
 use quorate_transport::{
     Address, Bytes, FetchError, Identity, Incarnation, PeerConfig, Roster, Stage, Wire, Witness,
@@ -147,18 +148,28 @@ impl Node {
     ///
     /// See [`RestoreError`]. All other members must run.
     pub async fn restore_in(options: NodeOptions, network: Network) -> Result<Self, RestoreError> {
-        let listener = Self::listen(&options, &network).await?;
-        clear(&options)?;
-        let failure = Arc::<Failure>::default();
-        let log = RecordLog::open(&options.data, failure.log_options(), Disk::real());
-        let log = log.map_err(NodeError::from)?;
-        let returning = ask_all(&options, network.tls.as_ref(), &log.damaged_dir()).await;
-        let returning = returning.inspect_err(|_| drop(pieces::remove_dir(&log.damaged_dir())))?;
-        let identity = returning.identity.clone();
-        let node = Node::with(listener, options, network, log, failure, identity);
-        let node = node.map_err(NodeError::from)?;
-        *node.0.returning.lock() = Some(returning);
-        Ok(node)
+        Self::open_restoring(options, network).await
+    }
+
+    fn open_restoring(
+        options: NodeOptions,
+        network: Network,
+    ) -> Boxed<'static, Result<Self, RestoreError>> {
+        Box::pin(async move {
+            let listener = Self::listen(&options, &network).await?;
+            clear(&options)?;
+            let failure = Arc::<Failure>::default();
+            let log = RecordLog::open(&options.data, failure.log_options(), Disk::real());
+            let log = log.map_err(NodeError::from)?;
+            let returning = ask_all(&options, network.tls.as_ref(), &log.damaged_dir()).await;
+            let returning =
+                returning.inspect_err(|_| drop(pieces::remove_dir(&log.damaged_dir())))?;
+            let identity = returning.identity.clone();
+            let node = Node::with(listener, options, network, log, failure, identity);
+            let node = node.map_err(NodeError::from)?;
+            *node.0.returning.lock() = Some(returning);
+            Ok(node)
+        })
     }
 
     /// Whether the records of `group` were lost with an earlier data directory of this member, and could not be
@@ -195,9 +206,7 @@ impl Node {
                     repair::merge::<M>(&self.0.log, self.id(), group, config, members, &[]);
                 return self.apply::<M>(group, repair.map_err(unread)?, members);
             }
-            let records =
-                |member: &NodeId| fetched::records(&fetched::dir(&damaged, *member), group);
-            let memories: io::Result<Vec<_>> = holders.iter().map(records).collect();
+            let memories = fetched_records(&damaged, group, &holders);
             return self.learn_from::<M>(group, config, memories.map_err(unread)?);
         }
         let Some(memories) = reserved::load(dir, group).map_err(unread)? else {
@@ -205,10 +214,7 @@ impl Node {
         };
         // A crash may have interrupted an earlier attempt.
         self.0.log.discard(group);
-        let memories = memories
-            .into_iter()
-            .map(|records| records.into_iter().map(Ok));
-        self.learn_from::<M>(group, config, memories.collect())?;
+        self.learn_from::<M>(group, config, reserved_records(memories))?;
         reserved::delete(dir, group).map_err(unread)
     }
 
@@ -239,7 +245,7 @@ impl Node {
         &self,
         group: GroupId,
         config: &M::Config,
-        memories: Vec<impl Iterator<Item = io::Result<Bytes>>>,
+        memories: Vec<Records>,
     ) -> Result<(), GroupError> {
         let unread = |error| GroupError::Driver(StartError::Replay(error));
         let mut durable = M::Durable::default();
@@ -286,6 +292,25 @@ impl Node {
         let report = |source| self.0.failure.report_identity(dir, source);
         written.map_err(report).is_ok()
     }
+}
+
+/// The records that one peer has of a group.
+type Records = Box<dyn Iterator<Item = io::Result<Bytes>>>;
+
+fn fetched_records(damaged: &Path, group: GroupId, holders: &[NodeId]) -> io::Result<Vec<Records>> {
+    let mut all = Vec::<Records>::new();
+    for member in holders {
+        all.push(Box::new(fetched::records(
+            &fetched::dir(damaged, *member),
+            group,
+        )?));
+    }
+    Ok(all)
+}
+
+fn reserved_records(memories: Vec<Vec<Bytes>>) -> Vec<Records> {
+    let boxed = |records: Vec<Bytes>| Box::new(records.into_iter().map(Ok)) as Records;
+    memories.into_iter().map(boxed).collect()
 }
 
 pub(super) fn write_lost(dir: &Path, lost: &BTreeSet<GroupId>) -> io::Result<()> {

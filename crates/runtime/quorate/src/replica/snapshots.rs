@@ -24,7 +24,7 @@ use tokio::time::sleep;
 const PART_BYTES: usize = 1 << 20;
 
 /// No snapshot is taken before so many bytes were applied, however small the state is.
-const LOG_BYTES_MIN: u64 = 8 << 20;
+pub const LOG_BYTES_MIN: u64 = 8 << 20;
 
 /// The log grows to so many times the bytes of the state: a higher number writes less, a lower one keeps less, and a start has less to
 /// apply again.
@@ -286,5 +286,53 @@ impl<S: StateMachine> Snapshots<S> {
     }
 }
 
+/// The index at which the latest snapshot ends, and that of the last entry.
+pub async fn positions<S: StateMachine>(replica: &super::Replica<S>) -> Result<[u64; 2], Closed> {
+    let look = replica.0.engine.look(|machine| {
+        let base = machine.snapshot.map_or(0, |snapshot| snapshot.at.index.0);
+        [base, machine.last_index.0]
+    });
+    look.await
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    struct Empty;
+
+    impl StateMachine for Empty {
+        type Command = ();
+        type Query = ();
+        type Response = ();
+
+        fn apply(&mut self, _: crate::Index, (): &()) {}
+
+        fn query(&self, (): &()) {}
+
+        fn snapshots() -> Option<crate::SnapshotFormat<Self>> {
+            Some(crate::SnapshotFormat {
+                save: |_, _| {},
+                load: |_| Some(Empty),
+                save_response: |(), _| {},
+                load_response: |_| Some(()),
+            })
+        }
+    }
+
+    #[test]
+    fn a_start_has_few_small_entries_to_apply_after_a_large_snapshot() {
+        let (mut growth, snapshots) = Growth::<Empty>::new();
+        let a_million_small_keys = due_after(50_000_000);
+        growth
+            .due_bytes
+            .store(a_million_small_keys, Ordering::Relaxed);
+        let mut entries = 0;
+        while snapshots.told.is_empty() {
+            growth.applied(34);
+            entries += 1;
+        }
+        assert!((100_000..130_000).contains(&entries), "{entries}");
+    }
+}

@@ -1,8 +1,9 @@
 //! The stand-in for a member's process: a thread with a runtime of its own, which can be stopped between two polls.
 
 use super::host::{Host, is_simulated};
-use super::{ClusterError, Cuts, Running, StartFn, files};
+use super::{ClusterError, Cuts, Service, StartFn, files};
 use crate::{Network, Node, NodeId, NodeOptions};
+use quorate_process::task::Boxed;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -18,13 +19,13 @@ pub(super) enum Mode {
 }
 
 /// Everything that one start of a member needs.
-pub(super) struct Launch<T> {
+pub(super) struct Launch {
     pub(super) options: NodeOptions,
     pub(super) mode: Mode,
     pub(super) host: Host,
     pub(super) dir: PathBuf,
     pub(super) cuts: Cuts,
-    pub(super) start: StartFn<T>,
+    pub(super) start: StartFn,
 }
 
 /// How a process ends. The default is to stop at once and keep nothing.
@@ -44,38 +45,36 @@ pub(super) struct Process {
     thread: Option<JoinHandle<()>>,
 }
 
-impl<T: Send + 'static> Launch<T> {
+impl Launch {
     /// Starts the member, and returns once its node is connected.
-    pub(super) async fn run(self) -> Result<Running<T>, ClusterError> {
-        let (id, host) = (self.options.id, self.host);
-        let (report_start, started) = oneshot::channel();
-        let (exit, exit_requested) = oneshot::channel();
-        let (report_exit, exited) = oneshot::channel();
-        let main = move || {
-            // An error means that the cluster has been dropped.
-            let _ = report_exit.send(self.main(report_start, exit_requested));
-        };
-        let thread = thread::Builder::new().name(format!("member-{}", id.0));
-        let process = Process {
-            id,
-            host,
-            exit: Some(exit),
-            exited,
-            thread: Some(thread.spawn(main)?),
-        };
-        match started.await {
-            Ok((node, service)) => Ok(Running {
-                process,
-                node,
-                service,
-            }),
-            Err(_) => Err((process.kill().await.err()).unwrap_or(ClusterError::Panicked(id))),
-        }
+    pub(super) fn run(self) -> Boxed<'static, Result<(Process, Node, Service), ClusterError>> {
+        Box::pin(async move {
+            let (id, host) = (self.options.id, self.host);
+            let (report_start, started) = oneshot::channel();
+            let (exit, exit_requested) = oneshot::channel();
+            let (report_exit, exited) = oneshot::channel();
+            let main = move || {
+                // An error means that the cluster has been dropped.
+                let _ = report_exit.send(self.main(report_start, exit_requested));
+            };
+            let thread = thread::Builder::new().name(format!("member-{}", id.0));
+            let process = Process {
+                id,
+                host,
+                exit: Some(exit),
+                exited,
+                thread: Some(thread.spawn(main)?),
+            };
+            match started.await {
+                Ok((node, service)) => Ok((process, node, service)),
+                Err(_) => Err((process.kill().await.err()).unwrap_or(ClusterError::Panicked(id))),
+            }
+        })
     }
 
     fn main(
         self,
-        report_start: oneshot::Sender<(Node, T)>,
+        report_start: oneshot::Sender<(Node, Service)>,
         exit_requested: oneshot::Receiver<Exit>,
     ) -> Result<(), ClusterError> {
         self.host.enter();

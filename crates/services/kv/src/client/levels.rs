@@ -16,6 +16,7 @@ use crate::{proto, wire};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_client::Failed;
+use quorate_process::task::Boxed;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -178,21 +179,25 @@ impl Client {
         Ok(Entries { left_out, ..found })
     }
 
-    pub(super) async fn get_at_level(&self, key: Bytes) -> Result<Option<Item>, ClientError> {
-        let mut found = self.read_at_level(key, None).await?;
-        found.entries.pop().map(single).transpose()
+    pub(super) fn get_at_level(&self, key: Bytes) -> Boxed<'_, Result<Option<Item>, ClientError>> {
+        Box::pin(async move {
+            let mut found = self.read_at_level(key, None).await?;
+            found.entries.pop().map(single).transpose()
+        })
     }
 
-    pub(super) async fn page_at_level(
+    pub(super) fn page_at_level(
         &self,
         proto::RangeRequest { start, end, limit }: proto::RangeRequest,
-    ) -> Result<Page, ClientError> {
-        let found = self.entries(start, end, limit).await?;
-        let items: Result<_, _> = found.entries.into_iter().map(single).collect();
-        Ok(Page {
-            items: items?,
-            more: found.more,
-            revision: found.revision,
+    ) -> Boxed<'_, Result<Page, ClientError>> {
+        Box::pin(async move {
+            let found = self.entries(start, end, limit).await?;
+            let items: Result<_, _> = found.entries.into_iter().map(single).collect();
+            Ok(Page {
+                items: items?,
+                more: found.more,
+                revision: found.revision,
+            })
         })
     }
 
@@ -314,21 +319,23 @@ impl Client {
         Ok(answer.await?)
     }
 
-    pub(super) async fn write_at_level(
+    pub(super) fn write_at_level(
         &self,
         command: Command,
-    ) -> Result<proto::WriteResponse, ClientError> {
-        let (began, command) = (Instant::now(), command.checked()?);
-        let cached = self.catalog().await?;
-        match self.write_by(&cached, began, &command).await {
-            // A space was defined or removed since the definitions were read.
-            Err(error) if is_impossible(&error) && self.is_possible(&cached, &command) => {
-                let latest = self.list_spaces(true).await?;
-                self.consistency.note_spaces(latest.version);
-                self.write_by(&latest, began, &command).await
+    ) -> Boxed<'_, Result<proto::WriteResponse, ClientError>> {
+        Box::pin(async move {
+            let (began, command) = (Instant::now(), command.checked()?);
+            let cached = self.catalog().await?;
+            match self.write_by(&cached, began, &command).await {
+                // A space was defined or removed since the definitions were read.
+                Err(error) if is_impossible(&error) && self.is_possible(&cached, &command) => {
+                    let latest = self.list_spaces(true).await?;
+                    self.consistency.note_spaces(latest.version);
+                    self.write_by(&latest, began, &command).await
+                }
+                written => written,
             }
-            written => written,
-        }
+        })
     }
 
     /// The key and the value of `command`, if this client may send it to an available space.

@@ -12,6 +12,7 @@ use crate::{proto, wire};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_client::{Members, cluster_id};
+use quorate_process::task::Boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -167,27 +168,29 @@ impl Client {
         self.change_space(Change::Remove(remove)).await
     }
 
-    async fn change_space(&self, change: Change) -> Result<SpaceChanged, ClientError> {
-        let attempt = |stub: Stub, session, sequence, cluster| {
-            let change = Some(change.clone());
-            let request = proto::ChangeSpaceRequest {
-                session,
-                sequence,
-                change,
+    fn change_space(&self, change: Change) -> Boxed<'_, Result<SpaceChanged, ClientError>> {
+        Box::pin(async move {
+            let attempt = |stub: Stub, session, sequence, cluster| {
+                let change = Some(change.clone());
+                let request = proto::ChangeSpaceRequest {
+                    session,
+                    sequence,
+                    change,
+                };
+                let request = cluster_id::request(request, cluster);
+                async move {
+                    stub.levels()
+                        .change_space(request)
+                        .await
+                        .map_err(older_release)
+                }
             };
-            let request = cluster_id::request(request, cluster);
-            async move {
-                stub.levels()
-                    .change_space(request)
-                    .await
-                    .map_err(older_release)
-            }
-        };
-        let (changed, _) = self.in_session(0, attempt).await?;
-        self.consistency.note_spaces(changed.version);
-        Ok(SpaceChanged {
-            existed: changed.existed,
-            unconfirmed: changed.unconfirmed,
+            let (changed, _) = self.in_session(0, attempt).await?;
+            self.consistency.note_spaces(changed.version);
+            Ok(SpaceChanged {
+                existed: changed.existed,
+                unconfirmed: changed.unconfirmed,
+            })
         })
     }
 
@@ -214,30 +217,35 @@ impl Client {
         self.list_spaces(false).await
     }
 
-    pub(super) async fn list_spaces(&self, linearizable: bool) -> Result<Catalog, ClientError> {
-        let token = self.consistency.request_token();
-        let request = proto::ListSpacesRequest {
-            token,
-            linearizable,
-        };
-        let listed = self.ask_any(|stub| {
-            let request = request.clone();
-            async move {
-                stub.levels()
-                    .list_spaces(request)
-                    .await
-                    .map_err(older_release)
-            }
-        });
-        let listed = match listed.await {
-            // No space can be defined beside such a member.
-            Err(error) if is_not_upgraded(&error) => proto::ListSpacesResponse::default(),
-            listed => listed?,
-        };
-        let catalog = Catalog::of_spaces(listed.version, parse(listed.spaces)?);
-        self.consistency.enter(listed.cluster);
-        *self.inner.catalog.0.lock() = Some((catalog.clone(), listed.cluster, Instant::now()));
-        Ok(catalog)
+    pub(super) fn list_spaces(
+        &self,
+        linearizable: bool,
+    ) -> Boxed<'_, Result<Catalog, ClientError>> {
+        Box::pin(async move {
+            let token = self.consistency.request_token();
+            let request = proto::ListSpacesRequest {
+                token,
+                linearizable,
+            };
+            let listed = self.ask_any(|stub| {
+                let request = request.clone();
+                async move {
+                    stub.levels()
+                        .list_spaces(request)
+                        .await
+                        .map_err(older_release)
+                }
+            });
+            let listed = match listed.await {
+                // No space can be defined beside such a member.
+                Err(error) if is_not_upgraded(&error) => proto::ListSpacesResponse::default(),
+                listed => listed?,
+            };
+            let catalog = Catalog::of_spaces(listed.version, parse(listed.spaces)?);
+            self.consistency.enter(listed.cluster);
+            *self.inner.catalog.0.lock() = Some((catalog.clone(), listed.cluster, Instant::now()));
+            Ok(catalog)
+        })
     }
 
     /// All spaces, and the keys of the available ones with every write that a reachable member had acknowledged before

@@ -9,6 +9,7 @@ use crate::spaces::{Catalog, REFUSED};
 use crate::state::Command;
 use parking_lot::Mutex;
 use quorate_client::Failed;
+use quorate_process::task::Boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -78,23 +79,25 @@ impl Client {
         client
     }
 
-    pub(super) async fn write_in_time(
+    pub(super) fn write_in_time(
         &self,
         command: Command,
-    ) -> Result<proto::WriteResponse, ClientError> {
-        let (began, cutoff, mut client) = (Instant::now(), Cutoff::default(), self.clone());
-        client.consistency.cutoff = Some(cutoff.clone());
-        let look_up = async {
-            sleep(QUICK).await;
-            if let Ok(catalog) = self.catalog().await {
-                cutoff.set(&catalog, &command, began);
+    ) -> Boxed<'_, Result<proto::WriteResponse, ClientError>> {
+        Box::pin(async move {
+            let (began, cutoff, mut client) = (Instant::now(), Cutoff::default(), self.clone());
+            client.consistency.cutoff = Some(cutoff.clone());
+            let look_up = async {
+                sleep(QUICK).await;
+                if let Ok(catalog) = self.catalog().await {
+                    cutoff.set(&catalog, &command, began);
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                written = client.write_issued(command.clone()) => Ok(written?.0),
+                never = look_up => never,
             }
-            std::future::pending().await
-        };
-        tokio::select! {
-            written = client.write_issued(command.clone()) => Ok(written?.0),
-            never = look_up => never,
-        }
+        })
     }
 
     /// Asks the leader until it answers, or until `deadline` or this clone's cutoff.

@@ -5,7 +5,7 @@ use super::origin::WAITING;
 use super::rejection::Rejection;
 use super::{Checksum, Encoded, StoreError, StoreStatus};
 use crate::{Bytes, Index, NotReady};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use quorate_stored::origin::Origin;
 use quorate_stored::{Batch, Notes, Work};
 use std::error::Error;
@@ -234,6 +234,11 @@ impl Progress {
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
+        self.wake(state);
+        result
+    }
+
+    fn wake(&self, mut state: MutexGuard<'_, State>) {
         if state.applier.is_congested() != state.is_congested {
             state.is_congested = !state.is_congested;
             (state.report_congestion)(state.is_congested);
@@ -256,7 +261,6 @@ impl Progress {
         if has_task {
             self.has_task.notify_one();
         }
-        result
     }
 
     /// Calls `report` whenever the member becomes congested, or stops being so.

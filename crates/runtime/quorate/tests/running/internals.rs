@@ -1,0 +1,4 @@
+//! Tests that need private items of the library.
+
+mod disk_failure;
+mod snapshots;

@@ -1,0 +1,93 @@
+//! Reads all items of the store as of one revision.
+
+use super::{Client, ClientError, STOPPED, Stub, lost, read_request};
+use crate::{EXPIRING, TOKEN, proto};
+use bytes::Bytes;
+use quorate_process::task::Boxed;
+use tonic::{Code, Streaming};
+
+impl Client {
+    /// All items as of one revision, which reflects every write that was answered before this call.
+    ///
+    /// # Errors
+    ///
+    /// If no leader can be reached, or the leader is of a release without snapshots.
+    pub async fn snapshot(&self) -> Result<Snapshot, ClientError> {
+        self.open_snapshot().await
+    }
+
+    fn open_snapshot(&self) -> Boxed<'_, Result<Snapshot, ClientError>> {
+        Box::pin(async move {
+            let attempt_timeout = self.inner.options.attempt_timeout;
+            let open = |mut stub: Stub| {
+                let request = read_request(proto::SnapshotRequest {}, self.any_member);
+                async move {
+                    let opened = stub.snapshot(request).await?;
+                    let number = |name| {
+                        opened
+                            .metadata()
+                            .get(name)?
+                            .to_str()
+                            .ok()?
+                            .parse::<u64>()
+                            .ok()
+                    };
+                    let numbers = [TOKEN, EXPIRING].map(number);
+                    Ok(opened.map(|parts| (parts, numbers)))
+                }
+            };
+            let opened = self
+                .readers()
+                .call(self.deadline(), attempt_timeout, open)
+                .await;
+            let (mut parts, [token, expiring]) = match opened {
+                Ok(opened) => opened,
+                Err(failed) => {
+                    // An address of something else fails here as well, and with a better explanation.
+                    if failed.code == Some(Code::Unimplemented)
+                        && self.get(Bytes::new()).await.is_ok()
+                    {
+                        let why = "the leader is of a release without snapshots";
+                        return Err(ClientError::Unexpected(why.to_owned()));
+                    }
+                    return Err(failed.into());
+                }
+            };
+            let head = parts.message().await.map_err(|status| lost(&status))?;
+            let head = head.ok_or_else(|| ClientError::Ended(STOPPED.to_owned()))?;
+            Ok(Snapshot {
+                revision: head.revision,
+                token: token.unwrap_or(head.revision),
+                keys: head.keys,
+                expiring,
+                parts,
+            })
+        })
+    }
+}
+
+/// All items of the store at one moment, in parts as they come from the member.
+pub struct Snapshot {
+    /// The last change that the items reflect.
+    pub revision: u64,
+    /// The highest fencing token that can have been granted by then, for [`Client::continue_above`].
+    pub token: u64,
+    /// The number of items.
+    pub keys: u64,
+    /// The number of keys that are left out because they end with a lease; `None` from releases up to 0.3.
+    pub expiring: Option<u64>,
+    parts: Streaming<proto::SnapshotResponse>,
+}
+
+impl Snapshot {
+    /// The next items, for [`SnapshotWriter::write`](crate::backup::SnapshotWriter::write), which sees whether any are
+    /// missing; `None` after the last ones.
+    ///
+    /// # Errors
+    ///
+    /// If the member is lost. Another one cannot go on: take a new snapshot.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
+        let part = self.parts.message().await.map_err(|status| lost(&status))?;
+        Ok(part.map(|part| part.items))
+    }
+}
