@@ -27,7 +27,7 @@
 //! shell script rely on this. The same holds for `quorate node`, `collector`, `demo` and `cluster local`, except that SIGHUP
 //! always makes a server reload.
 
-mod groups;
+pub(crate) mod groups;
 mod terminal;
 mod watchdog;
 

@@ -6,6 +6,11 @@
 //! mimalloc 3 and glibc retain such memory after a peak. Freed memory is kept for a second, because the next request
 //! needs it again. `MIMALLOC_PURGE_DELAY` in the environment sets another time, in milliseconds.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "two tasks are not worth a dependency"
+)]
+
 use std::ffi::{c_int, c_long};
 use std::time::Duration;
 

@@ -26,6 +26,7 @@ use super::{Node, members};
 use crate::{GroupError, GroupId, Machine, NodeId, Wire};
 use quorate_driver::{DrivenMachine, StartError};
 use quorate_machine::{Remains, Repair};
+use quorate_process::task::SpawnBoxed;
 use quorate_storage::{RecordLog, pieces};
 use quorate_transport::{FetchError, FoundingError, Identity, Roster, Stage, Witness};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,9 @@ pub(super) struct Answering {
 fn unread(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> GroupError {
     GroupError::Driver(StartError::Replay(error.into()))
 }
+
+/// Repairs a group, given the members that have answered and those that are absent. Returns `None` if it needs more answers.
+type TryRepair<'a> = dyn Fn(&[NodeId], &[NodeId]) -> Option<Result<(), GroupError>> + 'a;
 
 /// Runs `work` on a runtime of its own, because the caller may be blocking the only thread of the program's.
 fn run_apart<F: Future>(work: impl FnOnce() -> F) -> io::Result<F::Output> {
@@ -282,7 +286,7 @@ impl Node {
                     self.0.peer_tls.clone(),
                 );
                 let (own, address) = (own.clone(), entry.address.clone());
-                meetings.spawn(async move {
+                meetings.spawn_boxed(async move {
                     let meeting = restore::connect_witness(
                         &config,
                         tls.as_ref(),
@@ -318,6 +322,22 @@ impl Node {
         group: GroupId,
         config: &M::Config,
     ) -> Result<(), GroupError> {
+        self.repair_with(group, &|answered, absent| match merge::<M>(
+            &self.0.log,
+            self.id(),
+            group,
+            config,
+            answered,
+            absent,
+        ) {
+            Err(error) => Some(Err(unread(error))),
+            Ok(Repair::NeedsAll) => None,
+            Ok(repair) => Some(self.apply::<M>(group, repair, answered)),
+        })
+    }
+
+    /// The part of [`Node::repair`] that is the same for all machines.
+    fn repair_with(&self, group: GroupId, try_repair: &TryRepair<'_>) -> Result<(), GroupError> {
         let log = &self.0.log;
         log.suspect(group).map_err(unread)?;
         if !log.is_damaged(group) {
@@ -353,10 +373,8 @@ impl Node {
             let waits = is_early && !repairs.absent.is_empty();
             if !waits && tried.replace(attempt.clone()) != Some(attempt) {
                 let absent = Vec::from_iter(repairs.absent.keys().copied());
-                let repair = merge::<M>(log, self.id(), group, config, &repairs.answered, &absent);
-                match repair.map_err(unread)? {
-                    Repair::NeedsAll => {}
-                    repair => return self.apply::<M>(group, repair, &repairs.answered),
+                if let Some(result) = try_repair(&repairs.answered, &absent) {
+                    return result;
                 }
             }
             let Some((&member, reason)) = repairs.absent.first_key_value() else {

@@ -7,6 +7,7 @@
 //! The program keeps the terminal until it exits. If another command of the pipeline reads the terminal meanwhile, the shell
 //! stops the job, and `fg` continues it. A program that ignores SIGTTIN cannot read the terminal in a script or a pipeline.
 
+use quorate_process::task;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +51,7 @@ fn forward_suspension() -> io::Result<()> {
         return Ok(());
     }
     let mut requests = unix::signal(SignalKind::from_raw(number))?;
-    tokio::spawn(async move {
+    task::spawn(async move {
         while requests.recv().await.is_some() {
             if !is_orphaned() {
                 for group in PROGRAMS.lock().iter() {

@@ -1,5 +1,6 @@
 //! The code of the guides in `docs/library`. The guides quote each of these modules, in full or in part.
 
+#[expect(clippy::disallowed_methods, reason = "users call tokio directly")]
 mod leadership;
 mod observers;
 mod simulation;

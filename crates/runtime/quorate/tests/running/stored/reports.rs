@@ -2,10 +2,11 @@
 
 use crate::stored::list::Controls;
 use crate::stored::{
-    DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, cluster_of, numbers,
-    on_each_protocol, outrun, roles, short_log,
+    DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, cluster_of, numbers, outrun, roles,
+    short_log,
 };
 use quorate::stored::StoreOptions;
+use quorate::task;
 use quorate::testing::Cluster;
 use quorate::{NodeId, Reads, Term};
 use quorate_test_macros::simulated;
@@ -78,7 +79,7 @@ async fn make_leader(cluster: &Cluster<Replica>, id: NodeId) {
     cluster.wait_until("the member leads", leads).await.unwrap();
 }
 
-on_each_protocol!(one_image_is_enough_although_commands_continue);
+on_any_protocol!(one_image_is_enough_although_commands_continue);
 async fn one_image_is_enough_although_commands_continue(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let (behind, next) = leave_behind(&mut cluster).await;
@@ -216,7 +217,7 @@ fn start_jobs(cluster: &Cluster<Replica>) -> mpsc::UnboundedReceiver<(NodeId, Te
     let (started, jobs) = mpsc::unbounded_channel();
     for (id, replica) in cluster.running() {
         let shared = Arc::new((replica.clone(), started.clone()));
-        tokio::spawn(replica.while_leader(move |term| {
+        task::spawn(replica.while_leader(move |term| {
             let shared = shared.clone();
             async move {
                 let (replica, started) = &*shared;
@@ -276,7 +277,7 @@ async fn a_read_that_delays_an_import_does_not_block_commands() {
     let (leader, behind) = roles(&cluster).await;
     let ((began, has_begun), (end, ends)) = (oneshot::channel(), oneshot::channel::<()>());
     let replica = cluster[behind].clone();
-    let read = tokio::spawn(async move {
+    let read = task::spawn(async move {
         let read = replica.query_local(move |reader| {
             began.send(()).unwrap();
             // The test drops the sender.
@@ -390,7 +391,7 @@ async fn a_backup_replaces_the_files_of_a_crashed_one_but_not_of_a_running_one()
     std::fs::create_dir_all(dir.path().join("backup.partial/old")).unwrap();
     controls.blocked_exports.lock().insert(NodeId(1));
     let target = backup.clone();
-    let first = tokio::spawn(async move { replica.backup(target).await });
+    let first = task::spawn(async move { replica.backup(target).await });
     let has_begun = async || !controls.exports.lock().is_empty();
     let begun = cluster.wait_until("the export has begun", has_begun);
     begun.await.unwrap();

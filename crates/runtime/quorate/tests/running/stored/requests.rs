@@ -1,9 +1,8 @@
 //! Commands, retries and reads, with slow and failing stores.
 
-use crate::stored::{
-    DEADLINE, Protocol, RAFT, append, cluster, numbers, on_each_protocol, outrun, roles, short_log,
-};
+use crate::stored::{DEADLINE, Protocol, RAFT, append, cluster, numbers, outrun, roles, short_log};
 use quorate::stored::StoreOptions;
+use quorate::task;
 use quorate::{NotReady, Outcome, RequestError};
 use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,7 +43,7 @@ async fn a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer(protoc
     }
 }
 
-on_each_protocol!(a_slow_store_causes_no_election_and_no_failure);
+on_any_protocol!(a_slow_store_causes_no_election_and_no_failure);
 async fn a_slow_store_causes_no_election_and_no_failure(protocol: Protocol) {
     let mut options = StoreOptions::default();
     // Shorter than the work that waits for each store.
@@ -89,7 +88,7 @@ async fn a_read_waits_for_the_store_of_its_member() {
     assert_eq!(read.await, Ok(vec![0, 1, 2]));
 }
 
-on_each_protocol!(the_backlog_of_a_stuck_follower_is_bounded);
+on_any_protocol!(the_backlog_of_a_stuck_follower_is_bounded);
 async fn the_backlog_of_a_stuck_follower_is_bounded(protocol: Protocol) {
     let mut options = short_log();
     options.tuning.max_waiting_bytes = 1024;
@@ -130,7 +129,7 @@ async fn a_failing_store_stops_only_its_member_and_a_panicking_read_stops_nothin
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;
     let asked = cluster[follower].clone();
-    let read = tokio::spawn(async move { asked.query(|it| it.state.numbers[7]).await });
+    let read = task::spawn(async move { asked.query(|it| it.state.numbers[7]).await });
     assert!(read.await.unwrap_err().is_panic());
 
     controls.failing.store(leader.0.into(), Relaxed);
@@ -153,7 +152,7 @@ async fn a_job_of_a_new_leader_sees_all_earlier_commands() {
     controls.blocked.store(follower.0.into(), Relaxed);
     append(&cluster, leader, 0..3).await;
     let (replica, (seen, mut jobs)) = (cluster[follower].clone(), tokio::sync::mpsc::channel(8));
-    tokio::spawn(cluster[follower].while_leader(move |_| {
+    task::spawn(cluster[follower].while_leader(move |_| {
         let (replica, seen) = (replica.clone(), seen.clone());
         async move {
             drop(

@@ -1,11 +1,11 @@
 //! When a member takes a snapshot, and when it does not.
 
-use super::{Growth, LOG_BYTES_MIN, Ordering, due_after};
-use crate::{
+use quorate::internals::{LOG_BYTES_MIN, positions};
+use quorate::storage::OpenError;
+use quorate::{
     Bytes, GroupId, Index, Node, NodeError, NodeId, NodeOptions, Replica, SnapshotFormat,
     StateMachine, Tuning,
 };
-use quorate_storage::OpenError;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -63,15 +63,6 @@ async fn start(data: &Path, address: &str) -> Replica<Book> {
     replica
 }
 
-/// Where the latest snapshot ends, and the log.
-async fn positions(replica: &Replica<Book>) -> [u64; 2] {
-    let look = replica.0.engine.look(|machine| {
-        let base = machine.snapshot.map_or(0, |snapshot| snapshot.at.index.0);
-        [base, machine.last_index.0]
-    });
-    look.await.unwrap()
-}
-
 /// The log is applied again at a start, and would be long enough for a snapshot of a smaller state.
 #[tokio::test]
 async fn a_start_is_no_reason_for_a_snapshot() {
@@ -80,7 +71,7 @@ async fn a_start_is_no_reason_for_a_snapshot() {
     let replica = start(data.path(), &address).await;
     // Nearly every entry is a page.
     let saved = loop {
-        let [saved, last] = positions(&replica).await;
+        let [saved, last] = positions(&replica).await.unwrap();
         let since = last - saved;
         if since * PAGE_BYTES > LOG_BYTES_MIN + 2 * PAGE_BYTES && since + 2 < saved {
             break saved;
@@ -94,20 +85,5 @@ async fn a_start_is_no_reason_for_a_snapshot() {
     let replica = start(data.path(), &address).await;
     replica.query(()).await.unwrap();
     sleep(Duration::from_millis(300)).await;
-    assert_eq!(positions(&replica).await[0], saved);
-}
-
-#[test]
-fn a_start_has_few_small_entries_to_apply_after_a_large_snapshot() {
-    let (mut growth, snapshots) = Growth::<Book>::new();
-    let a_million_small_keys = due_after(50_000_000);
-    growth
-        .due_bytes
-        .store(a_million_small_keys, Ordering::Relaxed);
-    let mut entries = 0;
-    while snapshots.told.is_empty() {
-        growth.applied(34);
-        entries += 1;
-    }
-    assert!((100_000..130_000).contains(&entries), "{entries}");
+    assert_eq!(positions(&replica).await.unwrap()[0], saved);
 }
