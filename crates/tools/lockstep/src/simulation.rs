@@ -21,7 +21,8 @@ pub struct Simulation {
     pub seed: u64,
     /// The run fails when so much virtual time has passed; one hour by default.
     pub time_limit: Duration,
-    /// The run fails if a thread makes no simulated call for so much real time; two minutes by default.
+    /// The run fails if a thread makes no simulated call for so much real time, not counting its waits for a core; two minutes
+    /// by default.
     pub watchdog: Duration,
     /// Whether the program runs a second time, and fails at the first step that differs. The default is whether the variable
     /// `QUORATE_REPEAT` is set, and not 0.

@@ -86,7 +86,7 @@ pub(crate) fn run(simulation: &Simulation) -> Report {
 
 /// Until the run has ended, stops a thread that keeps its turn, and says where the output of a long run is.
 fn watch(simulation: &Simulation, progress: &Progress, has_ended: &mpsc::Receiver<()>) {
-    let (mut seen, mut still_seconds) = (0, 0);
+    let (mut seen, mut still_seconds, mut queued_before) = (0, 0, 0);
     for seconds in 1.. {
         if has_ended.recv_timeout(Duration::from_secs(1)) != Err(RecvTimeoutError::Timeout) {
             return;
@@ -95,12 +95,16 @@ fn watch(simulation: &Simulation, progress: &Progress, has_ended: &mpsc::Receive
             progress.now.load(Relaxed),
             progress.running_thread.load(Relaxed),
         );
-        still_seconds = if replace(&mut seen, now) == now {
-            still_seconds + 1
+        let queued = queued_seconds(thread);
+        if replace(&mut seen, now) == now {
+            still_seconds += 1;
         } else {
-            0
-        };
-        if still_seconds >= simulation.watchdog.as_secs().max(1) && thread > 0 {
+            (still_seconds, queued_before) = (0, queued);
+        }
+        // A busy machine must not fail the run.
+        let limit = simulation.watchdog.as_secs().max(1);
+        let limit = limit.saturating_add(queued.saturating_sub(queued_before));
+        if still_seconds >= limit && thread > 0 {
             progress.is_stuck.store(true, Relaxed);
             // This fails only if the thread has ended, which wakes the supervisor too.
             let _ = kill(Pid::from_raw(thread), Signal::SIGSTOP);
@@ -115,6 +119,13 @@ fn watch(simulation: &Simulation, progress: &Progress, has_ended: &mpsc::Receive
             let _ = io::stderr().write_all(notice.as_bytes());
         }
     }
+}
+
+/// The time for which a thread has waited for a core since its start; 0 if the kernel does not say.
+fn queued_seconds(thread: i32) -> u64 {
+    let figures = fs::read_to_string(format!("/proc/{thread}/schedstat")).unwrap_or_default();
+    let nanoseconds = figures.split(' ').nth(1).and_then(|it| it.parse().ok());
+    nanoseconds.unwrap_or(0) / SECOND
 }
 
 fn supervise(simulation: &Simulation, progress: &Arc<Progress>) -> Result<Report> {

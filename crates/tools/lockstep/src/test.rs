@@ -59,8 +59,9 @@ pub fn simulate<R: Termination>(seeds: u64, test: impl FnOnce() -> R) {
 }
 
 /// [`simulate`] with one seed, for an async test on a runtime with two workers, or with none. It is not generic, so that
-/// tokio's schedulers are not compiled again for each test.
+/// tokio's schedulers are compiled once for each test program. `#[inline]` keeps them out of this optimised crate.
 #[doc(hidden)]
+#[inline]
 #[track_caller]
 pub fn simulate_async(has_workers: bool, test: fn() -> Pin<Box<dyn Future<Output = ()>>>) {
     simulate(1, || {

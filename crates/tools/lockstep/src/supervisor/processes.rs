@@ -30,6 +30,9 @@ const LAUNCHER: &str = r#"echo >&0 && read -r _ && exec "$0" "$@" </dev/null"#;
 /// Hides RDRAND and RDSEED from AWS-LC and OpenSSL, which would mix the processor's entropy into keys.
 const CPU_FEATURES: (&str, &str) = ("OPENSSL_ia32cap", "~0x4000000000000000:~0x40000");
 
+/// Keeps mimalloc from asking for huge pages. Clearing them takes a third of the kernel's time in a run of short-lived processes.
+const SMALL_PAGES: (&str, &str) = ("MIMALLOC_ALLOW_THP", "0");
+
 pub(super) struct Process {
     real_id: Pid,
     parent: u64,
@@ -62,7 +65,7 @@ impl World<'_> {
         shell.env("LC_ALL", "C.UTF-8").env("RUST_TEST_THREADS", "2");
         shell.envs(self.simulation.variables.iter().cloned());
         shell
-            .envs([CPU_FEATURES])
+            .envs([CPU_FEATURES, SMALL_PAGES])
             .env("TMPDIR", self.dir.join("tmp"));
         shell.stdin(OwnedFd::from(theirs));
         let child = shell.stdout(output.try_clone()?).stderr(output).spawn()?;
