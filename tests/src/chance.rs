@@ -40,6 +40,17 @@ pub fn scale() -> usize {
     variable(SCALE).unwrap_or(1)
 }
 
+/// The part of `items` that party `turn` of `turns` checks. The parts cover each item once, unless [`scale`] is above 1: then
+/// every party checks all.
+pub fn share<T>(
+    items: impl IntoIterator<Item = T>,
+    turn: usize,
+    turns: usize,
+) -> impl Iterator<Item = T> {
+    let (first, step) = if scale() > 1 { (0, 1) } else { (turn, turns) };
+    items.into_iter().skip(first).step_by(step)
+}
+
 /// For how long a test with rounds begins further ones: no time unless the environment says otherwise.
 ///
 /// # Panics

@@ -207,7 +207,7 @@ impl Cluster {
             let Member { peer, client, .. } = self.member(*id);
             text += &format!("[members.{id}]\npeer = \"{peer}\"\nclient = \"{client}\"\n");
         }
-        text += &format!("[raft]\nelection_ticks = {election_ticks:?}\nheartbeat_ticks = 5\n");
+        text += &format!("[raft]\nelection_ticks = {election_ticks:?}\nheartbeat_ticks = 10\n");
         fs::write(self.config(id), change(text)).expect("a configuration can be written");
     }
 

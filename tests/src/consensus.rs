@@ -19,6 +19,7 @@ pub mod locks;
 pub mod recovery;
 pub mod slow_disks;
 
+use crate::chance;
 use crate::cluster::Cluster;
 use crate::history::Recording;
 use crate::linearizability::check;
@@ -28,9 +29,14 @@ use std::time::Duration;
 
 /// Declares the module `$name` with all tests of [`consensus`](crate::consensus). `$consensus` is the value of the
 /// members' key `consensus`, or `None` to leave it out. The calling crate needs `tokio` with its macros.
+///
+/// The tests in the inner module `$rest` depend least on the protocol. They get the attributes that precede its name.
 #[macro_export]
 macro_rules! consensus_suite {
     ($name:ident, $consensus:expr) => {
+        $crate::consensus_suite!($name, $consensus, service);
+    };
+    ($name:ident, $consensus:expr, $(#[$attribute:meta])? $rest:ident) => {
         mod $name {
             use $crate::quorate_lockstep;
 
@@ -41,14 +47,11 @@ macro_rules! consensus_suite {
                 }
             }
 
-            $crate::consensus_suite! { @tests
+            $crate::consensus_suite! { @tests []
                 crashes::a_killed_leader_takes_nothing_with_it_and_returns,
                 crashes::all_members_killed_at_once_have_everything_when_they_return,
-                crashes::a_rolling_restart_under_load_loses_nothing,
                 crashes::a_partitioned_or_paused_member_serves_no_stale_read,
-                recovery::a_follower_far_behind_catches_up_while_writes_go_on,
                 recovery::a_follower_behind_the_log_receives_a_snapshot,
-                recovery::a_leader_is_restored_under_load,
                 recovery::a_restored_member_has_what_only_it_and_the_leader_had,
                 slow_disks::a_leader_with_the_only_slow_disk_is_replaced,
                 slow_disks::disks_slower_than_the_election_timeout_still_elect_and_serve
@@ -60,24 +63,39 @@ macro_rules! consensus_suite {
                 $crate::consensus::recovery::catch_up(setup(), 100_000, 64).await;
             }
 
-            #[$crate::simulated]
-            async fn the_store_accepts_no_older_token_after_a_newer_one() {
-                $crate::consensus::locks::hand_over_under_faults(setup(), module_path!()).await;
-            }
+            mod $rest {
+                use super::{quorate_lockstep, setup};
 
-            #[tokio::test]
-            #[ignore = "the client process of another test"]
-            async fn holder() {
-                $crate::consensus::locks::holder().await;
+                $crate::consensus_suite! { @tests [$($attribute)?]
+                    crashes::a_rolling_restart_under_load_loses_nothing,
+                    recovery::a_follower_far_behind_catches_up_while_writes_go_on,
+                    recovery::a_leader_is_restored_under_load
+                }
+
+                #[$crate::simulated]
+                $(#[$attribute])?
+                async fn the_store_accepts_no_older_token_after_a_newer_one() {
+                    $crate::consensus::locks::hand_over_under_faults(setup(), module_path!()).await;
+                }
+
+                #[tokio::test]
+                #[ignore = "the client process of another test"]
+                async fn holder() {
+                    $crate::consensus::locks::holder().await;
+                }
             }
         }
     };
-    (@tests $($module:ident :: $test:ident),*) => {$(
+    (@tests $attribute:tt $($module:ident :: $test:ident),*) => {$(
+        $crate::consensus_suite! { @test $attribute $module::$test }
+    )*};
+    (@test [$($attribute:meta)?] $module:ident :: $test:ident) => {
         #[$crate::simulated]
+        $(#[$attribute])?
         async fn $test() {
             $crate::consensus::$module::$test(setup()).await;
         }
-    )*};
+    };
 }
 
 /// Writers of distinct keys, and clients that record a history on a few shared keys.
@@ -114,8 +132,10 @@ impl Workload {
         }
     }
 
-    /// Waits for `count` further acknowledged writes, and for half as many further recorded operations.
+    /// Waits for `count` further acknowledged writes, and for half as many further recorded operations. [`chance::scale`]
+    /// multiplies both.
     async fn more(&self, count: usize) {
+        let count = count * chance::scale();
         tokio::join!(self.load.more(count), self.recording.more(count / 2));
     }
 

@@ -1,11 +1,13 @@
 //! Clients that record what they asked and were answered.
 
+use crate::chance;
 use crate::linearizability::{Answer, Operation, Recorded, Value};
 use bytes::Bytes;
 use quorate_kv::client::Swapped;
 use quorate_kv::{Client, ClientError, Expected, Item};
 use quorate_process::task;
-use rand::Rng;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
@@ -41,11 +43,13 @@ impl Recording {
     /// Lets each of `clients` get, put and swap random ones of `keys` keys, one after the other.
     pub fn start(clients: Vec<Client>, keys: usize) -> Self {
         let (clock, progress) = (Clock::default(), Arc::new(Progress::default()));
+        let mut dice = SmallRng::seed_from_u64(chance::seed());
         let spawn = |(number, client)| {
             let worker = Worker {
                 number,
                 client,
                 clock,
+                dice: SmallRng::from_rng(&mut dice),
                 written: 0,
                 seen: vec![None; keys],
             };
@@ -122,6 +126,7 @@ struct Worker {
     number: usize,
     client: Client,
     clock: Clock,
+    dice: SmallRng,
     written: u64,
     /// What it last saw of each key: what a swap expects.
     seen: Vec<Value>,
@@ -131,7 +136,7 @@ impl Worker {
     async fn work(mut self, progress: Arc<Progress>) -> Vec<Recorded> {
         let mut history = Vec::new();
         while progress.proceed().await {
-            let key = rand::rng().random_range(0..self.seen.len());
+            let key = self.dice.random_range(0..self.seen.len());
             let operation = self.choose(key);
             let called = self.clock.now();
             let answer = match self.ask(key, operation).await {
@@ -165,7 +170,7 @@ impl Worker {
     }
 
     fn choose(&mut self, key: usize) -> Operation {
-        match rand::rng().random_range(0..10) {
+        match self.dice.random_range(0..10) {
             0..4 => Operation::Get,
             4..7 => Operation::Put(self.fresh()),
             _ => Operation::CompareAndSwap {

@@ -20,7 +20,7 @@ pub fn deadline() -> Duration {
 
 /// The pause before the next attempt of a wait. It grows, because an attempt may cost a whole process.
 pub(crate) fn pause_after(waited: Duration) -> Duration {
-    (waited / 4).clamp(Duration::from_millis(10), Duration::from_millis(250))
+    (waited / 2).clamp(Duration::from_millis(10), Duration::from_millis(500))
 }
 
 /// Makes `attempt` until it gives something.

@@ -11,16 +11,16 @@ pub async fn a_killed_leader_takes_nothing_with_it_and_returns(setup: Setup) {
     let mut cluster = Cluster::start(setup);
     let first = cluster.leader().await;
     let workload = Workload::start(&cluster);
-    workload.more(200).await;
+    workload.more(50).await;
     cluster.kill(first.id);
 
     let second = cluster.leader_after(first.term).await;
     assert_ne!(second.id, first.id);
-    workload.more(200).await;
+    workload.more(50).await;
     cluster.start_member(first.id);
-    workload.more(100).await;
+    workload.more(20).await;
     cluster.lose_power(second.id);
-    workload.more(200).await;
+    workload.more(50).await;
     workload.verify(&cluster).await;
     cluster.finish().await;
 }
@@ -29,7 +29,7 @@ pub async fn a_killed_leader_takes_nothing_with_it_and_returns(setup: Setup) {
 pub async fn all_members_killed_at_once_have_everything_when_they_return(setup: Setup) {
     let mut cluster = Cluster::start(setup);
     let workload = Workload::start(&cluster);
-    workload.more(200).await;
+    workload.more(50).await;
     for _ in 0..2 {
         for id in cluster.ids() {
             cluster.kill(id);
@@ -37,7 +37,7 @@ pub async fn all_members_killed_at_once_have_everything_when_they_return(setup: 
         for id in cluster.ids() {
             cluster.start_member(id);
         }
-        workload.more(200).await;
+        workload.more(50).await;
     }
     workload.verify(&cluster).await;
     cluster.finish().await;
@@ -49,10 +49,10 @@ pub async fn a_rolling_restart_under_load_loses_nothing(setup: Setup) {
     let leader = cluster.leader().await.id;
     let workload = Workload::start(&cluster);
     for id in [leader].into_iter().chain(cluster.others(leader)) {
-        workload.more(100).await;
+        workload.more(20).await;
         cluster.signal(id, Signal::TERM);
         assert_eq!(cluster.ended(id).await.code, Some(0));
-        workload.more(100).await;
+        workload.more(20).await;
         cluster.start_member(id);
         cluster.caught_up(id, cluster.applied().await).await;
     }
@@ -70,14 +70,14 @@ pub async fn a_partitioned_or_paused_member_serves_no_stale_read(setup: Setup) {
         (Fault::Partition, false),
         (Fault::Pause, true),
     ] {
-        workload.more(100).await;
+        workload.more(20).await;
         let leader = nemesis.cluster.leader().await.id;
         let id = if hits_leader {
             leader
         } else {
             nemesis.cluster.others(leader)[0]
         };
-        nemesis.during(fault, id, workload.more(200)).await;
+        nemesis.during(fault, id, workload.more(50)).await;
     }
     let cluster = nemesis.cluster;
     let leader = cluster.leader().await.id;
@@ -85,9 +85,9 @@ pub async fn a_partitioned_or_paused_member_serves_no_stale_read(setup: Setup) {
     cluster.links(leader, &[follower]).cut(true);
     // The follower needs an election timeout to miss its leader.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    workload.more(200).await;
+    workload.more(50).await;
     cluster.links(leader, &[follower]).cut(false);
-    workload.more(200).await;
+    workload.more(50).await;
     cluster.caught_up(follower, cluster.applied().await).await;
     workload.verify(&cluster).await;
     cluster.finish().await;

@@ -57,7 +57,7 @@ async fn hold_in_turn(store: &Client, marker: &Path) -> Result<Infallible, Error
         if pauses {
             until("the pause ends", || !fs::read(marker).unwrap().is_empty()).await;
         }
-        sleep(Duration::from_millis(10)).await;
+        sleep(Duration::from_millis(50)).await;
         let keys = ["number".to_owned(), format!("token/{:020}", hold.token())];
         let then = keys
             .map(|key| Step::Put {
@@ -87,7 +87,7 @@ async fn hold_in_turn(store: &Client, marker: &Path) -> Result<Infallible, Error
 async fn hand_overs(number: &Counter, count: usize) {
     let target = number.get().await.unwrap() + count as i64;
     eventually("the lock is handed over", || async {
-        sleep(Duration::from_millis(50)).await;
+        sleep(Duration::from_millis(100)).await;
         (number.get().await.ok()? >= target).then_some(())
     })
     .await;

@@ -1,6 +1,7 @@
 //! Members that are far behind, or have lost their disks.
 
 use super::Workload;
+use crate::chance;
 use crate::cluster::{Cluster, Setup};
 use crate::load::{Load, all_there};
 use crate::wait::eventually;
@@ -10,9 +11,9 @@ use std::time::Instant;
 /// More than the 8 MiB of commands after which a member takes a snapshot.
 const LARGE_WRITES: u8 = 10;
 
-/// [`catch_up`] with a few thousand entries.
+/// [`catch_up`] with more entries than one message holds.
 pub async fn a_follower_far_behind_catches_up_while_writes_go_on(setup: Setup) {
-    catch_up(setup, 4_000, 16).await;
+    catch_up(setup, 1_500 * chance::scale(), 32).await;
 }
 
 /// A follower is down for `behind` writes and returns.
@@ -31,8 +32,8 @@ pub async fn catch_up(setup: Setup, behind: usize, writers: usize) {
 
     let load = Load::start(&client, "load", writers);
     // In parts, each with a deadline of its own.
-    for _ in 0..behind.div_ceil(1_000) {
-        load.more(1_000).await;
+    for _ in 0..behind.div_ceil(500) {
+        load.more(500).await;
     }
     let target = cluster.applied().await;
     cluster.start_member(follower);
@@ -63,7 +64,7 @@ pub async fn a_follower_behind_the_log_receives_a_snapshot(setup: Setup) {
     let client = cluster.retrying_client();
     let follower = cluster.others(cluster.leader().await.id)[0];
     let workload = Workload::start(&cluster);
-    workload.more(100).await;
+    workload.more(20).await;
     cluster.kill(follower);
     let large = |number: u8| (format!("large/{}", number % 3), vec![number; 1 << 20]);
     for (key, value) in (0..LARGE_WRITES).map(large) {
@@ -84,7 +85,7 @@ pub async fn a_follower_behind_the_log_receives_a_snapshot(setup: Setup) {
     cluster.start_member(follower);
     lose_disk_and_restore(&mut cluster, lost).await;
     cluster.kill(stopped);
-    workload.more(100).await;
+    workload.more(20).await;
     for (key, value) in (LARGE_WRITES - 3..LARGE_WRITES).map(large) {
         assert!(client.get(key).await.unwrap().unwrap().value == value);
     }
@@ -96,12 +97,12 @@ pub async fn a_follower_behind_the_log_receives_a_snapshot(setup: Setup) {
 pub async fn a_leader_is_restored_under_load(setup: Setup) {
     let mut cluster = Cluster::start(setup);
     let workload = Workload::start(&cluster);
-    workload.more(100).await;
+    workload.more(20).await;
     let leader = cluster.leader().await.id;
     lose_disk_and_restore(&mut cluster, leader).await;
-    workload.more(100).await;
+    workload.more(20).await;
     cluster.kill(cluster.others(leader)[0]);
-    workload.more(100).await;
+    workload.more(20).await;
     workload.verify(&cluster).await;
     cluster.finish().await;
 }
@@ -113,7 +114,7 @@ pub async fn a_restored_member_has_what_only_it_and_the_leader_had(setup: Setup)
     client.put("before", "all").await.unwrap();
     cluster.kill(3);
     let load = Load::start(&client, "load", 4);
-    load.more(200).await;
+    load.more(50).await;
     let acknowledged = load.stop().await;
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();

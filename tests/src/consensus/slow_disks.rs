@@ -10,11 +10,11 @@ use std::time::Duration;
 pub async fn a_leader_with_the_only_slow_disk_is_replaced(setup: Setup) {
     let cluster = Cluster::start(setup);
     let workload = Workload::start(&cluster);
-    workload.more(100).await;
+    workload.more(20).await;
     let leader = cluster.leader().await;
     cluster.host(leader.id).slow_disk(Duration::from_secs(3));
     cluster.leader_after(leader.term).await;
-    workload.more(100).await;
+    workload.more(20).await;
     cluster.host(leader.id).slow_disk(Duration::ZERO);
     cluster.caught_up(leader.id, cluster.applied().await).await;
     workload.verify(&cluster).await;

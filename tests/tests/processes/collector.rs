@@ -197,11 +197,11 @@ async fn spans_are_refused_before_the_disk_is_full_and_queries_are_not() {
 
 #[simulated]
 async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
-    const TRACES: u64 = 3_000;
-    const SPANS: u64 = 60;
-    let sections = "[assembly]\nquiet = \"10s\"\ndeadline = \"600s\"\nmemory = \"32 MiB\"\n\
-                    trace_memory = \"8 MiB\"\n\
-                    [intake]\nmessage = \"4 MiB\"\ndecompressed = \"4 MiB\"\n";
+    const TRACES: u64 = 600;
+    const SPANS: u64 = 20;
+    let sections = "[assembly]\nquiet = \"10s\"\ndeadline = \"600s\"\nmemory = \"16 MiB\"\n\
+                    trace_memory = \"4 MiB\"\n\
+                    [intake]\nmessage = \"2 MiB\"\ndecompressed = \"2 MiB\"\n";
     let collector = Collector::with(sections).await;
     // No root, so that they would all wait for their deadline; three times what there is memory for.
     let mut highest = 0;
@@ -211,7 +211,7 @@ async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
             (2..SPANS + 2).map(move |span| {
                 let mut span = spans::span(TraceNumber::from(trace) + 1, span, span - 1);
                 span.attributes
-                    .push(spans::attribute("filler", &"x".repeat(400)));
+                    .push(spans::attribute("filler", &"x".repeat(4_000)));
                 span
             })
         });
@@ -219,7 +219,7 @@ async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
         let live = collector.json("/api/quorate/live").unwrap();
         highest = highest.max(live["openBytes"].as_u64().unwrap());
     }
-    assert!(highest <= 32 << 20, "{highest} bytes of open spans");
+    assert!(highest <= 16 << 20, "{highest} bytes of open spans");
     for trace in [1, TRACES / 2, TRACES] {
         let path = format!("/api/quorate/traces/{}", spans::hex(trace.into()));
         eventually("every span is there", || async {

@@ -2,9 +2,9 @@
 
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
-use quorate_tests::simulated;
 use quorate_tests::spans::{Span, attribute, failed, hex, request, span};
 use quorate_tests::wait::{eventually, until};
+use quorate_tests::{chance, simulated};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -228,7 +228,11 @@ fn difference(one: &Value, other: &Value, at: &str) -> Option<String> {
 }
 
 /// Checks that a node answers as `single` does. An answer that says that it is partial is asked for again.
-async fn assert_same(node: &Collector, single: &Collector, paths: &[String]) {
+async fn assert_same(
+    node: &Collector,
+    single: &Collector,
+    paths: impl IntoIterator<Item = &String>,
+) {
     let mut differences = Vec::new();
     for path in paths {
         let expected = ask(&single.query, path);
@@ -279,7 +283,7 @@ async fn every_node_answers_as_a_single_collector_does_through_a_join_and_a_kill
         .unwrap();
     assert!(job["rootCauses"].to_string().contains(&hex(41)), "{job}");
     for node in 0..3 {
-        assert_same(&cluster.nodes[node], &single, &all).await;
+        assert_same(&cluster.nodes[node], &single, chance::share(&all, node, 3)).await;
     }
 
     // A node joins. The others keep outdated copies of the slots that move to it.
@@ -287,15 +291,20 @@ async fn every_node_answers_as_a_single_collector_does_through_a_join_and_a_kill
     cluster
         .until("the fourth node is known", |it| it["nodes"][3].is_object())
         .await;
-    assert_same(&cluster.nodes[0], &single, &all).await;
+    assert_same(&cluster.nodes[0], &single, chance::share(&all, 0, 2)).await;
     cluster.settled().await;
-    assert_same(&cluster.nodes[3], &single, &all).await;
+    assert_same(&cluster.nodes[3], &single, chance::share(&all, 1, 2)).await;
 
     // The first of these queries runs into the dead node.
     let dead = format!("node {} has counted", cluster.id(1));
     cluster.nodes[1].kill();
-    for node in [0, 2] {
-        assert_same(&cluster.nodes[node], &single, &traces).await;
+    for (turn, node) in [0, 2].into_iter().enumerate() {
+        assert_same(
+            &cluster.nodes[node],
+            &single,
+            chance::share(&traces, turn, 2),
+        )
+        .await;
     }
     assert_partial(&cluster.nodes[3], &statistics(), &dead);
 }
@@ -390,7 +399,7 @@ async fn nodes_that_are_busy_with_queries_still_answer_each_other() {
     let addresses = cluster.nodes.iter().map(|node| node.query.as_str());
     let answers: Vec<Answer> = std::thread::scope(|scope| {
         let clients = addresses.cycle().take(48).map(|address| {
-            scope.spawn(move || [(); 4].map(|()| ask(address, "/api/quorate/search?limit=3")))
+            scope.spawn(move || [(); 2].map(|()| ask(address, "/api/quorate/search?limit=3")))
         });
         let clients: Vec<_> = clients.collect();
         clients

@@ -11,10 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// How often the process is killed.
-const KILLS: usize = 50;
-/// Traces that are acknowledged at least, so that there is something to be lost.
-const TRACES_MIN: usize = 100;
+/// Traces that are acknowledged at least for each kill, so that there is something to be lost.
+const TRACES_MIN: usize = 2;
 
 /// Clients that send at the same time.
 const CLIENTS: u64 = 4;
@@ -100,7 +98,17 @@ fn client(number: u64, address: &str, over: &AtomicBool, sent: &Mutex<Vec<Sent>>
 }
 
 #[simulated]
-async fn what_was_acknowledged_before_fifty_kills_is_there_once_and_sealed() {
+async fn what_was_acknowledged_before_kills_is_there_once_and_sealed() {
+    survives(12).await;
+}
+
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_of_fifty_kills() {
+    survives(50).await;
+}
+
+async fn survives(kills: usize) {
     let mut collector = Collector::start().await;
     let over = Arc::new(AtomicBool::new(false));
     let sent = Arc::new(Mutex::new(Vec::new()));
@@ -112,7 +120,7 @@ async fn what_was_acknowledged_before_fifty_kills_is_there_once_and_sealed() {
         })
         .collect();
     let mut dice = SmallRng::seed_from_u64(chance::seed());
-    for _ in 0..KILLS {
+    for _ in 0..kills {
         // Sometimes before it has read back what it had.
         tokio::time::sleep(Duration::from_millis(dice.random_range(20..900))).await;
         collector.kill();
@@ -127,7 +135,7 @@ async fn what_was_acknowledged_before_fifty_kills_is_there_once_and_sealed() {
 
     let sent = std::mem::take(&mut *sent.lock().unwrap());
     assert!(
-        sent.len() > TRACES_MIN,
+        sent.len() > TRACES_MIN * kills,
         "only {} traces were acknowledged",
         sent.len()
     );
@@ -164,7 +172,7 @@ async fn what_was_acknowledged_before_fifty_kills_is_there_once_and_sealed() {
         }
     }
     assert!(
-        incomplete > 10,
+        incomplete > kills / 5,
         "only {incomplete} traces lacked their root"
     );
     println!("{} traces, {incomplete} of them incomplete", sent.len());

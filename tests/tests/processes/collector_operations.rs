@@ -215,7 +215,8 @@ fn fixed_rounds_keep_every_promise() {
 
 /// This round runs in real time, to check the simulator's assumptions against the kernel.
 #[test]
-fn a_round_in_real_time_keeps_every_promise() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_round_in_real_time_keeps_every_promise() {
     let mut collectors = Collectors::found(Script::new(1), 2, false);
     let round = (Procedure::ReplaceDisk, Circumstance::AddressesAreExchanged);
     operations::play(&mut collectors, round);

@@ -1,21 +1,25 @@
 //! `quorate demo` and `quorate replay`, as a user runs them.
 //!
-//! The clients of several demos work without a pause for some seconds, which costs five times the CPU time or more in a
-//! simulation. So four of those demos run in real time.
+//! The clients of several demos work without a pause for some seconds. Slow disks limit the number of their requests.
 
 use quorate_kv::ClientOptions;
+use quorate_lockstep::is_simulated;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::Load;
-use quorate_tests::simulated;
+use quorate_tests::{Host, simulated};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// The demo with its files in `dir`.
 fn demo(dir: &Path) -> Command {
+    if is_simulated() {
+        Host::TEST.slow_disk(Duration::from_millis(25));
+    }
     let mut demo = Cluster::interruptible_quorate();
     demo.arg("demo").env("TMPDIR", dir).stdin(Stdio::null());
     demo
@@ -64,13 +68,15 @@ fn the_demo_tells_its_story_and_cleans_up() {
     store_demo_tells("kv", "on raft", "is elected (term ");
 }
 
-#[test]
-fn the_demo_of_multi_paxos_tells_its_story_and_cleans_up() {
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_demo_of_multi_paxos_tells_its_story_and_cleans_up() {
     store_demo_tells("multi-paxos", "on multi-paxos", "is elected (ballot ");
 }
 
-#[test]
-fn the_demo_of_zab_tells_its_story_and_cleans_up() {
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_demo_of_zab_tells_its_story_and_cleans_up() {
     store_demo_tells("zab", "on zab", "is elected (epoch ");
 }
 
@@ -129,7 +135,7 @@ fn the_demo_of_a_partition_shows_each_level_and_cleans_up() {
     );
 }
 
-#[test]
+#[simulated]
 fn the_demo_of_registers_tells_its_story_and_cleans_up() {
     tells(
         "paxos",
@@ -175,7 +181,7 @@ fn the_demo_of_transactions_tells_its_story_and_cleans_up() {
     );
 }
 
-#[test]
+#[simulated]
 fn the_demo_of_a_chat_tells_its_story_and_cleans_up() {
     tells(
         "broadcast",
@@ -232,11 +238,11 @@ async fn recorded_lives_replay_from_the_command_line() {
     });
     let client = cluster.client(ClientOptions::default());
     let load = Load::start(&client, "load", 4);
-    load.more(100).await;
+    load.more(30).await;
     let leader = cluster.leader().await;
     cluster.kill(leader.id);
     cluster.start_member(leader.id);
-    load.more(100).await;
+    load.more(30).await;
     load.stop().await;
     for id in cluster.ids() {
         cluster.kill(id);

@@ -51,7 +51,7 @@ fn a_member_that_is_not_among_the_members_is_told_who_is() {
 
 #[simulated]
 fn an_election_timeout_is_longer_than_a_heartbeat() {
-    let words = refused(|_, config| config.replace("heartbeat_ticks = 5", "heartbeat_ticks = 40"));
+    let words = refused(|_, config| config.replace("heartbeat_ticks = 10", "heartbeat_ticks = 40"));
     assert!(
         words.contains("election timeout (40 ticks) must be longer"),
         "{words}"

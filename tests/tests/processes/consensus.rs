@@ -9,8 +9,18 @@ use serde_json::Value;
 use std::fs;
 
 consensus_suite!(raft, None);
-consensus_suite!(multi_paxos, Some("multi-paxos"));
-consensus_suite!(zab, Some("zab"));
+consensus_suite!(
+    multi_paxos,
+    Some("multi-paxos"),
+    #[ignore = "repeats a scenario; .ci/release runs it"]
+    matrix
+);
+consensus_suite!(
+    zab,
+    Some("zab"),
+    #[ignore = "repeats a scenario; .ci/release runs it"]
+    matrix
+);
 
 fn on(consensus: &'static str) -> Setup {
     Setup {

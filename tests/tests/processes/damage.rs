@@ -58,55 +58,60 @@ async fn a_damaged_last_write_waits_for_the_member_with_its_other_copy() {
     }
 }
 
+async fn damage_after_a_power_failure(consensus: &'static str) {
+    damage_the_last_write(consensus, async |cluster, ids| {
+        ids.into_iter().for_each(|id| cluster.lose_power(id));
+    })
+    .await;
+}
+
 #[simulated]
 async fn a_last_write_that_is_damaged_directly_after_a_power_failure_is_not_taken_for_torn() {
-    for consensus in PROTOCOLS {
-        damage_the_last_write(consensus, async |cluster, ids| {
-            ids.into_iter().for_each(|id| cluster.lose_power(id));
-        })
-        .await;
+    damage_after_a_power_failure("raft").await;
+}
+
+async fn repair_different_records(consensus: &'static str, damaged: &[u32]) {
+    let mut it = Filled::start(consensus).await;
+    it.stop_members(&[1, 2, 3]).await;
+    for id in damaged {
+        for service in ON_DISK {
+            flip(&it.cluster.data(*id), &format!("{service} {id}"));
+        }
     }
+    it.start_members(&[1, 2, 3]);
+    it.assert_complete().await;
+    for id in damaged {
+        it.assert_reports(&format!(
+            "member {id} has repaired the damaged records of group 1 from member"
+        ));
+    }
+    // The repaired log must not have put all entries under one checksum.
+    it.stop_members(&[1, 2, 3]).await;
+    for id in damaged {
+        flip(&it.cluster.data(*id), &format!("value {}", id % 3 + 1));
+    }
+    it.start_members(&[1, 2, 3]);
+    it.assert_complete().await;
 }
 
 #[simulated]
 async fn different_records_are_repaired_on_two_members_and_on_all_three() {
-    for consensus in PROTOCOLS {
-        for damaged in [&[2, 3][..], &[1, 2, 3]] {
-            let mut it = Filled::start(consensus).await;
-            it.stop_members(&[1, 2, 3]).await;
-            for id in damaged {
-                for service in ON_DISK {
-                    flip(&it.cluster.data(*id), &format!("{service} {id}"));
-                }
-            }
-            it.start_members(&[1, 2, 3]);
-            it.assert_complete().await;
-            for id in damaged {
-                it.assert_reports(&format!(
-                    "member {id} has repaired the damaged records of group 1 from member"
-                ));
-            }
-            // The repaired log must not have put all entries under one checksum.
-            it.stop_members(&[1, 2, 3]).await;
-            for id in damaged {
-                flip(&it.cluster.data(*id), &format!("value {}", id % 3 + 1));
-            }
-            it.start_members(&[1, 2, 3]);
-            it.assert_complete().await;
-        }
-    }
+    repair_different_records("zab", &[2, 3]).await;
+    repair_different_records("raft", &[1, 2, 3]).await;
+}
+
+async fn repair_without_a_member(consensus: &'static str) {
+    let mut it = Filled::start(consensus).await;
+    it.stop_members(&[1, 2]).await;
+    flip(&it.cluster.data(2), "value 2");
+    it.start_members(&[2]);
+    it.put("after", "a write that needs member 2").await;
+    it.assert_has_everything(2).await;
 }
 
 #[simulated]
 async fn a_damaged_member_recovers_while_another_is_down_for_good() {
-    for consensus in PROTOCOLS {
-        let mut it = Filled::start(consensus).await;
-        it.stop_members(&[1, 2]).await;
-        flip(&it.cluster.data(2), "value 2");
-        it.start_members(&[2]);
-        it.put("after", "a write that needs member 2").await;
-        it.assert_has_everything(2).await;
-    }
+    repair_without_a_member("zab").await;
 }
 
 /// The registers pass to the new members only with the records of two old ones, and member 3 has left.
@@ -132,23 +137,25 @@ async fn a_member_is_repaired_during_a_change_that_waits_for_it() {
 }
 
 /// No disk has an intact copy of these records, so only the members' memories can have repaired them.
+async fn heal_from_memory(consensus: &'static str) {
+    let mut it = Filled::start(consensus).await;
+    for id in it.cluster.ids() {
+        for service in ON_DISK {
+            flip(&it.cluster.data(id), &format!("{service} 2"));
+        }
+    }
+    sleep(HEALING_TIME).await;
+    it.assert_reports("member 2 has repaired the damaged records of group 1 from its memory");
+    for id in it.cluster.ids() {
+        it.cluster.lose_power(id);
+    }
+    it.start_members(&[1, 2, 3]);
+    it.assert_complete().await;
+}
+
 #[simulated]
 async fn running_members_find_damage_and_heal_it_from_memory() {
-    for consensus in PROTOCOLS {
-        let mut it = Filled::start(consensus).await;
-        for id in it.cluster.ids() {
-            for service in ON_DISK {
-                flip(&it.cluster.data(id), &format!("{service} 2"));
-            }
-        }
-        sleep(HEALING_TIME).await;
-        it.assert_reports("member 2 has repaired the damaged records of group 1 from its memory");
-        for id in it.cluster.ids() {
-            it.cluster.lose_power(id);
-        }
-        it.start_members(&[1, 2, 3]);
-        it.assert_complete().await;
-    }
+    heal_from_memory("multi-paxos").await;
 }
 
 #[simulated]
@@ -216,6 +223,18 @@ async fn members_without_any_intact_copy_name_the_entries_and_a_backup_saves_the
             assert!(saved.contains(text), "{consensus}: {text} is not saved");
         }
         assert!(!saved.contains("alue 2"), "the damaged value is saved");
+    }
+}
+
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_of_repairs_and_protocols() {
+    for consensus in PROTOCOLS {
+        damage_after_a_power_failure(consensus).await;
+        repair_different_records(consensus, &[2, 3]).await;
+        repair_different_records(consensus, &[1, 2, 3]).await;
+        repair_without_a_member(consensus).await;
+        heal_from_memory(consensus).await;
     }
 }
 

@@ -250,7 +250,7 @@ async fn equal_copies_agree_while_clients_write(consensus: &'static str) {
         for number in 0_usize.. {
             let (key, at) = (format!("cart/{}", number % 7), &available[number % 2]);
             let _ = tokio::join!(client.put("key", key.clone()), at.put(key, "value"));
-            tokio::time::sleep(Duration::from_millis(25)).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     });
     let before = comparisons(&cluster);
@@ -272,12 +272,14 @@ async fn equal_copies_agree_with_raft() {
 }
 
 #[simulated]
-async fn equal_copies_agree_with_multi_paxos() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_equal_copies_agree_with_multi_paxos() {
     equal_copies_agree_while_clients_write("multi-paxos").await;
 }
 
 #[simulated]
-async fn equal_copies_agree_with_zab() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_equal_copies_agree_with_zab() {
     equal_copies_agree_while_clients_write("zab").await;
 }
 

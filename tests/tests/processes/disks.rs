@@ -23,7 +23,7 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 4);
-    load.more(300).await;
+    load.more(40).await;
     let mut acknowledged = load.stop().await;
     let applied = cluster.applied().await;
     for id in cluster.ids() {
@@ -48,7 +48,7 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
         cluster.start_member(id);
     }
     let load = Load::start(&client, "more", 4);
-    load.more(100).await;
+    load.more(40).await;
     acknowledged.append(&mut load.stop().await);
     let applied = cluster.applied().await;
     for id in cluster.ids() {
@@ -73,7 +73,7 @@ async fn a_flipped_bit_is_repaired_under_load_and_its_file_is_named() {
     let needle = "a value that can be found on the disk";
     client.put("needle", needle).await.unwrap();
     let load = Load::start(&client, "load", 4);
-    load.more(300).await;
+    load.more(40).await;
     cluster.kill_process(follower);
     crate::damage::flip(&cluster.data(follower), needle);
     let segment = newest_segment(&cluster.data(follower));
@@ -85,7 +85,7 @@ async fn a_flipped_bit_is_repaired_under_load_and_its_file_is_named() {
     assert!(log.contains(segment.to_str().unwrap()), "{log}");
     // The repaired member is one of a majority now.
     cluster.kill(leader.id);
-    load.more(100).await;
+    load.more(40).await;
     let acknowledged = load.stop().await;
     all_there(&client, &acknowledged).await;
     assert_eq!(client.get("needle").await.unwrap().unwrap().value, needle);

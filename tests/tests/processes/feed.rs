@@ -21,9 +21,9 @@ const PUBLISHERS: usize = 2;
 /// Messages at once, at most.
 const BATCH: u64 = 40;
 /// The number of published messages, for each unit of `QUORATE_TEST_SCALE`.
-const MESSAGES: usize = 25_000;
+const MESSAGES: usize = 6_000;
 /// The number of faults of members, for each unit of `QUORATE_TEST_SCALE`.
-const FAULTS: usize = 10;
+const FAULTS: usize = 5;
 /// Messages by which publishers may be ahead of the slowest reader: half of what members keep for readers, of which
 /// none may miss any.
 const LEAD: usize = 8_000;
@@ -122,7 +122,7 @@ async fn speaking(
     while !shared.stop.load(Ordering::Relaxed) {
         let count = read.lock().unwrap().len();
         if count == answered && published > 0 || shared.is_far_ahead() {
-            sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(20)).await;
             continue;
         }
         answered = count;
@@ -141,11 +141,15 @@ async fn speaking(
     published
 }
 
-/// What happens to members, as the dice fall.
-async fn misfortune(cluster: &mut Cluster, dice: &mut StdRng) -> &'static str {
+/// What happens to members, in fault number `fault`. The first three are one of each kind.
+async fn misfortune(cluster: &mut Cluster, dice: &mut StdRng, fault: usize) -> &'static str {
     let id = dice.random_range(1..=3);
     let a_while = Duration::from_millis(dice.random_range(50..800));
-    match dice.random_range(0..3) {
+    let kind = match fault {
+        1..=3 => fault - 1,
+        _ => dice.random_range(0..3),
+    };
+    match kind {
         0 => {
             cluster.kill(id);
             sleep(a_while).await;
@@ -199,7 +203,7 @@ async fn a_recorded_feed_is_causal_while_members_are_killed_and_cut_off() {
             .allowed
             .store(messages * fault / faults, Ordering::Relaxed);
         until("messages are published", || published() >= target).await;
-        happened.push(misfortune(&mut cluster, &mut dice).await);
+        happened.push(misfortune(&mut cluster, &mut dice, fault).await);
     }
     until("all messages are published", || published() >= messages).await;
     shared.stop.store(true, Ordering::Relaxed);

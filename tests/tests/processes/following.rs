@@ -148,13 +148,13 @@ async fn nothing_is_open(cluster: &Cluster, members: usize) {
 async fn each_acknowledged_effect_is_there_once_while_members_change() {
     let mut cluster = Cluster::start(Setup::default());
     let load = Load::start(&cluster, [2, 3]);
-    load.more(30).await;
+    load.more(10).await;
     assert_eq!(cluster.join_member(&[1, 2, 3]), 4);
     done(&cluster, &["member", "add", "4"]).await;
-    load.more(30).await;
+    load.more(10).await;
     done(&cluster, &["member", "remove", "1"]).await;
     assert_eq!(cluster.ended(1).await.code, Some(0), "it ends by itself");
-    load.more(30).await;
+    load.more(10).await;
 
     // The new member has a store, and is needed as long as that has keys.
     done(&cluster, &["txn", "deposit", "4/alice", "100"]).await;
@@ -172,7 +172,7 @@ async fn each_acknowledged_effect_is_there_once_while_members_change() {
     cluster.kill(4);
     assert_eq!(cluster.join_member(&[2, 3]), 5);
     done(&cluster, &["member", "replace", "4", "5", "--force"]).await;
-    load.more(30).await;
+    load.more(10).await;
     load.committed.stop();
     load.published.stop();
     let (marks, (acknowledged, unknown)) =

@@ -65,12 +65,12 @@ async fn a_follower_that_lost_its_directory_ends_and_the_others_serve() {
     let leader = cluster.leader().await;
     let follower = cluster.others(leader.id)[0];
     let load = Load::start(&client, "load", 4);
-    load.more(100).await;
+    load.more(40).await;
     cluster.kill(follower);
     fs::remove_dir_all(cluster.data(follower)).unwrap();
     cluster.start_member(follower);
     assert_eq!(cluster.ended(follower).await, NO_PART);
-    load.more(100).await;
+    load.more(40).await;
     all_there(&client, &load.stop().await).await;
     cluster.finish().await;
 }

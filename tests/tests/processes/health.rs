@@ -87,23 +87,32 @@ impl Watched {
     }
 }
 
+async fn hang_a_disk(consensus: &'static str, writes: bool) {
+    let it = Watched::start(consensus).await;
+    let [hung, _] = it.followers;
+    it.cluster.host(hung).slow_disk(Duration::MAX);
+    if writes {
+        it.succeeds("kv put a 1");
+    }
+    sleep(NOTICE_TIME).await;
+    it.assert_works_without(hung, &format!("the disk of member {hung} is stalled"));
+    assert!(it.metric(hung, "quorate_log_pending_sync_seconds ") >= 5);
+    let finding = "quorate_member_findings{kind=\"disk_stalled\",level=\"unready\"}";
+    assert_eq!(it.metric(hung, finding), 1);
+    it.cluster.host(hung).slow_disk(Duration::ZERO);
+    it.until_green().await;
+}
+
 #[simulated]
 async fn a_member_with_a_hung_disk_does_not_count_with_or_without_writes() {
-    for (consensus, writes) in [("raft", true), ("multi-paxos", true), ("zab", false)] {
-        let it = Watched::start(consensus).await;
-        let [hung, _] = it.followers;
-        it.cluster.host(hung).slow_disk(Duration::MAX);
-        if writes {
-            it.succeeds("kv put a 1");
-        }
-        sleep(NOTICE_TIME).await;
-        it.assert_works_without(hung, &format!("the disk of member {hung} is stalled"));
-        assert!(it.metric(hung, "quorate_log_pending_sync_seconds ") >= 5);
-        let finding = "quorate_member_findings{kind=\"disk_stalled\",level=\"unready\"}";
-        assert_eq!(it.metric(hung, finding), 1);
-        it.cluster.host(hung).slow_disk(Duration::ZERO);
-        it.until_green().await;
-    }
+    hang_a_disk("raft", true).await;
+    hang_a_disk("zab", false).await;
+}
+
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_hung_disk_with_multi_paxos() {
+    hang_a_disk("multi-paxos", true).await;
 }
 
 #[simulated]

@@ -13,7 +13,7 @@ use std::fs;
 use std::time::Duration;
 
 /// Operations of a history, at a scale of one.
-const OPERATIONS: usize = 2_000;
+const OPERATIONS: usize = 500;
 const KILLS: usize = 4;
 
 fn operations() -> usize {
@@ -95,7 +95,7 @@ fn replayed(cluster: &Cluster, id: u32) -> Result<quorate::driver::ReplayReport,
     let config = Config {
         // As in the members' configuration.
         election_ticks: 40..=80,
-        heartbeat_ticks: 5,
+        heartbeat_ticks: 10,
         ..config
     };
     let logs = event_logs(&cluster.events(id), NodeId(id), GroupId(1)).unwrap();

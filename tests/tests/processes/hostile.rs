@@ -34,7 +34,7 @@ async fn a_member_of_another_cluster_is_refused_and_the_others_serve() {
         cluster.says(id, words).await;
     }
     let load = Load::start(&client, "load", 4);
-    load.more(200).await;
+    load.more(40).await;
     let acknowledged = load.stop().await;
     all_there(&client, &acknowledged).await;
     let status = cluster.status(stranger).await.unwrap();

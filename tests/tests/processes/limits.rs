@@ -84,9 +84,8 @@ async fn sessions_expire_after_a_warning_and_their_clients_go_on() {
     cluster.finish().await;
 }
 
-/// Idle connections take all that a leader may have open, but what its log and its peers need. The test runs in real time,
-/// for the kernel's limit on descriptors.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Idle connections take all that a leader may have open, but what its log and its peers need.
+#[simulated]
 async fn a_leader_without_free_connections_says_so_and_stays() {
     let mut cluster = Cluster::create(Setup::default());
     for id in cluster.ids() {

@@ -376,7 +376,8 @@ fn fixed_addition_after_a_renewal() {
 
 /// This round runs in real time, to check the simulator's assumptions against the kernel.
 #[test]
-fn a_round_in_real_time_keeps_every_promise() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_round_in_real_time_keeps_every_promise() {
     let round = (Procedure::ReplaceMember, Circumstance::MemberIsDown);
     play_fixed("raft", Program::Quorate, &[round]);
 }

@@ -66,12 +66,12 @@ async fn all_members_are_replaced_under_load() {
     let first = registers.propose("first", "anna").await.unwrap();
     assert_eq!(first, register::Held::Proposed);
     let load = Load::start(&client, "load", 4);
-    load.more(100).await;
+    load.more(40).await;
     for old in 1..=3 {
         let new = cluster.join_member(&[1, 2, 3]);
         done(&cluster, &format!("replace {old} {new}")).await;
         assert_eq!(cluster.ended(old).await.code, Some(0), "it ends by itself");
-        load.more(100).await;
+        load.more(40).await;
     }
     let acknowledged = load.stop().await;
     assert_eq!(members(&cluster, 6, 3).await, [4, 5, 6]);

@@ -16,11 +16,15 @@ use tokio::time::sleep;
 /// The number of rounds of killing members, for every two units of `QUORATE_TEST_SCALE` (rounded up).
 const KILLS: usize = 8;
 
-/// Operations between two of these.
-const OPERATIONS: usize = 200;
+/// Operations between two of these, by default. Any larger scale doubles them.
+const OPERATIONS: usize = 60;
 
 /// The group of the registers on every member.
 const GROUP: GroupId = GroupId(2);
+
+fn operations() -> usize {
+    OPERATIONS * chance::scale().min(2)
+}
 
 /// Clients at all members. Those of one member know no other; those that know all have little patience, and leave
 /// proposals behind of which nobody knows what becomes.
@@ -60,7 +64,7 @@ async fn kill_some(cluster: &mut Cluster, recording: &Recording, dice: &mut Smal
         cluster.kill(*id);
     }
     match count {
-        1 => recording.more(dice.random_range(0..=OPERATIONS)).await,
+        1 => recording.more(dice.random_range(0..=operations())).await,
         // Nothing is decided without a majority.
         _ => sleep(Duration::from_millis(dice.random_range(0..=200))).await,
     }
@@ -92,10 +96,10 @@ async fn a_register_never_changes_whoever_is_killed() {
     });
     let recording = Recording::start(clients(&cluster), dice.random());
     for _ in 0..KILLS * chance::scale().div_ceil(2) {
-        recording.more(dice.random_range(1..=OPERATIONS)).await;
+        recording.more(dice.random_range(1..=operations())).await;
         kill_some(&mut cluster, &recording, &mut dice).await;
     }
-    recording.more(OPERATIONS).await;
+    recording.more(operations()).await;
     let mut history = recording.stop().await;
     for member in each(&cluster) {
         history.read_all(&member).await;

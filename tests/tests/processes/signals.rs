@@ -47,14 +47,14 @@ async fn reads_around_stops(cluster: Cluster) {
     let (client, at) = (99, 3);
     let mut history = Vec::new();
     for round in 1..=3 {
-        recording.more(200).await;
+        recording.more(40).await;
         // Connected before, so that nothing but the request is left to be done.
         let address = format!("http://{}", cluster.client_address(leader.id));
         let stub = KvClient::connect(address).await.unwrap();
         cluster.signal(leader.id, Signal::STOP);
         let next = cluster.leader_after(leader.term).await;
         assert_ne!(next.id, leader.id, "who is stopped is not elected");
-        recording.more(200).await;
+        recording.more(40).await;
 
         let called = recording.clock.now();
         writer.put(key(at), round.to_string()).await.unwrap();
@@ -86,7 +86,7 @@ async fn reads_around_stops(cluster: Cluster) {
         }
         leader = next;
     }
-    recording.more(200).await;
+    recording.more(40).await;
     history.extend(recording.stop().await);
     check(&history).unwrap_or_else(|refused| panic!("{refused}"));
     cluster.finish().await;

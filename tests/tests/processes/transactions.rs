@@ -60,7 +60,7 @@ fn client(cluster: &Cluster) -> Client {
 
 #[simulated]
 async fn killed_coordinators_and_participants_never_disagree_and_the_money_stays() {
-    let most = number(TRANSACTIONS).unwrap_or(250);
+    let most = number(TRANSACTIONS).unwrap_or(125 * chance::scale());
     let mut random = StdRng::seed_from_u64(chance::seed());
     let mut cluster = Cluster::start(Setup::default());
     let first = client(&cluster);

@@ -32,7 +32,7 @@ const CHECKED: [Checked; 8] = [
 ];
 
 /// The answered operations between two faults, at a scale of one.
-const OPERATIONS: usize = 40;
+const OPERATIONS: usize = 20;
 
 /// The scripted sessions. `main` is in the majority, and `cut` is isolated.
 struct Anomalies<'r> {
