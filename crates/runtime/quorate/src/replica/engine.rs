@@ -70,12 +70,14 @@ impl<S: StateMachine> dyn Engine<S> {
 }
 
 fn acknowledged<S: StateMachine>(machine: &dyn Any) -> BTreeMap<NodeId, Index> {
-    match machine.downcast_ref::<Raft<S>>().map(Raft::role) {
-        Some(Role::Leader(leader)) => {
-            BTreeMap::from_iter(leader.progress().iter().map(|of| (of.member, of.matched)))
+    let mut matched = BTreeMap::new();
+    if let Some(Role::Leader(leader)) = machine.downcast_ref::<Raft<S>>().map(Raft::role) {
+        // `collect` would compile a sort for each `S`.
+        for of in leader.progress().iter() {
+            matched.insert(of.member, of.matched);
         }
-        _ => BTreeMap::new(),
     }
+    matched
 }
 
 impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {

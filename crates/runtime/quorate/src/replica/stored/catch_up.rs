@@ -132,14 +132,22 @@ fn sources<S: Store>(
     } else {
         peers.clear();
     }
-    let mut sources: Vec<NodeId> = peers.into_keys().collect();
     // A member that was in the minority may have been repaired since. If not, it refuses to export.
-    sources.sort_by_key(|id| {
-        (
-            wrong.contains(id) || Some(*id) == doubtful,
-            Some(*id) != partial,
-            Some(*id) == leader,
-        )
-    });
+    by_preference(peers.into_keys().collect(), &|id| {
+        [
+            wrong.contains(&id) || Some(id) == doubtful,
+            Some(id) != partial,
+            Some(id) == leader,
+        ]
+    })
+}
+
+/// Sorts `sources` by their drawbacks, of which the first weighs most. Without type parameters, so that the sort is
+/// compiled once.
+pub(super) fn by_preference(
+    mut sources: Vec<NodeId>,
+    drawbacks: &dyn Fn(NodeId) -> [bool; 3],
+) -> Vec<NodeId> {
+    sources.sort_by_key(|id| drawbacks(*id));
     sources
 }

@@ -256,7 +256,8 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
 
     /// Returns the number of commands that the notes of `store` report, and checks the other notes and the contents.
     fn examine(&self, store: &mut S) -> Result<usize, StoreError> {
-        let notes: BTreeMap<_, _> = store.notes()?.into_iter().collect();
+        let mut notes = BTreeMap::new();
+        notes.extend(store.notes()?);
         let applied = (0..self.states.len()).find(|applied| notes == notes_after(*applied));
         let applied = applied.ok_or_else(|| {
             let keys: Vec<_> = notes.keys().collect();

@@ -1,6 +1,7 @@
 //! An observer that keeps a store: it pulls the log like any observer, and fetches an image when the log does not reach back.
 
 use super::ahead::{self, Witness};
+use super::catch_up::by_preference;
 use super::copy::{LocalCopy, refusal};
 use super::fetch::{POLL, Receiver, Sources};
 use super::messages::{Envelope, Question, Reply};
@@ -385,9 +386,8 @@ async fn fetch_images<S: Store>(
             sleep(POLL).await;
             continue;
         }
-        let (partial, (followed, mut sources)) =
-            (receiver.partial_source().await, transfers.members());
-        sources.sort_by_key(|id| (Some(*id) != partial, *id != followed));
+        let (partial, (followed, sources)) = (receiver.partial_source().await, transfers.members());
+        let sources = by_preference(sources, &|id| [Some(id) != partial, id != followed, false]);
         if let Err(why) = receiver.attempt(sources, needed).await {
             tracing::warn!(why, "the observer cannot fetch an image");
             receiver.report(format!("the last attempt failed: {why}"));
