@@ -195,35 +195,75 @@ fn assertions(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
     }
 }
 
-/// No test is in a library that is not built for such tests. (An empty test program takes seconds to build.)
+/// No test is in a library or program that is not built for such tests. (An empty test program takes seconds to build.)
 fn skipped_tests(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
     for file in sources {
         let Some(src) = file.ancestors().find(|folder| folder.ends_with("src")) else {
             continue;
         };
-        let manifest = fs::read_to_string(src.with_file_name("Cargo.toml")).unwrap_or_default();
-        let library = manifest.lines().skip_while(|line| *line != "[lib]").skip(1);
-        let library: Vec<&str> = library.take_while(|line| !line.starts_with('[')).collect();
+        let read = |path: &str| fs::read_to_string(src.with_file_name(path)).ok();
+        let path = Path::new("src").join(file.strip_prefix(src).unwrap_or(file));
+        let manifest = read("Cargo.toml").unwrap_or_default();
+        let settings = target_settings(&manifest, &path, &read);
         // A macro's source mentions the attributes that it generates.
-        if library.contains(&"proc-macro = true") {
+        if settings.contains(&"proc-macro = true") {
             continue;
         }
         let text = fs::read_to_string(file).unwrap_or_default();
         for (setting, has_tests) in [
-            (
-                "test = false",
-                text.contains("test]") || text.contains("::test("),
-            ),
+            ("test = false", has_test(&text)),
             ("doctest = false", has_doctest(&text)),
         ] {
-            if has_tests && library.contains(&setting) {
+            if has_tests && settings.contains(&setting) {
                 let name = file.strip_prefix(root).unwrap_or(file).display();
                 complaints.push(format!(
-                    "{name}: its tests never run: remove `{setting}` from its package's Cargo.toml"
+                    "{name}: its tests never run: move them to `tests`, or remove `{setting}` from its package's Cargo.toml"
                 ));
             }
         }
     }
+}
+
+/// The lines of `manifest` that configure the target to which `file` belongs. `read` returns a file of the package.
+fn target_settings<'a>(
+    manifest: &'a str,
+    file: &Path,
+    read: &dyn Fn(&str) -> Option<String>,
+) -> Vec<&'a str> {
+    let tables = manifest
+        .split("\n[")
+        .map(|table| Vec::from_iter(table.lines()));
+    let mut library = Vec::new();
+    for table in tables {
+        if table.first() == Some(&"lib]") {
+            library = table;
+        } else if table.first() == Some(&"[bin]]") {
+            let path = table.iter().find_map(|line| line.strip_prefix("path = "));
+            let main = path.map_or("src/main.rs", |path| path.trim_matches('"'));
+            let source = read(main).unwrap_or_default();
+            let mut modules = source
+                .lines()
+                .filter_map(|line| line.strip_suffix(';')?.rsplit_once("mod "));
+            let folder = Path::new(main).parent().unwrap_or(Path::new(""));
+            let is_in = |(_, module): (&str, &str)| {
+                file.with_extension("").starts_with(folder.join(module))
+            };
+            if file == Path::new(main) || modules.any(is_in) {
+                return table;
+            }
+        }
+    }
+    library
+}
+
+/// Whether a source file has `#[test]`, or an attribute that expands to it.
+fn has_test(source: &str) -> bool {
+    let attributes = source
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("#["));
+    attributes
+        .filter_map(|attribute| attribute.split(['(', ']']).next()?.rsplit("::").next())
+        .any(|name| ["test", "simulated"].contains(&name))
 }
 
 /// Whether a source file's documentation has a block of Rust code.
@@ -296,7 +336,35 @@ fn sources(root: &Path) -> Vec<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::{has_doctest, profiles};
+    use super::{has_doctest, has_test, profiles, target_settings};
+    use std::path::Path;
+
+    #[test]
+    fn every_kind_of_test_attribute_is_found() {
+        for name in [
+            "test",
+            "tokio::test",
+            "tokio::test(start_paused = true)",
+            "simulated",
+            "quorate_test_macros::simulated(flavor = \"current_thread\")",
+        ] {
+            assert!(has_test(&format!("    #[{name}]\n")), "{name}");
+        }
+        assert!(!has_test("#[cfg(test)]\n/// #[test]\n"));
+    }
+
+    #[test]
+    fn a_program_and_its_modules_have_the_settings_of_the_program() {
+        let manifest =
+            "[package]\n\n[lib]\ndoctest = false\n\n[[bin]]\nname = \"a\"\ntest = false\n";
+        let read = |path: &str| (path == "src/main.rs").then(|| "mod flags;\n".to_owned());
+        let is_untested =
+            |file| target_settings(manifest, Path::new(file), &read).contains(&"test = false");
+        for file in ["src/main.rs", "src/flags.rs", "src/flags/file.rs"] {
+            assert!(is_untested(file), "{file}");
+        }
+        assert!(!is_untested("src/lib.rs") && !is_untested("src/disk.rs"));
+    }
 
     #[test]
     fn a_low_release_level_needs_a_production_level() {
