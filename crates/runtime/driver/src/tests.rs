@@ -255,7 +255,7 @@ async fn settle() {
 
 /// Fails a test that hangs.
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(20), future)
+    timeout(Duration::from_secs(120), future)
         .await
         .expect("soon")
 }

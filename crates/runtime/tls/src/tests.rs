@@ -204,10 +204,12 @@ async fn a_certificate_that_everybody_refuses_replaces_none_that_is_accepted() {
     assert_eq!(refresh(), earlier, "expired");
     ca.issue("server", &["n2.example"]);
     assert_eq!(refresh(), earlier, "of another member");
-    // Certificates have seconds.
-    let soon = now + Duration::from_secs(2);
-    ca.issue_valid("server", &["n1.example"], soon, now + hour);
+    ca.issue_valid("server", &["n1.example"], now + hour, now + 2 * hour);
     assert_eq!(refresh(), earlier, "not valid yet");
+    // A certificate is taken when it becomes valid, although its file does not change then. Certificates have seconds.
+    let soon = SystemTime::now() + Duration::from_secs(2);
+    ca.issue_valid("server", &["n1.example"], soon, now + hour);
+    refresh();
     while SystemTime::now() < soon + Duration::from_secs(1) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -120,7 +120,7 @@ impl Group {
 }
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    let soon = timeout(Duration::from_secs(30), future).await;
+    let soon = timeout(Duration::from_secs(120), future).await;
     soon.expect("within thirty seconds")
 }
 

@@ -11,6 +11,7 @@ use quorate_register::{
     Registers, VALUE_BYTES_MAX,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -151,7 +152,7 @@ async fn what_is_empty_is_a_value_and_what_is_too_long_is_refused() {
     assert_eq!(client.read("key").await.unwrap(), None);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn without_a_majority_nothing_is_answered_and_nothing_is_promised() {
     let mut members = cluster(3).await;
     members[0].node.founded().await.unwrap();
@@ -176,7 +177,7 @@ async fn without_a_majority_nothing_is_answered_and_nothing_is_promised() {
     let waiting = alone.registers.clone();
     let waiting = task::spawn(async move { waiting.propose("key", "other").await });
     while alone.registers.status().waiting < 3 {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let client = alone.client(Duration::from_secs(3));
     alone.node.shutdown().await.unwrap();
@@ -190,7 +191,7 @@ async fn without_a_majority_nothing_is_answered_and_nothing_is_promised() {
     );
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_register_is_not_asked_before_the_cluster_is_founded() {
     let first = cluster(1).await.pop().unwrap();
     let client = first.client(Duration::from_secs(3));

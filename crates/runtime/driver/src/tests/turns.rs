@@ -164,13 +164,13 @@ async fn peers_that_wait_for_a_slow_disk_are_notified() {
     assert_eq!(notified(), [PEER, PEER]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_late_driver_steps_what_it_has_received_before_timers_fire() {
     let mut node = Node::start(Disk::automatic(), config());
     node.submit([Command::Arm(20)]).await;
     // The alarm is due and the disarming has arrived before the driver gets to run.
     node.handle.try_submit(Command::Disarm).unwrap();
-    stop_the_world(250);
+    tokio::time::advance(Duration::from_millis(250)).await;
     node.handle.submit(Command::Add(1)).await.unwrap();
     settle().await;
     assert_eq!(node.told(), [Output::Started(0), Output::Sum(1)]);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use quorate_process::task;
+use quorate_test_macros::simulated;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
@@ -150,7 +151,7 @@ async fn what_is_not_the_answer_does_not_keep_it_from_being_heard() {
     assert!((estimate.low_ns..=estimate.high_ns).contains(&(70 * MS)));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn who_does_not_answer_is_not_waited_for_for_ever() {
     let silent = server(|_| Vec::new()).await;
     let error = failure(silent, HASTY).await;

@@ -60,21 +60,23 @@ fn a_lone_batch_takes_one_write_and_one_sync() {
 
 #[test]
 fn a_log_is_congested_until_the_disk_has_caught_up() {
-    let temp = tempfile::tempdir().unwrap();
-    let options = Options {
-        queue_bytes: 10_000,
-        ..Options::default()
-    };
-    let mut probe = Probe::open_with(temp.path(), options);
-    probe.faults.delay_syncs(Duration::from_millis(30));
-    assert!(!probe.log.is_congested());
-    let large = batch(1, &"x".repeat(6_000));
-    let waiting = [probe.append(&large), probe.append(&large)];
-    assert!(probe.log.is_congested());
-    for done in waiting {
-        done.recv().unwrap();
-    }
-    assert!(!probe.log.is_congested());
+    quorate_lockstep::simulate(1, || {
+        let temp = tempfile::tempdir().unwrap();
+        let options = Options {
+            queue_bytes: 10_000,
+            ..Options::default()
+        };
+        let mut probe = Probe::open_with(temp.path(), options);
+        probe.faults.delay_syncs(Duration::from_millis(30));
+        assert!(!probe.log.is_congested());
+        let large = batch(1, &"x".repeat(6_000));
+        let waiting = [probe.append(&large), probe.append(&large)];
+        assert!(probe.log.is_congested());
+        for done in waiting {
+            done.recv().unwrap();
+        }
+        assert!(!probe.log.is_congested());
+    });
 }
 
 #[test]

@@ -49,19 +49,21 @@ fn the_log_goes_on_in_a_new_file_when_one_is_full() {
 
 #[test]
 fn a_held_lock_of_the_engine_is_awaited_and_is_not_damage() {
-    let temp = tempfile::tempdir().unwrap();
-    drop(reopen(temp.path()).unwrap());
-    // This stands for the copy that a child process has until its `exec`.
-    let lock = std::fs::File::open(temp.path().join("segments/LOCK")).unwrap();
-    lock.lock().unwrap();
-    let error = reopen(temp.path()).unwrap_err();
-    assert!(matches!(error, OpenError::InUse { .. }), "{error}");
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-            lock.unlock().unwrap();
+    quorate_lockstep::simulate(1, || {
+        let temp = tempfile::tempdir().unwrap();
+        drop(reopen(temp.path()).unwrap());
+        // This stands for the copy that a child process has until its `exec`.
+        let lock = std::fs::File::open(temp.path().join("segments/LOCK")).unwrap();
+        lock.lock().unwrap();
+        let error = reopen(temp.path()).unwrap_err();
+        assert!(matches!(error, OpenError::InUse { .. }), "{error}");
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(std::time::Duration::from_millis(20));
+                lock.unlock().unwrap();
+            });
+            reopen(temp.path()).unwrap();
         });
-        reopen(temp.path()).unwrap();
     });
 }
 

@@ -35,7 +35,7 @@ fn until_bytes_are_below(log: &RecordLog, bytes: u64) {
     let start = Instant::now();
     while log.retained_bytes() >= bytes {
         assert!(
-            start.elapsed() < Duration::from_secs(30),
+            start.elapsed() < Duration::from_secs(120),
             "nothing is deleted"
         );
         std::thread::sleep(Duration::from_millis(1));

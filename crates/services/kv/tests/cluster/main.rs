@@ -14,6 +14,7 @@ use quorate::RoleName;
 use quorate_kv::proto;
 use quorate_kv::{Client, ClientError, ClientOptions, Expected, VALUE_BYTES_MAX};
 use quorate_process::task::{self, SpawnBoxed};
+use quorate_test_macros::simulated;
 use std::time::Duration;
 use support::Cluster;
 use tonic::metadata::MetadataValue;
@@ -66,7 +67,7 @@ async fn what_is_written_is_read() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn every_member_tells_the_changes_in_the_order_of_the_log() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
@@ -279,7 +280,7 @@ async fn nothing_acknowledged_is_lost_when_the_leader_stops_and_when_all_stop() 
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn without_a_majority_it_is_told_who_was_asked() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await.replica.id();

@@ -1,6 +1,7 @@
 //! Clients that misbehave below the messages: slow, silent, flooding.
 
 use quorate_process::task;
+use quorate_test_macros::simulated;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,7 +54,7 @@ async fn flood(server: &Server, frames: impl Iterator<Item = Vec<u8>>) -> bool {
     false
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn slow_bodies() {
     let server = Server::start(short_timeouts()).await;
     let mut stream = server.connect().await;
@@ -81,7 +82,7 @@ async fn slow_bodies() {
     assert_eq!(server.intake.buffered_bytes(), 0);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn slow_headers_and_silence() {
     let server = Server::start(short_timeouts()).await;
     for start in [

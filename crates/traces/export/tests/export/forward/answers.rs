@@ -1,5 +1,6 @@
 //! What a backend says, and what comes of it.
 
+use quorate_test_macros::simulated;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -91,7 +92,7 @@ async fn the_backend_says_when() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[simulated]
 async fn no_answer_in_time_is_a_failure() {
     for protocol in [Protocol::Grpc, Protocol::Http] {
         let backend = Backend::answering(protocol, &[Answer::Stall, Answer::Stall]);

@@ -1,5 +1,6 @@
 //! A queue that outlives the backend's absences and its own process, and says when it is full.
 
+use quorate_test_macros::simulated;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -176,7 +177,7 @@ async fn offers_go_on_while_the_backend_is_slow() {
 }
 
 /// On one thread, so that nothing is sent between the second start and the look at its queue.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn closing_ends_and_stops_offers() {
     let backend = Backend::answering(Protocol::Grpc, &[Answer::Stall]);
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,6 @@
 //! A backend that takes less than comes, and a queue that is full of it.
 
+use quorate_test_macros::simulated;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::{Arc, Mutex};
@@ -14,7 +15,7 @@ use tokio::runtime::Handle;
 use crate::forward::backend::{Backend, until};
 use crate::forward::support::{config, offer, open, spans_of, trace};
 
-#[tokio::test(flavor = "multi_thread")]
+#[simulated]
 async fn requests_become_as_short_as_the_backend_needs_them() {
     for protocol in [Protocol::Grpc, Protocol::Http] {
         let (backend, dir) = (Backend::start(protocol), tempfile::tempdir().unwrap());
