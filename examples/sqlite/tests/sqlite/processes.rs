@@ -104,7 +104,7 @@ async fn kill_randomly(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_row_is_lost_or_doubled() {
     let (mib, seed) = (
-        setting("QUORATE_TEST_MIB", 32),
+        setting("QUORATE_TEST_MIB", 16 * setting("QUORATE_TEST_SCALE", 1)),
         setting("QUORATE_TEST_SEED", 1),
     );
     let (rows, kills) = ((mib << 20) / ROW_BYTES, 2 + mib / 256);

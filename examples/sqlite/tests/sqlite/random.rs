@@ -6,8 +6,6 @@ use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use replicated_sqlite::{Outcome, Reader};
 use std::time::Duration;
 
-const REQUESTS: usize = 1500;
-
 /// Each name is replaced by one of its alternatives.
 const GRAMMAR: [(&str, &str); 9] = [
     (
@@ -72,11 +70,21 @@ fn contents(reader: &Reader) -> Vec<Outcome> {
 
 #[tokio::test]
 async fn members_agree_on_random_sql_whatever_their_batches() {
+    compare_after(500).await;
+}
+
+#[tokio::test]
+#[ignore = "repeats the test above with more requests"]
+async fn matrix_of_more_requests() {
+    compare_after(1500).await;
+}
+
+async fn compare_after(requests: usize) {
     let seed = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     let (mut rng, mut cluster) = (StdRng::seed_from_u64(seed), cluster(3).await);
     let (first, late, mut accepted) = (NodeId(1), NodeId(3), 0);
     cluster[late].ready(Duration::from_secs(120)).await.unwrap();
-    for _ in 0..REQUESTS / 250 {
+    for _ in 0..requests / 250 {
         // The first member applies each request alone, and the late one many in a batch.
         cluster.stop(late).await.unwrap();
         cluster[first]
@@ -117,7 +125,7 @@ async fn members_agree_on_random_sql_whatever_their_batches() {
         assert_eq!(db.store_status().checksum_error, None, "seed {seed}");
     }
     assert!(
-        (REQUESTS / 10..REQUESTS * 9 / 10).contains(&accepted),
+        (requests / 10..requests * 9 / 10).contains(&accepted),
         "{accepted} were accepted"
     );
 }

@@ -274,15 +274,15 @@ proptest! {
 const LARGE: u64 = 100_000;
 
 /// All spans failed, called each other over two services, and are shuffled.
-fn large(parent: impl Fn(u64) -> u64) -> Trace {
+fn large(spans: u64, parent: impl Fn(u64) -> u64) -> Trace {
     let mut trace = Trace::new(1);
-    for step in 0..LARGE {
-        let number = 1 + step * 7_919 % LARGE;
+    for step in 0..spans {
+        let number = 1 + step * 7_919 % spans;
         let service = ["a", "b"][number as usize % 2];
         let kind = [SpanKind::Client, SpanKind::Server][number as usize % 2];
         let span = trace.span(service, (number, parent(number)), kind, "call", (0, 0));
         span.start_time_unix_nano = EPOCH + number;
-        span.end_time_unix_nano = EPOCH + 2 * LARGE - number;
+        span.end_time_unix_nano = EPOCH + 2 * spans - number;
         span.status = Some(Status {
             code: 2,
             ..Status::default()
@@ -293,7 +293,7 @@ fn large(parent: impl Fn(u64) -> u64) -> Trace {
 
 #[test]
 fn a_trace_of_100_000_spans_in_a_row() {
-    let trace = large(|number| number - 1);
+    let trace = large(LARGE, |number| number - 1);
     let batch = trace.batch();
     let analysis = analyse(&views(&batch), &Patterns::default(), &History::default());
     // On the way down and up again; the last span takes no time.
@@ -313,18 +313,16 @@ fn a_trace_of_100_000_spans_in_a_row() {
     assert_eq!(causality.history(span(LARGE)).count() as u64, LARGE - 1);
 }
 
-#[test]
-fn a_trace_of_100_000_spans_side_by_side() {
-    let trace = large(|number| u64::from(number > 1));
+fn check_side_by_side(spans: u64) {
+    let trace = large(spans, |number| u64::from(number > 1));
     let batch = trace.batch();
     let analysis = analyse(&views(&batch), &Patterns::default(), &History::default());
-    assert_eq!(analysis.graph.spans as u64, LARGE);
+    assert_eq!(analysis.graph.spans as u64, spans);
     assert_eq!(analysis.faults.len(), quorate_analysis::FAULTS_MAX);
 }
 
-#[test]
-fn a_circle_of_100_000_spans() {
-    let trace = large(|number| if number == 1 { LARGE } else { number - 1 });
+fn check_circle(spans: u64) {
+    let trace = large(spans, |number| if number == 1 { spans } else { number - 1 });
     let batch = trace.batch();
     let analysis = analyse(&views(&batch), &Patterns::default(), &History::default());
     assert_eq!(analysis.graph.cycle_count, 1);
@@ -332,8 +330,25 @@ fn a_circle_of_100_000_spans() {
 }
 
 #[test]
+fn a_trace_of_many_spans_side_by_side() {
+    check_side_by_side(LARGE / 5);
+}
+
+#[test]
+fn a_circle_of_many_spans() {
+    check_circle(LARGE / 5);
+}
+
+#[test]
+#[ignore = "repeats the two tests above with more spans"]
+fn matrix_of_larger_traces() {
+    check_side_by_side(LARGE);
+    check_circle(LARGE);
+}
+
+#[test]
 fn links_from_every_one_of_many_spans() {
-    let mut trace = large(|number| number / 2);
+    let mut trace = large(LARGE, |number| number / 2);
     let mut trace_2 = Trace::new(2);
     trace_2.span("c", (1, 0), SpanKind::Consumer, "batch", (0, 1));
     for number in (2..LARGE).step_by(100) {

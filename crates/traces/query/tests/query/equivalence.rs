@@ -113,6 +113,11 @@ impl World {
     }
 }
 
+/// `QUORATE_TEST_SCALE`, which `.ci/release` raises.
+pub(crate) fn scale() -> u32 {
+    std::env::var("QUORATE_TEST_SCALE").map_or(1, |scale| scale.parse().unwrap())
+}
+
 /// Checks a property, which returns whether its query matched anything. Most queries must.
 fn check<S: Strategy>(cases: u32, strategy: S, property: impl Fn(S::Value) -> bool) {
     let (all, matched) = (Cell::new(0), Cell::new(0));
@@ -146,7 +151,7 @@ fn overlapping((start, end): (u64, u64)) -> impl Iterator<Item = &'static Trace>
 #[test]
 fn traceql_searches_equal_a_plain_scan() {
     let inputs = (model::spans(), range(), select(&[1, 5, 100][..]));
-    check(250, inputs, |(spans, range, limit)| {
+    check(125 * scale(), inputs, |(spans, range, limit)| {
         let hits = overlapping(range).map(|trace| (trace.id, spans.select(trace)));
         let expected: Vec<_> = hits
             .filter(|(_, found)| !found.is_empty())
@@ -438,7 +443,7 @@ fn metrics_equal_a_plain_scan() {
         by,
         extrapolate,
     });
-    check(200, (metric, range()), |(metric, range)| {
+    check(100 * scale(), (metric, range()), |(metric, range)| {
         let (q, start, end) = (metric.text(), seconds(range.0), seconds(range.1));
         let parameters = [("q", &*q), ("start", &start), ("end", &end), ("step", "5s")];
         let [single, cluster] = WORLD.ask("/tempo/api/metrics/query_range", &parameters);

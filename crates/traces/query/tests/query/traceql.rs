@@ -7,6 +7,7 @@ use quorate_query::engine::Matcher;
 use serde_json::json;
 
 use crate::double::{Double, Sketch, otlp};
+use crate::equivalence::scale;
 use crate::nodes::{call, scan};
 
 fn matches(q: &str, spans: &[Sketch<'_>]) -> bool {
@@ -217,7 +218,7 @@ fn damaged_queries_are_answered_or_refused() {
         String::from_iter(q)
     });
     let config = Config {
-        cases: Config::default().cases * 6,
+        cases: Config::default().cases * 3 * scale(),
         failure_persistence: None,
         ..Config::default()
     };
@@ -240,5 +241,5 @@ fn damaged_queries_are_answered_or_refused() {
         Ok(())
     });
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert!(answered.get() > 100, "{answered:?}");
+    assert!(answered.get() > 50 * scale(), "{answered:?}");
 }

@@ -425,7 +425,19 @@ fn run(seed: u64, tally: &mut Tally) {
 
 #[test]
 fn indexed_scans_and_searches_agree_with_a_plain_scan() {
-    let seeds = std::env::var("QUORATE_SEEDS").map_or(8, |seeds| seeds.parse().unwrap());
+    run_seeds(
+        std::env::var("QUORATE_SEEDS").map_or(3, |seeds| seeds.parse().unwrap()),
+        100,
+    );
+}
+
+#[test]
+#[ignore = "repeats the test above with more seeds"]
+fn matrix_of_more_seeds() {
+    run_seeds(8, 1000);
+}
+
+fn run_seeds(seeds: u64, matching_min: usize) {
     let mut tally = Tally::default();
     for seed in 0..seeds {
         eprintln!("seed {seed}");
@@ -433,7 +445,7 @@ fn indexed_scans_and_searches_agree_with_a_plain_scan() {
     }
     // Conditions did match, and the index did skip most of the traces that do not.
     assert!(
-        tally.matching > 1000 && tally.skipped > tally.false_positives,
+        tally.matching > matching_min && tally.skipped > tally.false_positives,
         "{tally:?}"
     );
 }

@@ -8,7 +8,7 @@ use messages::{damaged_messages, group, messages, put, varint};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
     fn messages_are_read_as_prost_decodes_them(bytes in messages()) {
@@ -23,6 +23,18 @@ proptest! {
     #[test]
     fn any_bytes_are_read_or_refused(bytes: Vec<u8>) {
         oracle::check(&bytes);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+    #[test]
+    #[ignore = "repeats the tests above with more cases"]
+    fn matrix_of_more_messages(whole in messages(), damaged in damaged_messages(), any: Vec<u8>) {
+        for bytes in [&whole[..], &damaged[..], &any[..]] {
+            oracle::check(bytes);
+        }
     }
 }
 
