@@ -1,0 +1,133 @@
+"""The scenarios of damaged members and of findings, like those of scenarios.py."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import spans
+from processes import PATIENCE, Broken, Cluster, Processes, last, wait_for
+from scenarios import (
+    AFTERWARDS,
+    COLLECTOR,
+    MEMBER,
+    MEMBERS,
+    WRITES,
+    counted,
+    delivered_everywhere,
+    do,
+    founded,
+    leader,
+    sealed,
+    spread,
+    start_collector,
+    stopped,
+)
+
+# A key, a register and a message whose records are found in the log by their values.
+MARKED = """
+quorate kv put {name}/key damaged-in-{name}
+quorate paxos propose {name}/register damaged-in-{name}
+quorate broadcast --endpoints $CLIENT1 send --as anna damaged-in-{name}
+"""
+EVERYWHERE = "for member in $CLIENT1 $CLIENT2 $CLIENT3; do quorate kv get --any-member --endpoints $member {key}; done"
+
+
+def started(processes: Processes, directory: Path, port: int) -> Cluster:
+    more = 'metrics = "127.0.0.1:{metrics}{id}"\nscrub_bytes_per_second = "1 MiB"\n'
+    for member in (1, 2, 3):
+        (directory / f"n{member}.toml").write_text((MEMBER + more + MEMBERS).format(id=member, port=port, metrics=port + 1))
+    running = Cluster(processes, directory, keep_ports=True)
+    running.start()
+    leader(running)
+    return running
+
+
+def damage(directory: Path, member: int, text: str) -> None:
+    """Flips one bit in each copy of a text in the log of a stopped member."""
+    found, wrong = text.encode(), bytes([ord(text[0]) ^ 1]) + text[1:].encode()
+    files = [path for path in directory.glob(f"data/{member}/segments/*.raftlog") if found in path.read_bytes()]
+    if not files:
+        raise Broken(f"the log of member {member} does not contain {text}")
+    for path in files:
+        path.write_bytes(path.read_bytes().replace(found, wrong))
+
+
+def launch(running: Cluster, member: int) -> subprocess.Popen:
+    """Starts a member that will not become ready."""
+    log = running.directory / f"{next(running.processes.logs)}.log"
+    with log.open("w") as output:
+        process = running.processes.spawn(["quorate", "node", "--config", f"n{member}.toml"], cwd=running.directory,
+                                          env=running.processes.environment, stdout=output, stderr=output)
+    process.log = log
+    return process
+
+
+def repaired(processes: Processes, directory: Path) -> dict[str, str]:
+    """Member 2 has repaired three groups from the others. Member 3 has salvaged its log, and was killed while it waited for them."""
+    running = started(processes, directory, 2140)
+    do(running, MARKED.format(name="second") + MARKED.format(name="third") + WRITES + EVERYWHERE.format(key="photo"))
+    delivered_everywhere(running)
+    running.stop(2)
+    damage(directory, 2, "damaged-in-second")
+    running.start(2)
+    do(running, "quorate cluster status --json --endpoints $CLIENT2 | grep damage_repaired")
+    do(running, AFTERWARDS + EVERYWHERE.format(key="afterwards"))
+    names = stopped(running, {})
+    damage(directory, 3, "damaged-in-third")
+    waiting = launch(running, 3)
+    wait_for("member 3 waits for the others", lambda: "their repair needs member" in waiting.log.read_text())
+    processes.kill(waiting)
+    return names
+
+
+def beyond_repair(processes: Processes, directory: Path) -> dict[str, str]:
+    """All members have lost the same entry, and each has lost another one. They have fetched each other's remains, and have exited."""
+    running = started(processes, directory, 2142)
+    for key in ("before", "by-1", "by-2", "by-3", "by-all", "after"):
+        # Entries that are written together are lost together.
+        do(running, f"quorate kv put {key} lost-{key}; " + EVERYWHERE.format(key=key))
+    running.stop()
+    for member in running.clients:
+        damage(directory, member, f"lost-by-{member}")
+        damage(directory, member, "lost-by-all")
+    for process in [launch(running, member) for member in running.clients]:
+        if process.wait(PATIENCE) != 4:
+            raise Broken(f"a member that cannot be repaired ended with {process.returncode}: {last(process.log)}")
+    return {}
+
+
+# The keys of release 0.5. Nothing listens at the destination of the logs.
+ONE_TENANT = """
+[tenant]
+id = "blue"
+
+[relay.logs]
+endpoint = "http://127.0.0.1:{port}4"
+protocol = "http"
+gzip = true
+headers = {{ x-source = "released" }}
+timeout = "5s"
+"""
+
+
+def tenant(processes: Processes, directory: Path) -> dict[str, str]:
+    """A collector for one tenant that passes logs on, with one trace."""
+    running = start_collector(processes, directory, COLLECTOR + ONE_TENANT, port=2144, deadline="1h")
+    spans.send_all(running.http, spans.whole(1))
+    sealed(running, [1])
+    running.stop()
+    return {"WHOLE": spans.trace_id(1)}
+
+
+def collectors_degraded(processes: Processes, directory: Path) -> dict:
+    """Three nodes that were stopped in good order. A check starts only two of them."""
+    running = founded(processes, directory, 219, 3)
+    spread(running, [spans.whole(trace) for trace in range(1, 11)])
+    sealed(running, range(1, 11))
+    for node in (3, 2, 1):
+        running.stop(node)
+    return counted(range(1, 11))
+
+
+ALL = (repaired, beyond_repair, tenant, collectors_degraded)
