@@ -63,7 +63,12 @@ pub struct Linked {
 }
 
 /// All protocols that have rules.
-pub static LINKED: &[Linked] = &[
+#[cfg(not(test))]
+pub static LINKED: &[Linked] = ALL;
+
+/// A constant is compiled only where it is used, so the unit tests do not compile the simulations and searches again.
+#[cfg_attr(test, allow(dead_code))]
+const ALL: &[Linked] = &[
     Linked {
         protocol: "raft",
         simulation: "raft-rules",

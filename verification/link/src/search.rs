@@ -43,7 +43,7 @@ pub struct Bounds {
 
 impl Bounds {
     /// Bounds for small steps, in the order of their fields.
-    pub(crate) const fn new([nodes, requests, timeouts, crashes, steps]: [u8; 5]) -> Self {
+    pub const fn new([nodes, requests, timeouts, crashes, steps]: [u8; 5]) -> Self {
         Bounds {
             nodes,
             requests,

@@ -1,4 +1,4 @@
-//! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
+//! The protocol's entry in the table of protocols. Its engines are compiled here.
 
 use crate::{attendance, leases, rebuilt, simulation};
 use quorate_check::Entry;

@@ -87,9 +87,9 @@ impl Timeline {
         }
     }
 
-    fn keep_alive(&mut self) {
+    fn keep_alive(&mut self, silent_ms: u64) {
         self.keep_alive = match self.keep_alive {
-            None => (self.now_ms < SILENT_MS).then_some((self.now_ms, None)),
+            None => (self.now_ms < silent_ms).then_some((self.now_ms, None)),
             Some((sent_ms, None)) => {
                 let renewed = self.leaders[self.current].tracker.renew(self.now_ms, LEASE);
                 renewed.then_some((sent_ms, Some(self.current)))
@@ -111,7 +111,7 @@ impl Timeline {
     }
 
     /// Arms the timers of the actions that can have an effect. Any other would cost the search a step that changes nothing.
-    fn arm(&self, fx: &mut Effects<Self>) {
+    fn arm(&self, silent_ms: u64, fx: &mut Effects<Self>) {
         let [first, second] = &self.leaders;
         let actions = [
             (Action::Tick, true),
@@ -123,7 +123,7 @@ impl Timeline {
             (Action::Record, first.checkpoint.is_some()),
             (
                 Action::KeepAlive,
-                self.keep_alive.is_some() || self.now_ms < SILENT_MS,
+                self.keep_alive.is_some() || self.now_ms < silent_ms,
             ),
         ];
         for (action, is_possible) in actions {
@@ -135,15 +135,16 @@ impl Timeline {
     }
 
     /// Time stops when nothing waits for it, which keeps the model finite.
-    fn waits_for_time(&self) -> bool {
+    fn waits_for_time(&self, silent_ms: u64) -> bool {
         let mut tracker = self.leaders[self.current].tracker.clone();
         tracker.take_due(self.now_ms);
-        self.now_ms < SILENT_MS || !tracker.take_due(self.now_ms + TTL_MS).is_empty()
+        self.now_ms < silent_ms || !tracker.take_due(self.now_ms + TTL_MS).is_empty()
     }
 }
 
 impl Machine for Timeline {
-    type Config = ();
+    /// The time from which the client sends no keep-alive.
+    type Config = u64;
     type Command = ();
     type Message = ();
     type Timer = Action;
@@ -153,22 +154,22 @@ impl Machine for Timeline {
 
     fn apply((): &mut (), (): &()) {}
 
-    fn start((): &(), (): &(), fx: &mut Effects<Self>) -> Self {
+    fn start(&silent_ms: &u64, (): &(), fx: &mut Effects<Self>) -> Self {
         let mut timeline = Timeline {
             trusted_ms: TTL_MS,
             ..Timeline::default()
         };
         timeline.log(&Command::Open { ttl_ms: TTL_MS });
-        timeline.arm(fx);
+        timeline.arm(silent_ms, fx);
         timeline
     }
 
-    fn step(&mut self, (): &(), event: Event<Self>, fx: &mut Effects<Self>) {
+    fn step(&mut self, &silent_ms: &u64, event: Event<Self>, fx: &mut Effects<Self>) {
         let Event::Timeout(action) = event else {
             return;
         };
         match action {
-            Action::Tick if self.waits_for_time() => self.now_ms += TICK_MS,
+            Action::Tick if self.waits_for_time(silent_ms) => self.now_ms += TICK_MS,
             Action::Tick => {}
             Action::Elect => self.current = 1,
             Action::Look(leader) => self.look(leader),
@@ -182,9 +183,9 @@ impl Machine for Timeline {
                     self.log_extension(&checkpoint);
                 }
             }
-            Action::KeepAlive => self.keep_alive(),
+            Action::KeepAlive => self.keep_alive(silent_ms),
         }
-        self.arm(fx);
+        self.arm(silent_ms, fx);
     }
 
     fn backed(_: NodeId, (): &(), (): &()) -> bool {
@@ -194,7 +195,12 @@ impl Machine for Timeline {
 
 /// The configuration, for safety and for liveness.
 pub fn scenario() -> Scenario<Timeline> {
-    Scenario::<Timeline>::new(NAME, 1, |_, _| ())
+    silent_from(SILENT_MS)
+}
+
+/// [`scenario`] with a client that sends no keep-alive from this time on. Time passes in steps of 500 ms.
+pub fn silent_from(silent_ms: u64) -> Scenario<Timeline> {
+    Scenario::<Timeline>::new(NAME, 1, |_, _| silent_ms)
         .bounds(Bounds {
             crashes: 0,
             ..Bounds::default()

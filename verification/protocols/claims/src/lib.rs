@@ -9,7 +9,7 @@ pub mod attendance;
 mod clients;
 mod compat;
 mod counter;
-#[cfg(all(feature = "entry", not(test)))]
+#[cfg(feature = "entry")]
 mod entry;
 pub mod leases;
 mod properties;
@@ -21,7 +21,7 @@ mod system;
 
 #[allow(deprecated)]
 pub use compat::lively;
-#[cfg(all(feature = "entry", not(test)))]
+#[cfg(feature = "entry")]
 pub use entry::ENTRY;
 pub use scopes::{liveness_scenarios, scope};
 pub use system::Node;
@@ -34,17 +34,4 @@ pub fn liveness(scope: Scope) -> Vec<Box<dyn LivenessCheck>> {
     all.extend(quorate_model::liveness_checks(starvation::all()));
     all.extend(quorate_model::liveness_checks(vec![leases::scenario()]));
     all
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_model::{Options, Scope};
-
-    #[test]
-    fn no_client_starves_and_every_client_finishes() {
-        for model in crate::liveness(Scope::Quick) {
-            let report = model.check_liveness(Options::default()).unwrap();
-            assert!(report.passed(), "{report:?}");
-        }
-    }
 }

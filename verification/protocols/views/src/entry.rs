@@ -1,4 +1,4 @@
-//! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
+//! The protocol's entry in the table of protocols. Its engines are compiled here.
 
 use crate::{feed, registers, transactions};
 use quorate_check::Entry;

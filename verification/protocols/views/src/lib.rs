@@ -4,7 +4,7 @@
 //! Each view is given to one node, at any moment, and spreads from the nodes that know it. Data that a majority had
 //! before a change must be at every member that continues after it.
 
-#[cfg(all(feature = "entry", not(test)))]
+#[cfg(feature = "entry")]
 mod entry;
 pub mod feed;
 mod notes;
@@ -12,10 +12,10 @@ pub mod registers;
 mod scopes;
 pub mod transactions;
 
-#[cfg(all(feature = "entry", not(test)))]
+#[cfg(feature = "entry")]
 pub use entry::ENTRY;
 pub use notes::{Config, Held, Message, Notes};
-pub use scopes::scope;
+pub use scopes::{liveness, scope};
 
 use quorate_machine::{Machine, NodeId};
 use quorate_model::{Bounds, Scenario, Seen, State};

@@ -1,7 +1,7 @@
 //! The bounds within which membership changes are checked.
 
 use crate::{Member, notes, view};
-use quorate_model::{Bounds, Scenario, Scope};
+use quorate_model::{Bounds, Fairness, Pattern, Scenario, Scope};
 
 /// The configurations of a scope.
 pub fn scope(scope: Scope) -> Vec<Scenario<Member>> {
@@ -15,10 +15,7 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Member>> {
 
 /// The configurations for liveness. A full network cuts a run off here, so it needs room for all messages of a change,
 /// and timers must wait until earlier messages have arrived.
-#[cfg(any(feature = "entry", test))]
-pub(crate) fn liveness() -> Vec<Scenario<Member>> {
-    use quorate_model::{Fairness, Pattern};
-
+pub fn liveness() -> Vec<Scenario<Member>> {
     let timely = |name, founders, members: &[u32], made, losses| {
         let bounds = Bounds {
             in_flight: 12,
@@ -111,17 +108,4 @@ fn deep() -> Vec<Scenario<Member>> {
             bounds(),
         ),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_model::{Options, check_liveness};
-
-    #[test]
-    fn every_change_ends_without_a_run_being_cut_off() {
-        for scenario in super::liveness() {
-            let report = check_liveness(scenario, Options::default()).unwrap();
-            assert!(report.passed() && !report.cut, "{report:?}");
-        }
-    }
 }

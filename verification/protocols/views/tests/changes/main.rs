@@ -1,9 +1,10 @@
-//! Members that change, in virtual time.
+//! Members that change, in virtual time and in the model checker.
 
 mod damage;
 
+use quorate_model::{Options, liveness_checks};
 use quorate_simulator::{Plan, RunReport, run};
-use quorate_verify_views::{feed, registers, transactions};
+use quorate_verify_views::{feed, liveness, registers, transactions};
 
 /// Runs twenty seeds, none of which may fail; the sum of each count.
 fn runs(run: impl Fn(&Plan) -> RunReport) -> impl Fn(&str) -> u64 {
@@ -16,6 +17,14 @@ fn runs(run: impl Fn(&Plan) -> RunReport) -> impl Fn(&str) -> u64 {
     move |name| {
         let counts = counts.iter().filter(|(one, _)| *one == name);
         counts.map(|(_, count)| count).sum()
+    }
+}
+
+#[test]
+fn every_change_ends_without_a_run_being_cut_off() {
+    for model in liveness_checks(liveness()) {
+        let report = model.check_liveness(Options::default()).expect("a result");
+        assert!(report.passed() && !report.cut, "{report:?}");
     }
 }
 
