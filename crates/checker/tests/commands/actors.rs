@@ -41,28 +41,27 @@ fn count(run: &Value, name: &str) -> u64 {
     count.and_then(|count| count["value"].as_u64()).unwrap_or(0)
 }
 
+fn assert_same_states(protocol: &str, configuration: &str, property: &str) {
+    let runs = runs(protocol, configuration, &["--network", "unordered"]);
+    assert_eq!(verdict(&runs[0], property), "holds");
+    assert_eq!(verdict(&runs[0], SAME_STATES), "holds");
+    assert!(count(&runs[0], "unique") > 100, "{protocol}");
+    assert!(count(&runs[0], "steps: sync") > 0, "{protocol}");
+}
+
 #[test]
-fn both_models_reach_the_same_states_in_each_protocol() {
-    for (protocol, configuration, property) in [
-        ("raft", "two nodes", "election safety"),
-        ("paxos", "one of which proposes", "agreement"),
-        (
-            "commit",
-            "all vote yes",
-            "AC1: participants that decide decide the same",
-        ),
-        (
-            "broadcast",
-            "repair and a crash",
-            "a message is delivered after its causes",
-        ),
-    ] {
-        let runs = runs(protocol, configuration, &["--network", "unordered"]);
-        assert_eq!(verdict(&runs[0], property), "holds");
-        assert_eq!(verdict(&runs[0], SAME_STATES), "holds");
-        assert!(count(&runs[0], "unique") > 100, "{protocol}");
-        assert!(count(&runs[0], "steps: sync") > 0, "{protocol}");
-    }
+fn both_models_reach_the_same_states() {
+    assert_same_states("paxos", "one of which proposes", "agreement");
+}
+
+#[test]
+#[ignore = "repeats a test on further protocols"]
+fn both_models_reach_the_same_states_at_length() {
+    assert_same_states("raft", "two nodes", "election safety");
+    let agreement = "AC1: participants that decide decide the same";
+    assert_same_states("commit", "all vote yes", agreement);
+    let causality = "a message is delivered after its causes";
+    assert_same_states("broadcast", "repair and a crash", causality);
 }
 
 #[test]

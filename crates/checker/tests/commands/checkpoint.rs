@@ -167,7 +167,7 @@ fn counterexample_after_five_stops_is_that_of_an_uninterrupted_search() {
     let search = Search::new(&[
         "known-bad-designs",
         "--configuration",
-        "a copy of a running member",
+        "an expiring lock without a token",
     ]);
     // This search is so short that it could end before a signal arrives.
     let [_, last] = search.compare("--threads 1", false);

@@ -58,12 +58,13 @@ fn a_proof_passes_in_the_table_and_in_both_files() {
 }
 
 #[test]
-fn a_limit_leaves_the_proof_undecided() {
-    if !has_z3() {
-        return;
-    }
+fn a_solver_that_gives_up_leaves_the_proof_undecided() {
+    let solver = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../verification/proof/tests/solvers/unknown"
+    );
     let folder = tempfile::tempdir().unwrap();
-    let output = with_reports(folder.path(), &["--rlimit", "1"])
+    let output = with_reports(folder.path(), &["--solver", solver])
         .output()
         .unwrap();
     let text = text(&output);

@@ -54,6 +54,21 @@ fn every_set_of_rules_is_proved() {
 }
 
 #[test]
+fn a_limit_on_the_work_of_z3_leaves_sound_rules_unproved() {
+    if !has_z3() {
+        return;
+    }
+    let outcome = |line: &[&str]| {
+        let matches = ProveArgs::augment_args(Command::new("prove")).get_matches_from(line);
+        let args = ProveArgs::from_arg_matches(&matches).unwrap();
+        args.try_run(|_| Checks::new("voter").rules(|| voter(true).0))
+    };
+    assert!(matches!(outcome(&["prove"]), Ok(Outcome::Holds)));
+    let limited = outcome(&["prove", "--rlimit", "1"]);
+    assert!(matches!(limited, Ok(Outcome::Refuted)));
+}
+
+#[test]
 fn the_last_line_claims_no_more_than_is_proved() {
     if !has_z3() {
         return;

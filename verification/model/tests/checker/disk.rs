@@ -78,8 +78,14 @@ fn assert_same_as_in_memory<P: Protocol>(make: impl Fn() -> P) -> Covered<Report
     found
 }
 
+fn without_crashes(flaw: Flaw) -> Scenario<Voter> {
+    let mut model = election(3, flaw);
+    assert!(model.set_bound("crashes", 0));
+    model
+}
+
 fn sound() -> Scenario<Voter> {
-    election(3, Flaw::None)
+    without_crashes(Flaw::None)
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
@@ -123,10 +129,9 @@ fn assert_can_be_finished(directory: &Path) {
 
 #[test]
 fn counts_examples_and_coverage_survive_stops() {
-    for symmetry in [Symmetry::default(), Symmetry::of([1, 2, 3].map(NodeId))] {
-        let found = assert_same_as_in_memory(|| sound().with_symmetry(symmetry.clone()));
-        assert!(found.report.passed());
-    }
+    let symmetric = assert_same_as_in_memory(|| election(3, Flaw::None));
+    let plain = assert_same_as_in_memory(|| sound().with_symmetry(Symmetry::default()));
+    assert!(symmetric.report.passed() && plain.report.passed());
 }
 
 #[test]
@@ -162,7 +167,7 @@ fn premises_and_unreachable_states_are_judged_over_all_runs() {
 
 #[test]
 fn false_symmetry_is_given_up_for_all_later_runs() {
-    let found = assert_same_as_in_memory(|| election(3, Flaw::ThirdVotesTwice));
+    let found = assert_same_as_in_memory(|| without_crashes(Flaw::ThirdVotesTwice));
     assert!(found.notes[0].starts_with(NO_SYMMETRY), "{:?}", found.notes);
 }
 
@@ -230,14 +235,14 @@ fn checkpoint_of_another_search_is_refused_and_kept() {
         tuning
     };
     let bounded = changed(&|tuning| assert!(tuning.set_bound("crashes", 2)));
-    assert_refused(sound(), &bounded, "`crashes: 1` instead of `crashes: 2`");
+    assert_refused(sound(), &bounded, "`crashes: 0` instead of `crashes: 2`");
     assert_refused(sound(), &changed(&Tuning::ignore_symmetry), "symmetry");
     let mut labelled = Checkpoint::new(folder.path());
     labelled.label = "scope deep".to_owned();
     let labelled = changed(&|tuning| tuning.use_checkpoint(labelled.clone()));
     assert_refused(sound(), &labelled, "scope deep");
     let same = on_disk(folder.path());
-    assert_refused(election(3, Flaw::Forgetful), &same, "other steps");
+    assert_refused(without_crashes(Flaw::Forgetful), &same, "other steps");
     assert_refused(
         sound().with_symmetry(Symmetry::of([1, 2].map(NodeId))),
         &same,

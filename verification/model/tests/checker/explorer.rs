@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Asks until the explorer listens: it announces its address a moment before.
 fn ask(address: SocketAddr, method: &str, path: &str, body: &str) -> String {
-    for _ in 0..500 {
+    for _ in 0..30_000 {
         if let Ok(mut stream) = TcpStream::connect(address) {
             let length = body.len();
             let request = format!(

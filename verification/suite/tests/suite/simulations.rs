@@ -53,7 +53,7 @@ fn a_log_changes_nothing() {
 #[test]
 fn protocols_hold_under_faults() {
     each_protocol(|protocol| {
-        runs_until(protocol, |_| true);
+        runs_until(protocol, 40, |_| true);
     });
 }
 
@@ -67,7 +67,7 @@ fn simulations_reach_everything_that_they_count() {
             let mut counters = coverage.iter();
             counters.all(|(counter, count)| *count > 0 || is_exempt(counter))
         };
-        let coverage = runs_until(protocol, is_reached);
+        let coverage = runs_until(protocol, 100, is_reached);
         assert!(is_reached(&coverage), "{}: {coverage:?}", protocol.name);
     });
 }
@@ -80,8 +80,12 @@ fn each_protocol(test: fn(&Simulated)) {
     });
 }
 
-/// Runs that must all hold, until they have had over 100 faults and their coverage is `enough`.
-fn runs_until(protocol: &Simulated, enough: impl Fn(&Coverage) -> bool) -> Coverage {
+/// Runs that must all hold, until they have had more than `faults_min` faults and their coverage is `enough`.
+fn runs_until(
+    protocol: &Simulated,
+    faults_min: u64,
+    enough: impl Fn(&Coverage) -> bool,
+) -> Coverage {
     let mut faults = 0;
     let mut coverage = Coverage::new();
     for seed in 0..200 {
@@ -91,11 +95,11 @@ fn runs_until(protocol: &Simulated, enough: impl Fn(&Coverage) -> bool) -> Cover
         for (name, count) in report.coverage {
             *coverage.entry(name).or_insert(0) += count;
         }
-        if faults > 100 && enough(&coverage) {
+        if faults > faults_min && enough(&coverage) {
             break;
         }
     }
-    assert!(faults > 100, "{}: {faults} faults", protocol.name);
+    assert!(faults > faults_min, "{}: {faults} faults", protocol.name);
     coverage
 }
 

@@ -1,7 +1,7 @@
 //! Model-checks the history, watches, compaction and leases together. `docs/etcd/verification.md` lists the properties.
 //!
-//! The model runs the crate's own `Writer`, `View`, `Watches` and `Deadlines`. Each test explores all states of one scope,
-//! first for safety, and then for liveness under weak fairness.
+//! The model runs the crate's own `Writer`, `View`, `Watches` and `Deadlines`. Each test explores all states of one scope
+//! once, both for safety and for liveness under weak fairness.
 
 mod client;
 mod log;
@@ -12,7 +12,10 @@ mod work;
 use client::{Content, Stage, Watcher};
 use log::Op::{self, *};
 use quorate_fair::{Explorer, Fairness, Property as Goal, Verdict};
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
+use std::cell::{Cell, RefCell};
+use std::ops::ControlFlow;
+use std::rc::Rc;
 use system::{Action, Budget, Scope, State, System};
 
 fn has_all_events(state: &State) -> bool {
@@ -23,10 +26,49 @@ fn has_all_events(state: &State) -> bool {
     })
 }
 
+/// The results of the properties of states.
+struct Findings {
+    system: System,
+    /// The invariants, and the situations that have not been reached yet.
+    open: RefCell<Vec<Property<System>>>,
+    is_violated: Cell<bool>,
+}
+
+impl Findings {
+    fn see(&self, state: &State) {
+        self.open.borrow_mut().retain(|property| {
+            let holds = (property.condition)(&self.system, state);
+            let is_invariant = property.expectation == Expectation::Always;
+            if is_invariant && !holds {
+                self.is_violated.set(true);
+            }
+            is_invariant || !holds
+        });
+    }
+}
+
 fn check(scope: Scope) {
-    let has_clock = scope.has_clock;
-    let checker = System::new(scope).checker();
-    let checker = (checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs()).join();
+    let (has_clock, system) = (scope.has_clock, System::new(scope));
+    let findings = Rc::new(Findings {
+        open: RefCell::new(system.properties()),
+        is_violated: Cell::new(false),
+        system,
+    });
+    explore(&findings, has_clock);
+    let findings = Rc::into_inner(findings).expect("the search has ended");
+    if findings.is_violated.get() {
+        fail_with_counterexample(findings.system);
+    }
+    for property in findings.open.into_inner() {
+        let is_invariant = property.expectation == Expectation::Always;
+        assert!(is_invariant, "never reached: {}", property.name);
+    }
+}
+
+/// Searches again with stateright, which finds the steps to a violation.
+fn fail_with_counterexample(system: System) -> ! {
+    let checker = system.checker().finish_when(HasDiscoveries::AnyFailures);
+    let checker = checker.spawn_bfs().join();
     if let Some(path) = checker.discovery("safety") {
         let (verdict, log) = (path.last_state().verdict, path.last_state().log.clone());
         panic!(
@@ -35,12 +77,21 @@ fn check(scope: Scope) {
         );
     }
     checker.assert_properties();
+    panic!("only the first of two searches has found a violation");
+}
 
+/// Shows every state to `findings`. Unless one violates an invariant, asserts the liveness properties.
+fn explore(findings: &Rc<Findings>, has_clock: bool) {
+    let observer = Rc::clone(findings);
     let class = |_: &State, action: &Action| action.is_fair().then_some(*action);
-    let explored = Explorer::new(checker.model(), class)
+    let explored = Explorer::new(&findings.system, class)
+        // The explorer evaluates each goal in every state.
         .property(Goal::eventually_always(
             "every event arrives",
-            has_all_events,
+            move |it: &State| {
+                observer.see(it);
+                has_all_events(it)
+            },
         ))
         .property(Goal::eventually_always(
             "a request for progress is answered",
@@ -50,10 +101,16 @@ fn check(scope: Scope) {
             "a silent lease ends",
             move |it: &State| !has_clock || !it.log.0.reference.has_lease,
         ))
-        .explore();
-    let report = explored
-        .expect("the model is deterministic")
-        .check(|_| Fairness::Weak);
+        .progress(|_| match findings.is_violated.get() {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        })
+        .explore()
+        .expect("the model is deterministic");
+    if findings.is_violated.get() {
+        return;
+    }
+    let report = explored.check(|_| Fairness::Weak);
     for property in report.expect("the search is complete").properties {
         let verdict = &property.verdict;
         assert!(
@@ -62,7 +119,7 @@ fn check(scope: Scope) {
             property.name
         );
     }
-    eprintln!("{} states", checker.unique_state_count());
+    eprintln!("{} states", explored.size().states);
 }
 
 fn in_order(ops: &[Op]) -> Vec<Vec<Op>> {

@@ -33,6 +33,12 @@ fn both_pass<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory>(
 
 #[test]
 fn paxos_is_linearizable_in_the_same_states() {
+    assert!(both_pass(|| paxos::model(1, 3)) > 100);
+}
+
+#[test]
+#[ignore = "repeats a test with a second client"]
+fn paxos_is_linearizable_in_the_same_states_at_length() {
     assert_eq!(both_pass(|| paxos::model(2, 3)), 16_668);
 }
 

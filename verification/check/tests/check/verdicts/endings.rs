@@ -22,42 +22,57 @@ fn is_all_undecided(run: &Run) -> bool {
     !run.findings.is_empty() && run.findings.iter().all(|one| one.verdict == Undecided)
 }
 
-#[test]
-fn endless_step_ends_at_the_time_limit_in_every_engine() {
+/// The first run of each engine on a node whose step blocks. Without a `timeout`, that step interrupts the check.
+fn with_endless_step(timeout: Option<Duration>) -> [Run; 3] {
     let lock = Arc::new(RwLock::new(()));
-    let held = lock.write().unwrap();
-    let blocked = |lock: Arc<RwLock<()>>| {
-        let model = model(1, move |_, _, input, _| drop(input.map(|_| lock.read())));
-        sound(model.client([0]))
-    };
+    let _held = lock.write().expect("a new lock");
     let check = |engine| {
-        let lock = Arc::clone(&lock);
-        let checks = checks().protocol(move || blocked(Arc::clone(&lock)));
-        let checks = checks.only(|task| task.engine() == engine);
-        let timeout = Some(Duration::from_secs(1));
-        checks.run_all(&Settings {
+        let settings = Settings {
             timeout,
             ..settings()
-        })
+        };
+        let shared = (Arc::clone(&lock), Arc::clone(&settings.interrupt));
+        let blocked = move || {
+            let (lock, interrupt) = shared.clone();
+            let model = model(1, move |_, _, input, _| {
+                if input.is_some() {
+                    interrupt.store(timeout.is_none(), Ordering::Relaxed);
+                    drop(lock.read());
+                }
+            });
+            sound(model.client([0]))
+        };
+        let checks = checks().protocol(blocked);
+        let checks = checks.only(|task| task.engine() == engine);
+        checks.run_all(&settings).remove(0)
     };
     let engines = [Engine::Safety, Engine::Liveness, Engine::Simulation];
-    let results = thread::scope(|scope| {
+    thread::scope(|scope| {
         let threads = engines.map(|engine| scope.spawn(move || check(engine)));
-        threads.map(|thread| thread.join().unwrap())
-    });
-    drop(held);
-    for runs in &results {
+        threads.map(|thread| thread.join().expect("a result"))
+    })
+}
+
+#[test]
+fn endless_step_ends_at_the_time_limit_in_every_engine() {
+    for run in with_endless_step(Some(Duration::from_secs(1))) {
         assert!(
-            is_all_undecided(&runs[0]) && runs[0].stopped == Some(Stop::Time),
-            "{runs:?}"
+            is_all_undecided(&run) && run.stopped == Some(Stop::Time),
+            "{run:?}"
         );
     }
-    // On a busy machine, an engine may reach the limit before it reaches the step.
-    let findings = results.iter().flatten().flat_map(|run| &run.findings);
+}
+
+/// A time limit could end a search on a busy machine before it reaches the step.
+#[test]
+fn endless_step_is_named_after_an_interrupt() {
+    let runs = with_endless_step(None);
+    assert!(runs.iter().all(is_all_undecided), "{runs:?}");
+    let findings = runs.iter().flat_map(|run| &run.findings);
     let mut reasons = findings.filter_map(|finding| finding.reason());
     assert!(
         reasons.any(|reason| reason.contains("has not returned")),
-        "{results:?}"
+        "{runs:?}"
     );
 }
 

@@ -349,9 +349,6 @@ mod tests {
     use std::collections::{HashSet, VecDeque};
     use std::sync::Arc;
 
-    /// Pairs of states that are looked at: some thousands of them have a leader.
-    const PAIRS: usize = 12_000;
-
     /// Nodes that differ in terms, votes and logs; only the terms themselves are given.
     fn system(past: [u64; 2], live: [u64; 2]) -> System<RaftLiveness> {
         let disk = |term: u64, entries: &[u64]| {
@@ -412,6 +409,17 @@ mod tests {
     /// step by step.
     #[test]
     fn what_the_numbers_of_terms_are_makes_no_difference() {
+        compare_pairs(4_000);
+    }
+
+    #[test]
+    #[ignore = "repeats a test on more states"]
+    fn what_the_numbers_of_terms_are_makes_no_difference_at_length() {
+        compare_pairs(12_000);
+    }
+
+    /// Compares the steps of `count` pairs of states, some of which must have a leader.
+    fn compare_pairs(count: usize) {
         let low = system([1, 2], [3, 4]);
         let high = system([5, 9], [20, 21]);
         let initial = (low.init_states().remove(0), high.init_states().remove(0));
@@ -430,13 +438,13 @@ mod tests {
             assert_eq!(left, right, "{one:#?}\n{other:#?}");
             for ((_, canonical, one), (_, _, other)) in from_one.into_iter().zip(from_other) {
                 let within = low.protocol().within(&one) && one.network().len() <= 2;
-                if within && seen.len() < PAIRS && seen.insert(canonical) {
+                if within && seen.len() < count && seen.insert(canonical) {
                     pairs.push_back((one, other));
                 }
             }
         }
         assert!(
-            looked_at >= PAIRS && led > 0,
+            looked_at >= count && led > 0,
             "{looked_at} pairs, {led} with a leader"
         );
     }

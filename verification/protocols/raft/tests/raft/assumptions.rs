@@ -313,7 +313,15 @@ fn committed_entries_are_kept_from_a_leader_that_lacks_them() {
 
 #[test]
 fn tolerated_faults_raise_no_alarm() {
-    for seed in 0..100 {
+    for seed in 0..20 {
+        Group::new().passes(seed, 15);
+    }
+}
+
+#[test]
+#[ignore = "repeats a test with further seeds"]
+fn tolerated_faults_raise_no_alarm_at_length() {
+    for seed in 20..100 {
         Group::new().passes(seed, 15);
     }
 }

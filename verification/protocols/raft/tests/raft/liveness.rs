@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
-use quorate_model::{LivenessReport, Options, Scope, Verdict, What, check_liveness};
+use quorate_model::{LivenessCheck, LivenessReport, Options, Scope, Typed, Verdict, What};
 use quorate_verify_raft::liveness::{self as raft, ELECTED};
 
 /// One configuration of Raft at quick scope.
@@ -10,7 +10,8 @@ fn checked(name: &str) -> LivenessReport {
     let mut models = raft::scope(Scope::Quick).into_iter();
     let model = models.find(|model| quorate_model::Protocol::name(model) == name);
     let model = model.expect("there is such a configuration");
-    check_liveness(model, Options::default()).expect("Raft can be checked")
+    let report = Box::new(Typed(model)).check_liveness(Options::default());
+    report.expect("Raft can be checked")
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Symmetry reduction gives Raft's models the same verdicts and examples in fewer states.
 
-use quorate_model::{Options, Tuning, check_covered};
+use quorate_model::{Configuration, Options, Tuning, Typed};
 use quorate_verify_raft::{Limits, RaftModel};
 
 /// The ratio of the states without symmetry to those with it, after a comparison of all verdicts and traces.
@@ -12,7 +12,8 @@ fn reduction(limits: &Limits) -> f64 {
             threads: 1,
             ..Options::default()
         };
-        check_covered(RaftModel::new("raft", limits.clone()), options, &tuning).expect("a result")
+        let model = Box::new(Typed(RaftModel::new("raft", limits.clone())));
+        model.check_covered(options, &tuning).expect("a result")
     });
     assert!(
         reduced.notes[0].starts_with("symmetry of"),

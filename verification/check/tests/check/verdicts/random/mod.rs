@@ -17,7 +17,7 @@ use quorate_check::{
 };
 use quorate_model::actors::ActorNetwork;
 use quorate_model::{Bound, Bounds, NO_SYMMETRY, Options, Scope, Search, Stop, Verdict};
-use quorate_model::{boxed, check, check_liveness, liveness_checks};
+use quorate_model::{Typed, boxed, check, check_liveness, liveness_checks};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -191,7 +191,11 @@ fn erased_engines_agree_with_typed_engines() {
         CASE.set(Some(case.clone()));
         let erased = run(ERASED.checks(Scope::Quick, |_| true));
         case.compare(&erased, Effort::Full);
-        for (erased, typed) in erased.iter().zip(&run(case.checks())) {
+        let typed = toy::checks().safety(Typed(case.model()));
+        let typed = run(typed.liveness(Typed(case.model())));
+        case.compare(&typed, Effort::Full);
+        assert_eq!(erased.len(), typed.len());
+        for (erased, typed) in erased.iter().zip(&typed) {
             // The order of steps depends on hashes, so two searches may reach a violation at different moments.
             assert_eq!(erased.stopped, typed.stopped, "{case:?}");
             if typed.stopped.is_none() {
