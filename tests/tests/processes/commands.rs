@@ -1,6 +1,4 @@
 //! `quorate demo` and `quorate replay`, as a user runs them.
-//!
-//! The clients of several demos work without a pause for some seconds. Slow disks limit the number of their requests.
 
 use quorate_kv::ClientOptions;
 use quorate_lockstep::is_simulated;
@@ -17,12 +15,16 @@ use tempfile::TempDir;
 
 /// The demo with its files in `dir`.
 fn demo(dir: &Path) -> Command {
-    if is_simulated() {
-        Host::TEST.slow_disk(Duration::from_millis(25));
-    }
     let mut demo = Cluster::interruptible_quorate();
     demo.arg("demo").env("TMPDIR", dir).stdin(Stdio::null());
     demo
+}
+
+/// Limits the number of requests in a demo whose clients work without a pause for some seconds.
+fn slow_disks() {
+    if is_simulated() {
+        Host::TEST.slow_disk(Duration::from_millis(25));
+    }
 }
 
 /// That no file and no process of a demo is left.
@@ -81,6 +83,7 @@ fn matrix_demo_of_zab_tells_its_story_and_cleans_up() {
 }
 
 fn store_demo_tells(demo: &str, protocol: &str, election: &str) {
+    slow_disks();
     tells(
         demo,
         &[
@@ -137,6 +140,7 @@ fn the_demo_of_a_partition_shows_each_level_and_cleans_up() {
 
 #[simulated]
 fn the_demo_of_registers_tells_its_story_and_cleans_up() {
+    slow_disks();
     tells(
         "paxos",
         &[
@@ -157,6 +161,7 @@ fn the_demo_of_registers_tells_its_story_and_cleans_up() {
 
 #[simulated]
 fn the_demo_of_transactions_tells_its_story_and_cleans_up() {
+    slow_disks();
     tells(
         "txn",
         &[
@@ -183,6 +188,7 @@ fn the_demo_of_transactions_tells_its_story_and_cleans_up() {
 
 #[simulated]
 fn the_demo_of_a_chat_tells_its_story_and_cleans_up() {
+    slow_disks();
     tells(
         "broadcast",
         &[

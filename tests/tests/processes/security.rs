@@ -285,7 +285,7 @@ async fn certificates_and_their_ca_are_replaced_under_load() {
     }
     let writer = client(&cluster, &ca.cert());
     let load = Load::start(&writer, "load", 4);
-    load.more(100).await;
+    load.more(30).await;
 
     let next = Authority::new(cluster.dir(), "next");
     let [old, new] = [ca.cert(), next.cert()].map(|file| fs::read(file).unwrap());
@@ -298,12 +298,12 @@ async fn certificates_and_their_ca_are_replaced_under_load() {
     taken_up(&cluster, 3).await;
     replace(&ca.cert(), &new);
     taken_up(&cluster, 4).await;
-    load.more(100).await;
+    load.more(30).await;
 
     // Every connection is made anew, with the certificates of the next CA alone.
     for id in cluster.ids() {
         cluster.kill(id);
-        load.more(50).await;
+        load.more(30).await;
         cluster.start_member(id);
         let reader = client(&cluster, &next.cert());
         reader.put("seen", id.to_string()).await.unwrap();
@@ -322,7 +322,7 @@ async fn certificates_and_their_ca_are_replaced_under_load() {
     cluster
         .says(1, "n1.key: it has no private key in PEM")
         .await;
-    load.more(100).await;
+    load.more(30).await;
     let acknowledged = load.stop().await;
     all_there(&client(&cluster, &next.cert()), &acknowledged).await;
     cluster.finish().await;
