@@ -32,6 +32,10 @@ pub fn write_journal_anew(dir: &Path) -> io::Result<()> {
         // A journal has its full length from the start. Where nothing was written yet it takes no space on the disk.
         if piece[..read] != zeros[..read] {
             file.write_all_at(&piece[..read], at)?;
+        } else if at == 0 {
+            // A batch begins with a tag that is not zero, so this journal is empty. Reading all of it would take most
+            // of the time to create a database.
+            break;
         }
         at += read as u64;
     }
