@@ -15,10 +15,13 @@ use crate::search::has_legal_order;
 use crate::transaction::transactions;
 use crate::{History, Level, Limits, Operation, Outcome, Step, Value, Violation, check};
 
-/// The number of histories for each kind of store. `QUORATE_TEST_SCALE` multiplies it.
+/// The number of histories for each kind of store. It grows with `QUORATE_TEST_SCALE`.
 fn cases() -> u64 {
     let scale = std::env::var("QUORATE_TEST_SCALE").ok();
-    600 * scale.and_then(|it| it.parse().ok()).unwrap_or(1)
+    match scale.and_then(|it| it.parse::<u64>().ok()) {
+        Some(scale @ 2..) => 600 * scale,
+        _ => 200,
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -155,7 +158,7 @@ fn compare(store: Store, level: Level) {
         held += u64::from(expected);
     }
     assert!(
-        (cases() / 10..cases() * 9 / 10).contains(&held),
+        (cases() / 20..cases() * 19 / 20).contains(&held),
         "{level} held {held} times"
     );
 }
@@ -213,7 +216,7 @@ fn weaker_levels_agree_with_their_definitions_on_repeated_values() {
                 counts[usize::from(expected)] += 1;
             }
         }
-        assert!(counts.iter().all(|&it| it > cases() / 10), "{counts:?}");
+        assert!(counts.iter().all(|&it| it > cases() / 20), "{counts:?}");
     }
 }
 

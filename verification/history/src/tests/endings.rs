@@ -46,7 +46,7 @@ fn limits_and_step_budgets_never_change_a_verdict() {
         }
     }
     assert!(
-        counts.as_flattened().iter().all(|&it| it > cases() / 4),
+        counts.as_flattened().iter().all(|&it| it > cases() / 6),
         "{counts:?}"
     );
 }

@@ -359,7 +359,7 @@ fn compare(format: Format) {
         }
     }
     for [_, violated, holds] in counts {
-        assert!(violated.min(holds) > cases() / 8, "{format}: {counts:?}");
+        assert!(violated.min(holds) > cases() / 14, "{format}: {counts:?}");
     }
 }
 

@@ -18,7 +18,7 @@ fn refuted(design: impl Configuration + 'static) -> Option<usize> {
 }
 
 #[test]
-fn every_design_is_refuted_as_shortly_as_can_be() {
+fn small_designs_are_refuted_as_shortly_as_can_be() {
     assert_eq!(refuted(hasty_completion::design()), Some(3));
     assert_eq!(refuted(expiring_lock::design()), Some(9));
     assert_eq!(refuted(naive_broadcast::counting()), Some(4));
@@ -33,19 +33,26 @@ fn every_design_is_refuted_as_shortly_as_can_be() {
     assert_eq!(saga(careless_saga::Flaw::ForgetsProgress), Some(4));
     assert_eq!(refuted(arrival_set::design(false)), Some(8));
     assert_eq!(refuted(arrival_set::design(true)), Some(8));
-    assert_eq!(refuted(restored_copy::design()), Some(10));
     assert_eq!(refuted(routing_by_service::design()), Some(4));
+}
+
+/// `quorate-checker check` refutes these designs too, but does not compare the lengths.
+#[test]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_of_large_designs_is_refuted_as_shortly_as_can_be() {
+    assert_eq!(refuted(restored_copy::design()), Some(10));
     let naive = |rule| refuted(naive_paxos::design(rule));
     assert_eq!(naive(Rule::PromisesTellBallots), Some(13));
     assert_eq!(naive(Rule::BallotsAreOwned), Some(10));
     assert_eq!(naive(Rule::AcceptingPromises), Some(13));
 }
 
+fn passes<M: Machine>(one: Scenario<M>) -> bool {
+    check(one, Options::default()).unwrap().passed()
+}
+
 #[test]
 fn what_mends_them_holds() {
-    fn passes<M: Machine>(one: Scenario<M>) -> bool {
-        check(one, Options::default()).unwrap().passed()
-    }
     assert!(passes(expiring_lock::scenario(true)));
     assert!(passes(forgotten_decision::scenario(true, true)));
     assert!(passes(counter_reset::scenario(true)));
@@ -53,7 +60,6 @@ fn what_mends_them_holds() {
     assert!(passes(careless_saga::scenario(careless_saga::Flaw::None)));
     assert!(passes(arrival_set::scenario(false, true)));
     assert!(passes(arrival_set::scenario(true, true)));
-    assert!(passes(restored_copy::scenario(true)));
     let by_trace = routing_by_service::Key::Trace;
     assert!(passes(routing_by_service::scenario(by_trace)));
     let sound = naive_broadcast::Flaw::None;
@@ -61,6 +67,12 @@ fn what_mends_them_holds() {
         "a causal broadcast",
         sound
     )));
+}
+
+#[test]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_of_large_designs_holds_once_corrected() {
+    assert!(passes(restored_copy::scenario(true)));
     assert!(passes(naive_paxos::scenario(Rule::AllKept)));
 }
 

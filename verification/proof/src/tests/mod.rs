@@ -60,6 +60,8 @@ struct Comparison {
     walks: usize,
     /// For each class the number of rules that were compared, and the number of those that are proved.
     counts: BTreeMap<Class, (usize, usize)>,
+    /// Whether a run ends once it has compared each of the [`FAULTS`] and has proved sound rules.
+    ends_early: bool,
 }
 
 impl Comparison {
@@ -78,6 +80,7 @@ impl Comparison {
             random: Rng::with_seed(seed),
             walks,
             counts: BTreeMap::new(),
+            ends_early: false,
         })
     }
 
@@ -95,6 +98,11 @@ impl Comparison {
                 let is_proved = self.compare(&what, &rules, &found, class);
                 let count = self.counts.entry(class).or_default();
                 *count = (count.0 + 1, count.1 + usize::from(is_proved));
+            }
+            let has_faults = FAULTS.iter().all(|fault| self.counts.contains_key(fault));
+            let has_proof = self.counts.get(&Class::Sound).is_some_and(|it| it.1 > 0);
+            if self.ends_early && has_faults && has_proof {
+                break;
             }
         }
         println!(
@@ -202,6 +210,7 @@ fn random_rules_are_proved_only_if_the_search_agrees() {
     let Some(mut comparison) = Comparison::new(1, 4) else {
         return;
     };
+    comparison.ends_early = true;
     comparison.run_random(2, 100);
     comparison.assert_compared(&FAULTS);
     comparison.assert_some_are_proved();
@@ -222,7 +231,8 @@ fn slips_in_the_tutorial_are_proved_only_if_the_search_agrees() {
 }
 
 #[test]
-fn slips_in_paxos_are_proved_only_if_the_search_agrees() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_slips_in_paxos_are_proved_only_if_the_search_agrees() {
     let Some(mut comparison) = Comparison::new(1, 2) else {
         return;
     };

@@ -92,8 +92,17 @@ fn happened_before(applications: &Applications, first: &Name, second: &Name) -> 
     place(first) < place(second)
 }
 
+/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+fn scaled<T>(default: T, full: T) -> T {
+    let scale = std::env::var("QUORATE_TEST_SCALE").ok();
+    match scale.and_then(|it| it.parse::<u64>().ok()) {
+        Some(2..) => full,
+        _ => default,
+    }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(24, 96)))]
 
     #[test]
     fn causes_come_first_and_everything_comes_everywhere(

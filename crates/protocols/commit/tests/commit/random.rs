@@ -140,7 +140,18 @@ impl Quick {
     }
 }
 
+/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+fn scaled<T>(default: T, full: T) -> T {
+    let scale = std::env::var("QUORATE_TEST_SCALE").ok();
+    match scale.and_then(|it| it.parse::<u64>().ok()) {
+        Some(2..) => full,
+        _ => default,
+    }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(scaled(64, 256)))]
+
     /// `None` writes the next records of a compaction, so that they are interleaved with any steps.
     #[test]
     fn compacted_records_replace_all_earlier_records(

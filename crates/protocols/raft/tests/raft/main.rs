@@ -12,3 +12,12 @@ mod random;
 mod released;
 mod repairs;
 mod slow_disks;
+
+/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+fn scaled<T>(default: T, full: T) -> T {
+    let scale = std::env::var("QUORATE_TEST_SCALE").ok();
+    match scale.and_then(|it| it.parse::<u64>().ok()) {
+        Some(2..) => full,
+        _ => default,
+    }
+}

@@ -284,7 +284,7 @@ fn terms() -> impl Strategy<Value = Vec<u64>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::scaled(64, 256), ..ProptestConfig::default() })]
 
     /// Whatever is lost, late, doubled, cut off or killed, every property holds after every step, and
     /// afterwards the group comes to one log.

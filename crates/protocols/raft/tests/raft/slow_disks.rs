@@ -235,7 +235,7 @@ const SLOW: [Time; 7] = [5, 900, 1_100, 1_500, 2_500, 5_000, 10_000];
 /// Asserts that a group with these sync times begins to serve, and keeps its first leader.
 fn serves_under_one_leader(syncs: [Time; 3]) {
     let sync = syncs.into_iter().fold(0, Time::max);
-    for seed in 0..5 {
+    for seed in 0..crate::scaled(1, 5) {
         let mut group = Group::new(seed, syncs);
         let (begin, first) = group.serves();
         // A vote takes two syncs, and the first entry two more.
@@ -257,7 +257,7 @@ fn slow_disks_give_slow_service_under_one_leader() {
 #[test]
 fn a_leader_stays_when_all_disks_become_slow() {
     for sync in SLOW {
-        for seed in 0..5 {
+        for seed in 0..crate::scaled(1, 5) {
             let mut group = Group::new(seed, [5; 3]);
             let (_, first) = group.serves();
             group
@@ -272,7 +272,7 @@ fn a_leader_stays_when_all_disks_become_slow() {
 #[test]
 fn a_leader_stays_when_a_followers_disk_becomes_slow() {
     for sync in SLOW {
-        for seed in 0..5 {
+        for seed in 0..crate::scaled(1, 5) {
             let mut group = Group::new(seed, [5; 3]);
             let (_, first) = group.serves();
             let followers = group.members.iter_mut();
@@ -286,7 +286,7 @@ fn a_leader_stays_when_a_followers_disk_becomes_slow() {
 #[test]
 fn another_leads_when_only_the_leaders_disk_becomes_slow() {
     for sync in [2_500, 5_000, 10_000, 600_000] {
-        for seed in 0..20 {
+        for seed in 0..crate::scaled(4, 20) {
             let mut group = Group::new(seed, [5; 3]);
             let (begin, first) = group.serves();
             group.members[first.0 as usize - 1].sync = sync;
@@ -306,7 +306,7 @@ fn another_leads_when_only_the_leaders_disk_becomes_slow() {
 /// The other two may both stand for election, and each then waits for the vote of the third.
 #[test]
 fn a_disk_that_hangs_keeps_the_others_waiting_for_half_a_minute_at_most() {
-    for seed in 0..200 {
+    for seed in 0..crate::scaled(60, 200) {
         let mut group = Group::new(seed, [5; 3]);
         let (begin, first) = group.serves();
         group.members[first.0 as usize - 1].sync = 3_600_000;
@@ -330,7 +330,7 @@ fn a_leader_that_stops_is_replaced_on_slow_disks_too() {
         (1_500, 20_000),
         (5_000, 40_000),
     ] {
-        for seed in 0..20 {
+        for seed in 0..crate::scaled(4, 20) {
             let mut group = Group::new(seed, [sync; 3]);
             let (begin, first) = group.serves();
             group.stopped = Some(first);
@@ -350,7 +350,7 @@ fn a_majority_of_slow_disks_gives_slow_service_under_one_leader() {
 
 #[test]
 fn a_member_with_a_slow_disk_is_not_elected_beside_fast_ones() {
-    for seed in 0..20 {
+    for seed in 0..crate::scaled(4, 20) {
         let mut group = Group::new(seed, [3_000, 5, 5]);
         let (_, leader) = group.serves();
         assert_ne!(leader, NodeId(1));

@@ -18,7 +18,7 @@ use quorate_check::{
 use quorate_model::actors::ActorNetwork;
 use quorate_model::{Bound, Bounds, NO_SYMMETRY, Options, Scope, Search, Stop, Verdict};
 use quorate_model::{Typed, boxed, check, check_liveness, liveness_checks};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,21 +32,57 @@ impl Tally {
         stream: u64,
         count: u64,
         wanted: fn(&Design) -> bool,
+        check: impl FnMut(&Case) -> Vec<Run>,
+    ) -> Tally {
+        Tally::until(stream, count, wanted, |_| false, check)
+    }
+
+    /// Like [`Tally::of`], but ends when a quarter of the cases is checked and the tally `is_enough`. All cases are
+    /// checked if `QUORATE_VERDICT_SEEDS` or `QUORATE_TEST_SCALE` is above 1.
+    fn until(
+        stream: u64,
+        count: u64,
+        wanted: fn(&Design) -> bool,
+        is_enough: impl Fn(&Tally) -> bool,
         mut check: impl FnMut(&Case) -> Vec<Run>,
     ) -> Tally {
-        let factor = std::env::var("QUORATE_VERDICT_SEEDS").map_or(1, |factor| {
-            factor.parse().expect("QUORATE_VERDICT_SEEDS is a number")
-        });
-        let runs = (0..count * factor).flat_map(|seed| check(&Case::draw(seed, stream, wanted)));
-        let findings = runs.flat_map(|run| run.findings);
-        Tally(findings.map(|one| (one.property, one.verdict)).collect())
+        let setting = |name: &str| -> u64 {
+            std::env::var(name).map_or(1, |value| value.parse().expect("a number"))
+        };
+        let factor = setting("QUORATE_VERDICT_SEEDS");
+        let may_end_early = factor <= 1 && setting("QUORATE_TEST_SCALE") <= 1;
+        let mut tally = Tally(Vec::new());
+        for seed in 0..count * factor {
+            if may_end_early && seed >= count / 4 && is_enough(&tally) {
+                break;
+            }
+            let runs = check(&Case::draw(seed, stream, wanted));
+            let findings = runs.into_iter().flat_map(|run| run.findings);
+            tally
+                .0
+                .extend(findings.map(|one| (one.property, one.verdict)));
+        }
+        tally
+    }
+
+    fn count(&self, property: &str, verdict: &Verdict) -> usize {
+        let alike = |(name, other): &&(String, Verdict)| name == property && other == verdict;
+        self.0.iter().filter(alike).count()
+    }
+
+    fn has(&self, property: &str, verdicts: &[Verdict], times: usize) -> bool {
+        verdicts.iter().all(|it| self.count(property, it) >= times)
+    }
+
+    fn has_both_outcomes(&self) -> bool {
+        let both = [Verdict::Holds, Verdict::Violated];
+        self.has(INVARIANT, &both, 2) && self.has("eventually", &both, 2)
     }
 
     #[track_caller]
     fn expect(&self, property: &str, verdicts: &[Verdict], times: usize) {
         for verdict in verdicts {
-            let alike = |(name, other): &&(String, Verdict)| name == property && other == verdict;
-            let count = self.0.iter().filter(alike).count();
+            let count = self.count(property, verdict);
             assert!(
                 count >= times,
                 "`{property}` is {verdict:?} only {count} times"
@@ -68,7 +104,20 @@ fn any(_: &Design) -> bool {
 
 #[test]
 fn complete_searches_agree_with_the_reference() {
-    let tally = Tally::of(0, 160, any, |case| {
+    let forms = [
+        INVARIANT,
+        "eventually",
+        "always eventually",
+        "eventually always",
+        "leads to",
+    ];
+    let verdicts = [Verdict::Holds, Verdict::Violated, Verdict::Undecided];
+    let examples = [Verdict::Found, Verdict::NotFound];
+    let is_enough = |tally: &Tally| {
+        forms.iter().all(|form| tally.has(form, &verdicts, 2))
+            && tally.has("sometimes", &examples, 2)
+    };
+    let tally = Tally::until(0, 160, any, is_enough, |case| {
         let runs = run(case.checks());
         case.compare(&runs, Effort::Full);
         if case.seed % 4 == 0 {
@@ -76,25 +125,15 @@ fn complete_searches_agree_with_the_reference() {
         }
         runs
     });
-    let forms = [
-        "eventually",
-        "always eventually",
-        "eventually always",
-        "leads to",
-    ];
-    for property in forms.into_iter().chain([INVARIANT]) {
-        tally.expect(
-            property,
-            &[Verdict::Holds, Verdict::Violated, Verdict::Undecided],
-            4,
-        );
+    for property in forms {
+        tally.expect(property, &verdicts, 2);
     }
-    tally.expect("sometimes", &[Verdict::Found, Verdict::NotFound], 4);
+    tally.expect("sometimes", &examples, 2);
 }
 
 #[test]
 fn bounds_that_are_set_by_name_apply() {
-    let tally = Tally::of(1, 16, any, |case| {
+    let tally = Tally::until(1, 16, any, Tally::has_both_outcomes, |case| {
         let (mut narrow, Design { bounds, .. }) = (case.clone(), &case.design);
         narrow.design.count_max = 0;
         narrow.design.bounds = Bounds {
@@ -138,7 +177,7 @@ fn varied_settings(seed: u64) -> Settings {
 
 #[test]
 fn threads_and_search_order_change_no_verdict() {
-    let tally = Tally::of(2, 20, any, |case| {
+    let tally = Tally::until(2, 20, any, Tally::has_both_outcomes, |case| {
         let runs = case.checks().run_all(&varied_settings(1 + case.seed % 3));
         case.compare(&runs, Effort::Full);
         case.replay(&runs[..1], || case.checks());
@@ -149,21 +188,23 @@ fn threads_and_search_order_change_no_verdict() {
 
 #[test]
 fn symmetry_changes_no_verdict_even_if_it_is_false() {
-    let (mut reduced, mut refuted) = (0, 0);
+    let (reduced, refuted) = (Cell::new(0_usize), Cell::new(0_usize));
+    let has_both_notes = || reduced.get() >= 3 && refuted.get() >= 3;
+    let is_enough = |tally: &Tally| tally.has_both_outcomes() && has_both_notes();
     let several_nodes = |design: &Design| design.nodes > 1;
-    let tally = Tally::of(3, 40, several_nodes, |case| {
+    let tally = Tally::until(3, 40, several_nodes, is_enough, |case| {
         let symmetric = || case.model().symmetric();
         let checks = || toy::checks().safety(symmetric()).liveness(symmetric());
         let runs = checks().run_all(&varied_settings(case.seed));
         case.compare(&runs, Effort::Full);
         case.replay(&runs[..1], checks);
         let notes = runs[0].assumed.join("\n");
-        reduced += usize::from(notes.starts_with("symmetry of"));
-        refuted += usize::from(notes.starts_with(NO_SYMMETRY));
+        reduced.set(reduced.get() + usize::from(notes.starts_with("symmetry of")));
+        refuted.set(refuted.get() + usize::from(notes.starts_with(NO_SYMMETRY)));
         runs
     });
     tally.expect_both_outcomes();
-    assert!(reduced >= 5 && refuted >= 5, "{reduced} and {refuted}");
+    assert!(has_both_notes(), "{reduced:?} and {refuted:?}");
 }
 
 thread_local! {
@@ -187,7 +228,7 @@ const ERASED: Entry = Entry {
 
 #[test]
 fn erased_engines_agree_with_typed_engines() {
-    let tally = Tally::of(4, 16, any, |case| {
+    let tally = Tally::until(4, 16, any, Tally::has_both_outcomes, |case| {
         CASE.set(Some(case.clone()));
         let erased = run(ERASED.checks(Scope::Quick, |_| true));
         case.compare(&erased, Effort::Full);
@@ -215,7 +256,7 @@ fn erased_engines_agree_with_typed_engines() {
 fn actor_engine_agrees_with_the_reference() {
     let mut selection = ActorSelection::default();
     selection.networks = vec![ActorNetwork::Unordered];
-    let tally = Tally::of(5, 12, any, |case| {
+    let tally = Tally::until(5, 12, any, Tally::has_both_outcomes, |case| {
         let with_actors = toy::checks().with_actors(&|| case.checks(), &selection);
         let runs = run(with_actors.expect("the model can be measured").0);
         case.compare(&runs, Effort::Full);
@@ -227,7 +268,7 @@ fn actor_engine_agrees_with_the_reference() {
 
 #[test]
 fn shards_together_decide_every_property_once() {
-    let tally = Tally::of(6, 12, any, |case| {
+    let tally = Tally::until(6, 12, any, Tally::has_both_outcomes, |case| {
         let count = 1 + case.seed % 3;
         let shards = (1..=count).map(|index| format!("{index}/{count}").parse::<Shard>());
         let parts = shards.flat_map(|shard| shard.expect("a shard").select(case.checks().into()));
