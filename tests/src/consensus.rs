@@ -48,13 +48,9 @@ macro_rules! consensus_suite {
             }
 
             $crate::consensus_suite! { @tests []
-                crashes::a_killed_leader_takes_nothing_with_it_and_returns,
-                crashes::all_members_killed_at_once_have_everything_when_they_return,
                 crashes::a_partitioned_or_paused_member_serves_no_stale_read,
                 recovery::a_follower_behind_the_log_receives_a_snapshot,
-                recovery::a_restored_member_has_what_only_it_and_the_leader_had,
-                slow_disks::a_leader_with_the_only_slow_disk_is_replaced,
-                slow_disks::disks_slower_than_the_election_timeout_still_elect_and_serve
+                recovery::a_restored_member_has_what_only_it_and_the_leader_had
             }
 
             #[$crate::simulated]
@@ -67,9 +63,13 @@ macro_rules! consensus_suite {
                 use super::{quorate_lockstep, setup};
 
                 $crate::consensus_suite! { @tests [$($attribute)?]
+                    crashes::a_killed_leader_takes_nothing_with_it_and_returns,
+                    crashes::all_members_killed_at_once_have_everything_when_they_return,
                     crashes::a_rolling_restart_under_load_loses_nothing,
                     recovery::a_follower_far_behind_catches_up_while_writes_go_on,
-                    recovery::a_leader_is_restored_under_load
+                    recovery::a_leader_is_restored_under_load,
+                    slow_disks::a_leader_with_the_only_slow_disk_is_replaced,
+                    slow_disks::disks_slower_than_the_election_timeout_still_elect_and_serve
                 }
 
                 #[$crate::simulated]

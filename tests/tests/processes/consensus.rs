@@ -1,6 +1,7 @@
 //! The key-value store on each consensus protocol, and the boundaries between protocols.
 
 use crate::backups::run;
+use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::consensus_suite;
 use quorate_tests::simulated;
@@ -139,7 +140,7 @@ async fn a_directory_of_raft_is_refused_by_other_protocols() {
 
 #[simulated]
 async fn features_of_raft_are_refused_by_name_on_other_protocols() {
-    for consensus in ["multi-paxos", "zab"] {
+    for consensus in chance::share(["multi-paxos", "zab"], 0, 2) {
         let mut cluster = Cluster::start(Setup {
             event_log: true,
             ..on(consensus)

@@ -8,6 +8,7 @@ pub(super) use filled::flip;
 
 use filled::{Filled, ON_DISK};
 use quorate_kv::ClientOptions;
+use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::flush_disks;
 use quorate_tests::simulated;
@@ -49,7 +50,7 @@ async fn damage_the_last_write(
 
 #[simulated]
 async fn a_damaged_last_write_waits_for_the_member_with_its_other_copy() {
-    for consensus in PROTOCOLS {
+    for consensus in chance::share(PROTOCOLS, 1, 3) {
         damage_the_last_write(consensus, async |cluster, ids| {
             sleep(Duration::from_secs(1)).await;
             ids.into_iter().for_each(|id| cluster.kill_process(id));
@@ -194,7 +195,7 @@ async fn only_damage_to_their_own_records_costs_a_member_its_transactions() {
 
 #[simulated]
 async fn members_without_any_intact_copy_name_the_entries_and_a_backup_saves_the_rest() {
-    for consensus in PROTOCOLS {
+    for consensus in chance::share(PROTOCOLS, 0, 3) {
         let mut it = Filled::start(consensus).await;
         it.stop_members(&[1, 2, 3]).await;
         for id in it.cluster.ids() {

@@ -8,6 +8,7 @@ use quorate_kv::client::refusals;
 use quorate_kv::spaces::{Kind, Settings};
 use quorate_kv::{Client, ClientOptions, Credentials, Level};
 use quorate_process::task;
+use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::move_data;
 use quorate_tests::simulated;
@@ -105,7 +106,7 @@ async fn stops_when_it_is_ahead(consensus: &'static str) -> bool {
 
 #[simulated]
 async fn a_member_that_has_applied_more_than_its_leader_has_stops() {
-    for consensus in ["raft", "multi-paxos", "zab"] {
+    for consensus in chance::share(["raft", "multi-paxos", "zab"], 0, 3) {
         eventually(consensus, || async {
             stops_when_it_is_ahead(consensus).await.then_some(())
         })

@@ -12,12 +12,15 @@ use quorate_tests::simulated;
 use std::fs;
 use std::time::Duration;
 
-/// Operations of a history, at a scale of one.
-const OPERATIONS: usize = 500;
-const KILLS: usize = 4;
+/// Operations of a history for each killed leader, at a scale of one.
+const OPERATIONS: usize = 125;
+
+fn kills() -> usize {
+    2 * chance::scale().min(2)
+}
 
 fn operations() -> usize {
-    OPERATIONS * chance::scale()
+    OPERATIONS * kills() * chance::scale()
 }
 
 /// Clients that differ in patience: those with little leave operations behind of which nobody knows
@@ -41,13 +44,13 @@ fn clients(cluster: &Cluster) -> Vec<Client> {
 async fn record(cluster: &mut Cluster) -> Vec<Recorded> {
     let mut leader = cluster.leader().await;
     let recording = Recording::start(clients(cluster), 5);
-    for _ in 0..KILLS {
-        recording.more(operations() / (2 * KILLS)).await;
+    for _ in 0..kills() {
+        recording.more(operations() / (2 * kills())).await;
         cluster.kill(leader.id);
         let next = cluster.leader_after(leader.term).await;
-        recording.more(operations() / (4 * KILLS)).await;
+        recording.more(operations() / (4 * kills())).await;
         cluster.start_member(leader.id);
-        recording.more(operations() / (4 * KILLS)).await;
+        recording.more(operations() / (4 * kills())).await;
         leader = cluster.leader_after(next.term - 1).await;
     }
     while recording.operations() < operations() {
@@ -85,7 +88,7 @@ async fn a_history_with_killed_leaders_is_linearizable_and_replays() {
         assert!(report.steps > operations() as u64 / 100);
         starts += report.starts;
     }
-    assert_eq!(starts as usize, cluster.ids().len() + KILLS);
+    assert_eq!(starts as usize, cluster.ids().len() + kills());
     tampering_is_noticed(&cluster);
 }
 

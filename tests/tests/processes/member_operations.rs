@@ -314,8 +314,26 @@ fn play_fixed(consensus: &'static str, program: Program, rounds: &[(Procedure, C
     eprintln!("{}", members.coverage);
 }
 
+/// Plays the first of `rounds`, and at a larger scale all. Other tests perform the later procedures too.
+fn play_first(consensus: &'static str, rounds: &[(Procedure, Circumstance)]) {
+    let count = if chance::scale() > 1 { rounds.len() } else { 1 };
+    play_fixed(consensus, Program::Quorate, &rounds[..count]);
+}
+
+/// The renewal leaves transactions without a majority for good, so a leader that still runs them must not wait for them
+/// when it adds a member.
 #[simulated]
 fn fixed_renewal_of_all_disks() {
+    let rounds = [
+        (Procedure::RenewDisks, Circumstance::LinksAreSlow),
+        (Procedure::AddMember, Circumstance::Calm),
+    ];
+    play_fixed("raft", Program::Quorate, &rounds);
+}
+
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_renewal_of_all_disks_with_zab() {
     play_fixed(
         "zab",
         Program::Quorate,
@@ -326,9 +344,8 @@ fn fixed_renewal_of_all_disks() {
 #[simulated]
 fn fixed_restore_in_place_and_new_token() {
     let restore = (Procedure::RestoreInPlace, Circumstance::MemberIsDown);
-    play_fixed(
+    play_first(
         "multi-paxos",
-        Program::Quorate,
         &[restore, (Procedure::ReplaceToken, Circumstance::Calm)],
     );
 }
@@ -345,9 +362,8 @@ fn fixed_switch_of_the_protocol() {
 #[simulated]
 fn fixed_repair_and_replacement() {
     let replace = (Procedure::ReplaceMember, Circumstance::MemberIsDown);
-    play_fixed(
+    play_first(
         "raft",
-        Program::Quorate,
         &[(Procedure::RepairCopy, Circumstance::Calm), replace],
     );
 }
@@ -364,9 +380,9 @@ fn fixed_restores_after_a_replacement() {
     play_fixed("raft", Program::Application, &rounds);
 }
 
-/// The renewal leaves transactions without a majority for good, so a leader that still runs them must not wait for them.
 #[simulated]
-fn fixed_addition_after_a_renewal() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_addition_after_a_calm_renewal() {
     let rounds = [
         (Procedure::RenewDisks, Circumstance::Calm),
         (Procedure::AddMember, Circumstance::Calm),

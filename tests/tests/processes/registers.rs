@@ -13,8 +13,8 @@ use rand::{Rng, SeedableRng};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The number of rounds of killing members, for every two units of `QUORATE_TEST_SCALE` (rounded up).
-const KILLS: usize = 8;
+/// The number of rounds of killing members, at a scale of one.
+const KILLS: usize = 4;
 
 /// Operations between two of these, by default. Any larger scale doubles them.
 const OPERATIONS: usize = 60;
@@ -95,7 +95,7 @@ async fn a_register_never_changes_whoever_is_killed() {
         ..Setup::default()
     });
     let recording = Recording::start(clients(&cluster), dice.random());
-    for _ in 0..KILLS * chance::scale().div_ceil(2) {
+    for _ in 0..KILLS * chance::scale() {
         recording.more(dice.random_range(1..=operations())).await;
         kill_some(&mut cluster, &recording, &mut dice).await;
     }

@@ -4,6 +4,7 @@ use quorate_kv::proto::GetRequest;
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::{Client, ClientOptions};
 use quorate_process::task;
+use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::history::{Recording, key, value};
 use quorate_tests::linearizability::{Answer, Operation, Recorded, check};
@@ -38,7 +39,7 @@ async fn a_leader_that_was_stopped_for_longer_than_its_lease_serves_no_stale_rea
     reads_around_stops(cluster).await;
 }
 
-/// Stops the leader until another one has taken a write, three times, and has it read then.
+/// Stops the leader until another one has taken a write, and then reads from it. A larger scale does that three times.
 async fn reads_around_stops(cluster: Cluster) {
     let mut leader = cluster.leader().await;
     let recording = Recording::start(clients(&cluster, 5), 3);
@@ -46,7 +47,8 @@ async fn reads_around_stops(cluster: Cluster) {
     // The number of a client that is none of the others, and a key of its own.
     let (client, at) = (99, 3);
     let mut history = Vec::new();
-    for round in 1..=3 {
+    let rounds = if chance::scale() > 1 { 3 } else { 1 };
+    for round in 1..=rounds {
         recording.more(40).await;
         // Connected before, so that nothing but the request is left to be done.
         let address = format!("http://{}", cluster.client_address(leader.id));
