@@ -32,7 +32,7 @@ fn the_last_write_torn_at_every_byte() {
 
     let length = segment.metadata().unwrap().len();
     let mut whole = 0;
-    for keep in 0..=unsynced {
+    for keep in cuts(unsynced) {
         let copied = tempfile::tempdir().unwrap();
         copy(temp.path(), copied.path());
         let file = std::fs::File::options()
@@ -126,7 +126,7 @@ fn run() -> impl Strategy<Value = Run> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(15, 60)))]
 
     #[test]
     fn any_batches_and_any_crashes_agree_with_memory(runs in prop::collection::vec(run(), 1..4)) {

@@ -24,8 +24,8 @@ pub(crate) fn position_of(dir: &Path, batch: &Batch) -> usize {
     found.unwrap()
 }
 
-/// Flips one bit of each byte, one at a time; says of each byte whether the log was refused. A log that
-/// opens holds everything.
+/// Flips one bit at a time: in each record and in every seventh byte, or in every byte in `.ci/release`. Returns for each
+/// byte whether a flip made the log be refused. A log that opens holds everything.
 fn refused(dir: &Path, batches: &[Batch]) -> Vec<bool> {
     let length = newest_segment(dir).metadata().unwrap().len();
     let flip = |byte: u64| {
@@ -50,7 +50,11 @@ fn refused(dir: &Path, batches: &[Batch]) -> Vec<bool> {
             }
         }
     };
-    (0..length).map(flip).collect()
+    let records = Vec::from_iter(batches.iter().map(|it| position_of(dir, it) as u64));
+    let is_chosen = |byte: u64| byte.is_multiple_of(scaled(7, 1)) || records.contains(&byte);
+    (0..length)
+        .map(|byte| is_chosen(byte) && flip(byte))
+        .collect()
 }
 
 #[test]
@@ -116,11 +120,11 @@ fn a_log_that_was_cut_short_is_refused() {
             false => crash_when_idle(probe, temp.path()),
         }
         let file = newest_segment(temp.path());
-        for length in 0..acknowledged.len() {
-            std::fs::write(&file, &acknowledged[..length]).unwrap();
+        for length in cuts(acknowledged.len() as u64 - 1) {
+            std::fs::write(&file, &acknowledged[..length as usize]).unwrap();
             let error = reopen(temp.path()).unwrap_err();
             assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
-            assert_eq!(file.metadata().unwrap().len(), length as u64, "changed");
+            assert_eq!(file.metadata().unwrap().len(), length, "changed");
         }
         std::fs::write(&file, &acknowledged).unwrap();
         assert!(holds(&reopen(temp.path()).unwrap(), &batches));

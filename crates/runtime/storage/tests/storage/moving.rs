@@ -74,7 +74,7 @@ fn a_move_torn_at_every_byte_leaves_each_record_once() {
     drop(probe);
 
     let length = segment.metadata().unwrap().len();
-    for keep in 0..=unsynced {
+    for keep in cuts(unsynced) {
         let copied = tempfile::tempdir().unwrap();
         copy(temp.path(), copied.path());
         let mut options = std::fs::File::options();

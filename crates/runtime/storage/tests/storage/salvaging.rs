@@ -92,7 +92,7 @@ fn a_flipped_bit_costs_one_batch_of_one_group() {
     let temp = tempfile::tempdir().unwrap();
     let (probe, batches) = six_rounds(temp.path());
     probe.log.close().unwrap();
-    let results = flip_each(temp.path(), &batches, 7);
+    let results = flip_each(temp.path(), &batches, scaled(21, 7));
     assert!(results.iter().all(|(damaged, lost)| damaged == lost));
     assert!(results.contains(&(0, 0)) && results.contains(&(1, 1)));
 }
@@ -103,7 +103,7 @@ fn without_the_table_the_damaged_header_names_the_group_or_all_are_suspected() {
     let (probe, batches) = six_rounds(temp.path());
     probe.lose_power(0);
     fs::remove_file(temp.path().join("log-end")).unwrap();
-    let results = flip_each(temp.path(), &batches, 7);
+    let results = flip_each(temp.path(), &batches, scaled(13, 7));
     assert!(results.contains(&(1, 1)) && results.contains(&(3, 1)));
 }
 

@@ -7,6 +7,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 
+/// `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`, and otherwise `usual`.
+pub(crate) fn scaled<T>(usual: T, full: T) -> T {
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    if is_full { full } else { usual }
+}
+
+/// The lengths from 0 to `last` at which a write is cut: the three at each end and every seventh, or all in `.ci/release`.
+pub(crate) fn cuts(last: u64) -> impl Iterator<Item = u64> {
+    let stride = scaled(7, 1);
+    (0..=last).filter(move |cut| *cut < 3 || last - cut < 3 || cut.is_multiple_of(stride))
+}
+
 /// A batch as it was appended: its group and its records.
 pub(crate) type Batch = (u64, Vec<Vec<u8>>);
 

@@ -43,6 +43,9 @@ fn sectors(letters: &str) -> Vec<u8> {
 /// Requires that power failures after `action` leave each of the `expected` states, and no other. The directory begins with
 /// the durable file `f=aa`. Copies and real power failures must agree.
 fn assert_outcomes(expected: &[&str], action: impl Fn()) {
+    // The rounds after these run only while an expected state is missing. `.ci/release` runs all.
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    let rounds_min = if is_full { 300 } else { 40 };
     simulate(1, || {
         let mut seen = [BTreeSet::new(), BTreeSet::new()];
         for round in 0..300 {
@@ -63,6 +66,9 @@ fn assert_outcomes(expected: &[&str], action: impl Fn()) {
             }
             seen[round % 2].insert(listing([&dir, &copy][round % 2]));
             assert!(round % 2 == 0 || listing(&dir) == before);
+            if round >= rounds_min && seen.iter().all(|states| states.len() >= expected.len()) {
+                break;
+            }
         }
         for states in seen {
             assert_eq!(

@@ -113,12 +113,13 @@ impl World {
     }
 }
 
-/// `QUORATE_TEST_SCALE`, which `.ci/release` raises.
-pub(crate) fn scale() -> u32 {
-    std::env::var("QUORATE_TEST_SCALE").map_or(1, |scale| scale.parse().unwrap())
+/// `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`, and otherwise `usual`.
+pub(crate) fn scaled<T>(usual: T, full: T) -> T {
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    if is_full { full } else { usual }
 }
 
-/// Checks a property, which returns whether its query matched anything. Most queries must.
+/// Checks a property, which returns whether its query matched anything. Many queries must.
 fn check<S: Strategy>(cases: u32, strategy: S, property: impl Fn(S::Value) -> bool) {
     let (all, matched) = (Cell::new(0), Cell::new(0));
     let result = runner(cases).run(&strategy, |value| {
@@ -127,7 +128,10 @@ fn check<S: Strategy>(cases: u32, strategy: S, property: impl Fn(S::Value) -> bo
         Ok(())
     });
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert!(2 * matched.get() > all.get(), "{matched:?} of {all:?}");
+    assert!(
+        scaled(4, 2) * matched.get() > all.get(),
+        "{matched:?} of {all:?}"
+    );
 }
 
 /// A time range in milliseconds, in whole steps.
@@ -151,7 +155,7 @@ fn overlapping((start, end): (u64, u64)) -> impl Iterator<Item = &'static Trace>
 #[test]
 fn traceql_searches_equal_a_plain_scan() {
     let inputs = (model::spans(), range(), select(&[1, 5, 100][..]));
-    check(125 * scale(), inputs, |(spans, range, limit)| {
+    check(scaled(50, 250), inputs, |(spans, range, limit)| {
         let hits = overlapping(range).map(|trace| (trace.id, spans.select(trace)));
         let expected: Vec<_> = hits
             .filter(|(_, found)| !found.is_empty())
@@ -191,7 +195,7 @@ fn the_same_search_finds_the_same_traces_through_every_api() {
         select(model::NAMES),
         prop::option::of(tag),
     );
-    check(25, inputs, |(service, name, tag)| {
+    check(scaled(7, 25), inputs, |(service, name, tag)| {
         let fits = |span: &model::Span| {
             let has = |(key, text): (&str, &str)| {
                 let mut attributes = span.attributes.iter().flatten();
@@ -278,7 +282,7 @@ fn the_same_search_finds_the_same_traces_through_every_api() {
 fn filtered_tag_values_equal_a_plain_scan() {
     let fields = select(&["name", "rootServiceName", "kind", "span.a", ".b", "event.a"][..]);
     check(
-        60,
+        scaled(20, 60),
         (fields, model::filter(), range()),
         |(field, filter, range)| {
             // Without a filter, the store may add values of neighbouring traces.
@@ -443,7 +447,7 @@ fn metrics_equal_a_plain_scan() {
         by,
         extrapolate,
     });
-    check(100 * scale(), (metric, range()), |(metric, range)| {
+    check(scaled(50, 200), (metric, range()), |(metric, range)| {
         let (q, start, end) = (metric.text(), seconds(range.0), seconds(range.1));
         let parameters = [("q", &*q), ("start", &start), ("end", &end), ("step", "5s")];
         let [single, cluster] = WORLD.ask("/tempo/api/metrics/query_range", &parameters);
@@ -477,7 +481,7 @@ fn metrics_equal_a_plain_scan() {
 #[test]
 fn comparisons_equal_a_plain_scan() {
     check(
-        20,
+        scaled(7, 20),
         (model::filter(), model::filter()),
         |(filter, selection)| {
             let mut expected = Samples::new();

@@ -2,6 +2,7 @@
 
 use std::io::{Seek, Write};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -12,20 +13,23 @@ use quorate_trace::wire::Batch;
 use serde_json::{Value, json};
 
 use crate::double::otlp;
+use crate::equivalence::scaled;
 use crate::nodes::scan;
 
 /// Go's answers; `None` if Go is not installed.
 fn ask_go(questions: impl Iterator<Item = Value>) -> Option<Vec<Value>> {
+    // With an empty build cache, concurrent runs would each compile Go's standard library.
+    static COMPILED: OnceLock<()> = OnceLock::new();
     let mut input = tempfile::tempfile().unwrap();
     let questions = Value::from_iter(questions).to_string();
     input.write_all(questions.as_bytes()).unwrap();
     input.rewind().unwrap();
     let oracle = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/go/oracle.go");
-    let Ok(output) = Command::new("go")
-        .args(["run", oracle])
-        .stdin(input)
-        .output()
-    else {
+    let mut go = Command::new("go");
+    go.args(["run", oracle]).stdin(input);
+    let mut first = None;
+    COMPILED.get_or_init(|| first = Some(go.output()));
+    let Ok(output) = first.unwrap_or_else(|| go.output()) else {
         quorate_skip::skip("the comparison with Go", "go is not installed");
         return None;
     };
@@ -38,7 +42,9 @@ fn ask_go(questions: impl Iterator<Item = Value>) -> Option<Vec<Value>> {
 fn generate(texts: impl Strategy<Value = String>) -> Vec<String> {
     let mut runner = TestRunner::deterministic();
     let text = |_| texts.new_tree(&mut runner).unwrap().current();
-    (0..Config::default().cases * 8).map(text).collect()
+    (0..Config::default().cases * scaled(2, 8))
+        .map(text)
+        .collect()
 }
 
 /// Up to `most` of the pieces, which spaces separate.
@@ -111,8 +117,8 @@ fn patterns_match_what_they_match_in_go() {
         refused += usize::from(expected.is_null());
         matching += usize::from(!expected[0].is_null());
     }
-    assert!(refused > patterns.len() / 10, "{refused}");
-    assert!(matching > patterns.len() / 4, "{matching}");
+    assert!(refused > patterns.len() / scaled(16, 10), "{refused}");
+    assert!(matching > patterns.len() / scaled(6, 4), "{matching}");
 }
 
 #[test]
@@ -133,7 +139,7 @@ fn strings_that_go_accepts_have_the_same_content() {
             accepted += 1;
         }
     }
-    assert!(accepted > literals.len() / 4, "{accepted}");
+    assert!(accepted > literals.len() / scaled(6, 4), "{accepted}");
 }
 
 #[test]

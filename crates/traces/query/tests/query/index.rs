@@ -1,11 +1,13 @@
 //! Property: the index never hides a match, whatever the types of the constant and of the value.
 //!
-//! The index can only leave traces out, so it is asked for each combination that matches without it.
+//! The index can only leave traces out, so it is asked for combinations that match without it: for each equality,
+//! and for a sample of the other comparisons. `.ci/release` asks for all.
 
 use quorate_query::engine::Matcher;
 use serde_json::{Value, json};
 
 use crate::double::otlp;
+use crate::equivalence::scaled;
 use crate::nodes::{Node, json, router_of, scan};
 
 const CONSTANTS: &str = r#"2 2.0 2.5 0 0.0 -0.0 1e300 1e999 9007199254740993 2ns true false nil
@@ -68,7 +70,7 @@ async fn constants_of_every_type_find_values_of_every_type() {
     let constants = CONSTANTS.split_ascii_whitespace();
     let tests = constants.flat_map(|one| OPERATORS.map(|operator| format!("{operator} {one}")));
     let tests: Vec<_> = tests.chain(PATTERNS.map(str::to_owned)).collect();
-    let mut asked = 0;
+    let (mut matching, stride) = (0_usize, scaled(7, 1));
     for (at, trace) in traces.into_iter().map(scan).enumerate() {
         for (test, key) in tests
             .iter()
@@ -76,17 +78,20 @@ async fn constants_of_every_type_find_values_of_every_type() {
         {
             let q = format!(
                 "{{ {}.{key}{at} {test} }}",
-                SCOPES[asked / 2 % SCOPES.len()]
+                SCOPES[matching / 2 % SCOPES.len()]
             );
             if !Matcher::new(&q).unwrap().matches(&[trace.span(0)]) {
+                continue;
+            }
+            matching += 1;
+            if !test.starts_with("= ") && !matching.is_multiple_of(stride) {
                 continue;
             }
             let q = format!("{q} | {{ trace:id != `3e8` }}");
             let found = json(&router, "/tempo/api/search", &[("q", &q)]).await;
             let id = format!("{:032x}", at + 1);
             assert_eq!(found["traces"][0]["traceID"], id, "{q}: {}", values[at]);
-            asked += 1;
         }
     }
-    assert!(asked > 1_000, "{asked}");
+    assert!(matching > 1_000, "{matching}");
 }

@@ -10,6 +10,7 @@ use quorate_trace_store::Fragment;
 use serde_json::{Value, json};
 
 use crate::double::{START, otlp};
+use crate::equivalence::scaled;
 use crate::nodes::{Node, fragment, json, scan};
 
 /// The traces of a segment. Trace `n` begins in second `n`.
@@ -110,12 +111,19 @@ impl Pair {
 }
 
 #[tokio::test]
-async fn only_new_segments_and_edges_are_read_again() {
-    let pair = Pair::new(3);
+async fn every_kind_of_query_is_cached() {
+    let segments = scaled(1, 3);
+    let pair = Pair::new(segments);
     for q in QUERIES {
-        assert!(pair.range(q, 0..2_000).await >= 3 * SEGMENT, "{q}");
+        assert!(pair.range(q, 0..2_000).await >= segments * SEGMENT, "{q}");
         assert_eq!(pair.range(q, 0..2_000).await, 0, "{q}");
     }
+}
+
+#[tokio::test]
+async fn only_new_segments_and_edges_are_read_again() {
+    let pair = Pair::new(3);
+    assert!(pair.range(RATE, 0..2_000).await >= 3 * SEGMENT);
     // The range moves, and now begins within the first segment.
     pair.put_segment(3, Vec::new());
     assert_eq!(pair.range(RATE, 100..2_100).await, 2 * SEGMENT);
@@ -135,10 +143,10 @@ async fn a_segment_is_read_again_after_one_of_its_traces_is_amended() {
     let pair = Pair::new(2);
     let ask_twice = async || {
         let mut read = Vec::new();
-        for q in [RATE, QUERIES[3]] {
+        for q in [RATE, QUERIES[3]].into_iter().take(scaled(1, 2)) {
             read.push([pair.range(q, 0..2_000).await, pair.range(q, 0..2_000).await]);
         }
-        assert_eq!(read[0], read[1]);
+        assert!(read.iter().all(|one| *one == read[0]), "{read:?}");
         read[0]
     };
     assert_eq!(ask_twice().await, [2 * SEGMENT, 0]);

@@ -7,7 +7,7 @@ use quorate_query::engine::Matcher;
 use serde_json::json;
 
 use crate::double::{Double, Sketch, otlp};
-use crate::equivalence::scale;
+use crate::equivalence::scaled;
 use crate::nodes::{call, scan};
 
 fn matches(q: &str, spans: &[Sketch<'_>]) -> bool {
@@ -218,7 +218,7 @@ fn damaged_queries_are_answered_or_refused() {
         String::from_iter(q)
     });
     let config = Config {
-        cases: Config::default().cases * 3 * scale(),
+        cases: Config::default().cases * scaled(3, 6),
         failure_persistence: None,
         ..Config::default()
     };
@@ -241,5 +241,5 @@ fn damaged_queries_are_answered_or_refused() {
         Ok(())
     });
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert!(answered.get() > 50 * scale(), "{answered:?}");
+    assert!(answered.get() > scaled(50, 100), "{answered:?}");
 }

@@ -42,7 +42,15 @@ fn any_trace() -> impl Strategy<Value = Trace> {
     })
 }
 
+/// `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`, and otherwise `usual`.
+fn scaled<T>(usual: T, full: T) -> T {
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    if is_full { full } else { usual }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases.div_ceil(scaled(4, 1))))]
+
     #[test]
     fn the_order_of_spans_does_not_matter(trace in any_trace(), by in 0..30usize) {
         let decision = decide(&mut policies(ALL), 0, &trace);
@@ -86,7 +94,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(8))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(2, 8)))]
 
     /// Of 4000 random ids, within five standard deviations.
     #[test]

@@ -1,6 +1,6 @@
 //! What put returned for is there after a crash, and what it failed for is there whole or not at all.
 
-use crate::support::{Trace, random, trace_id};
+use crate::support::{Trace, random, scaled, trace_id};
 use quorate_trace_store::{EmbeddedStore, Fragment, Query, StoreError, TraceStore};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -276,14 +276,13 @@ fn child(name: &str, dir: &Path, shell: &str) -> std::process::Child {
 }
 
 /// Puts until it fails; says what it put.
-fn put_until_it_fails(dir: &Path, noise: usize) -> (EmbeddedStore, u64, StoreError) {
-    let store = EmbeddedStore::open(dir).unwrap();
-    let done = puts_with(&store, noise).len() as u64;
+fn put_until_it_fails(store: &EmbeddedStore, noise: usize) -> (u64, StoreError) {
+    let done = puts_with(store, noise).len() as u64;
     for number in done.. {
         if let Err(error) = store.put(&fragments_with(number, noise)) {
             // Reads go on.
             assert!(store.get(trace_id(0)).unwrap().is_some());
-            return (store, number, error);
+            return (number, error);
         }
         #[allow(clippy::print_stdout)]
         {
@@ -303,7 +302,7 @@ fn last_put(lines: impl Iterator<Item = std::io::Result<String>>) -> Option<u64>
 #[test]
 fn a_killed_process_loses_nothing() {
     if let Ok(dir) = std::env::var(DIRECTORY) {
-        put_until_it_fails(dir.as_ref(), 0);
+        put_until_it_fails(&EmbeddedStore::open(Path::new(&dir)).unwrap(), 0);
         return;
     }
     let temp = tempfile::tempdir().unwrap();
@@ -311,7 +310,7 @@ fn a_killed_process_loses_nothing() {
     for round in 1..4 {
         let mut child = child("crashes::a_killed_process_loses_nothing", temp.path(), "");
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let seen = last_put(lines.by_ref().take(round * 25));
+        let seen = last_put(lines.by_ref().take(round * scaled(8, 25)));
         child.kill().unwrap();
         child.wait().unwrap();
         let last = last_put(lines).or(seen).unwrap();
@@ -327,12 +326,13 @@ fn a_killed_process_loses_nothing() {
 #[cfg(target_os = "linux")]
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Limits the size of this process's files, or lifts the limit.
 #[cfg(target_os = "linux")]
-fn make_room() {
+fn limit_files(bytes: Option<u64>) {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Fsize).maximum;
     let limit = Rlimit {
-        current: maximum,
+        current: bytes.or(maximum),
         maximum,
     };
     setrlimit(Resource::Fsize, limit).unwrap();
@@ -350,9 +350,12 @@ fn tests_that_need_linux_are_skipped() {
 fn a_full_disk_is_an_error_until_there_is_room_and_nothing_is_half_there() {
     const NOISE: usize = 64 << 10;
     if let Ok(dir) = std::env::var(DIRECTORY) {
-        let (store, failed, error) = put_until_it_fails(dir.as_ref(), NOISE);
+        let store = EmbeddedStore::open(Path::new(&dir)).unwrap();
+        // A new journal has 64 MiB, so the limit is set only after the store has opened.
+        limit_files(Some(scaled(4 << 20, (64 << 20) + (32 << 10))));
+        let (failed, error) = put_until_it_fails(&store, NOISE);
         assert!(error.is_full(), "{error}");
-        make_room();
+        limit_files(None);
         let begun = Instant::now();
         while let Err(error) = store.put(&fragments_with(failed, NOISE)) {
             assert!(begun.elapsed() < TEST_TIMEOUT, "{error}");
@@ -369,11 +372,10 @@ fn a_full_disk_is_an_error_until_there_is_room_and_nothing_is_half_there() {
     let store = EmbeddedStore::open(temp.path()).unwrap();
     store.put(&fragments_with(0, NOISE)).unwrap();
     drop(store);
-    // In blocks of 512 bytes; a process that ignores the signal gets the error. The journal is 64 MiB
-    // from the start.
-    let limit = format!("trap '' XFSZ; ulimit -S -f {};", 2 * (64 << 10) + 64);
+    // A process that ignores the signal gets the error.
+    let shell = "trap '' XFSZ;";
     let name = "crashes::a_full_disk_is_an_error_until_there_is_room_and_nothing_is_half_there";
-    let child = child(name, temp.path(), &limit).wait_with_output().unwrap();
+    let child = child(name, temp.path(), shell).wait_with_output().unwrap();
     let output = String::from_utf8_lossy(&child.stdout).into_owned();
     assert!(child.status.success(), "{output}");
     let last = last_put(output.lines().map(|line| Ok(line.to_owned()))).unwrap();

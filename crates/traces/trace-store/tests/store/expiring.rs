@@ -54,6 +54,10 @@ fn the_oldest_go_when_there_is_too_much() {
 
 #[test]
 fn little_goes_at_a_time() {
+    let put = |store: &EmbeddedStore, range: std::ops::Range<u64>| {
+        let fragments = range.map(|n| Trace::new(n, 1, n).fragment(1));
+        store.put(&Vec::from_iter(fragments)).unwrap();
+    };
     let temp = tempfile::tempdir().unwrap();
     let store = EmbeddedStore::open(temp.path()).unwrap();
     put(&store, 0..100);

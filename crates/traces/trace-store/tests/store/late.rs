@@ -12,7 +12,7 @@ use crate::support::{Trace, span_id, trace_id};
 
 /// The part of trace 1 from span `from` to before `to`, with what is known of all up to there.
 fn part(from: usize, to: usize, revision: u32) -> Fragment {
-    let mut part = Trace::new(1, to, 0).without_first(from).fragment(revision);
+    let mut part = Trace::part(1, from..to, 0).fragment(revision);
     part.completeness.spans = to as u32;
     part.summary.completeness.spans = to as u32;
     part

@@ -13,6 +13,12 @@ use quorate_trace_store::{Decision, Fragment, ServiceSummary, Summary, TraceStor
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+/// `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`, and otherwise `usual`.
+pub fn scaled<T>(usual: T, full: T) -> T {
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    if is_full { full } else { usual }
+}
+
 /// A number that looks random: the next after `state` (SplitMix64).
 pub fn random(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -62,10 +68,15 @@ pub struct Trace {
 impl Trace {
     /// The `number`th, of `spans` spans, each with ten attributes and about 466 bytes.
     pub fn new(number: u64, spans: usize, start_ns: u64) -> Trace {
+        Trace::part(number, 0..spans, start_ns)
+    }
+
+    /// Only the spans at these positions.
+    pub fn part(number: u64, spans: std::ops::Range<usize>, start_ns: u64) -> Trace {
         let mut state = number;
         let mut made = Vec::new();
-        for index in 0..spans {
-            let dice = random(&mut state);
+        let all = (0..spans.end).map(|index| (index, random(&mut state)));
+        for (index, dice) in all.skip(spans.start) {
             let service = SERVICES[(dice % 3) as usize * 2 + index % 2];
             let operation = (dice >> 8) % 5;
             let begin = start_ns + index as u64 * 1_000_000;

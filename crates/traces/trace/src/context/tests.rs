@@ -478,7 +478,17 @@ fn key() -> impl Strategy<Value = String> {
     "[a-z0-9][a-z0-9_*/@-]{0,20}"
 }
 
+/// A fifth of the cases, unless `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+fn config() -> proptest::test_runner::Config {
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    let mut config = proptest::test_runner::Config::default();
+    config.cases = config.cases.div_ceil(if is_full { 1 } else { 5 });
+    config
+}
+
 proptest! {
+    #![proptest_config(config())]
+
     #[test]
     fn any_context_survives_the_journey(
         trace in any::<[u8; 16]>().prop_filter_map("zero", TraceId::new),

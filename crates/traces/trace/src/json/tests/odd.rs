@@ -104,11 +104,15 @@ fn no_value_of_any_field_costs_the_span_beside_it() {
     places(&message, "", &mut found);
     assert!(found.len() > 100);
     let deep = format!("{}1{}", "[".repeat(200), "]".repeat(200));
-    for place in found {
+    // Neighbouring places get different quarters of the values. In `.ci/release` each place gets all.
+    let is_full = std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale != "1");
+    let stride = if is_full { 1 } else { 4 };
+    for (number, place) in found.into_iter().enumerate() {
         let mut message = message.clone();
         *message.pointer_mut(&place).unwrap() = json!("@odd@");
         let message = message.to_string();
-        for odd in ODD.into_iter().chain([&*deep]) {
+        let values = ODD.into_iter().chain([&*deep]);
+        for odd in values.skip(number % stride).step_by(stride) {
             let text = message.replace("\"@odd@\"", odd);
             let case = format!("{odd} at {place}");
             let scanned = scan(text.as_bytes(), &Limits::default()).expect(&case);
