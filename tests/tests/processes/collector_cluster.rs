@@ -25,7 +25,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 /// Enough traces that every node owns some.
-const TRACES: Range<TraceNumber> = 1..41;
+fn first_traces() -> Range<TraceNumber> {
+    if chance::scale() > 1 { 1..41 } else { 1..21 }
+}
 
 /// A request with span `number` of each trace. Span 1 is the root, and the parent of the others.
 fn spans(traces: Range<TraceNumber>, number: u64) -> Vec<u8> {
@@ -93,11 +95,13 @@ async fn open_traces_of_a_killed_node_are_sealed_whole_by_the_others() {
     let sections = "[assembly]\nquiet = \"1s\"\ndeadline = \"10m\"\n";
     let mut cluster = CollectorCluster::with(3, sections, "").await;
     for node in 0..3 {
-        cluster.send(node, &spans(TRACES, node as u64 + 2)).await;
+        cluster
+            .send(node, &spans(first_traces(), node as u64 + 2))
+            .await;
     }
     cluster.nodes[0].kill();
-    cluster.send(1, &spans(TRACES, 1)).await;
-    all_have(&cluster, TRACES, 1, 4).await;
+    cluster.send(1, &spans(first_traces(), 1)).await;
+    all_have(&cluster, first_traces(), 1, 4).await;
     let status = cluster.command(1, &["status"]);
     assert!(said(&status).contains("  down ("), "{}", said(&status));
 
@@ -105,7 +109,7 @@ async fn open_traces_of_a_killed_node_are_sealed_whole_by_the_others() {
     cluster.launch(0);
     cluster.settled().await;
     cluster.nodes[1].kill();
-    all_have(&cluster, TRACES, 1, 4).await;
+    all_have(&cluster, first_traces(), 1, 4).await;
 }
 
 #[simulated]
@@ -122,20 +126,20 @@ async fn a_late_span_amends_its_trace_and_keeps_its_decision_on_a_new_owner() {
         root
     };
     cluster
-        .send(0, &request("shop", TRACES.map(marked).collect()))
+        .send(0, &request("shop", first_traces().map(marked).collect()))
         .await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
     cluster.launch(1);
     let owns_half = |status: &Value| status["nodes"][1]["ownedSlots"] == 128;
     cluster.until("the second node owns slots", owns_half).await;
-    cluster.send(1, &spans(TRACES, 2)).await;
-    all_have(&cluster, TRACES, 2, 2).await;
+    cluster.send(1, &spans(first_traces(), 2)).await;
+    all_have(&cluster, first_traces(), 2, 2).await;
 }
 
 #[simulated]
 async fn lost_copies_are_made_again_after_the_delay() {
     let mut cluster = CollectorCluster::with(4, SHORT_WINDOWS, "repair_delay = \"2s\"\n").await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     let lost = cluster.id(3);
     cluster.lose_disk(3);
@@ -153,13 +157,13 @@ async fn lost_copies_are_made_again_after_the_delay() {
     );
     cluster.settled().await;
     cluster.lose_disk(0);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
 async fn the_only_copy_of_a_node_that_is_down_is_given_up_only_by_force() {
     let mut cluster = CollectorCluster::start(3, 1).await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     let id = cluster.id(2).to_string();
     cluster.nodes[2].kill();
@@ -186,7 +190,7 @@ async fn the_only_copy_of_a_node_that_is_down_is_given_up_only_by_force() {
 #[simulated]
 async fn more_copies_are_made_of_stored_traces_on_request() {
     let mut cluster = CollectorCluster::start(3, 1).await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     let raised = cluster.command(1, &["copies", "3"]);
     assert!(raised.status.success());
@@ -203,7 +207,7 @@ async fn more_copies_are_made_of_stored_traces_on_request() {
     );
     cluster.lose_disk(0);
     cluster.lose_disk(1);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
     let is_refused = || matches!(cluster.nodes[2].send(&spans(100..101, 1)), Ok(503));
     until("spans are refused with a retryable status", is_refused).await;
 }
@@ -214,16 +218,16 @@ async fn an_idle_cluster_replaces_a_node_that_falls_silent() {
     // The probes slow down after ten seconds.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
     cluster.nodes[2].signal(Signal::STOP);
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.nodes[2].signal(Signal::CONT);
     cluster.settled().await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
 async fn a_hand_over_is_traced_with_vector_clocks() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, "trace_hand_overs = true\n").await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     // A node that stops may exit before it has reported its fence. When it returns, it fences nodes that keep running.
     cluster.stop(2).await;
     cluster.launch(2);

@@ -25,6 +25,9 @@ use traces::{Data, Traces};
 
 const ROUNDS_PER_SEED: usize = 6;
 
+/// The pause between the requests of the background load.
+const LOAD_PAUSE: Duration = Duration::from_millis(400);
+
 /// The subcommands of `quorate collector` that do not change a cluster.
 const READ_ONLY: [&str; 4] = ["config", "status", "regions", "help"];
 
@@ -40,11 +43,11 @@ struct Collectors {
 
 impl Collectors {
     /// Founds a cluster of all machines, with one command line.
-    fn found(script: Script, copies: u8, is_ap: bool) -> Self {
+    fn found(script: Script, copies: u8, is_ap: bool, load_pause: Duration) -> Self {
         let machines = Machines::new(copies, is_ap);
         let mut this = Collectors {
             script,
-            traces: Traces::new(&machines),
+            traces: Traces::new(&machines, load_pause),
             present: None,
             cluster: None,
             machines,
@@ -132,7 +135,6 @@ impl Deployment for Collectors {
 
     fn status(&mut self) -> Result<(), String> {
         let members = self.machines.members();
-        let mut result = Ok(());
         for &node in &members {
             if self.machines[node].state != State::Up {
                 return Err(format!("node{node} does not run"));
@@ -158,15 +160,13 @@ impl Deployment for Collectors {
                     "nodes",
                 ];
                 let fields = fields.map(|key| format!("{key}: {}", status[key]));
-                result = result.and(Err(format!("node{node} reports {}", fields.join(", "))));
+                return Err(format!("node{node} reports {}", fields.join(", ")));
             }
         }
-        if result.is_ok() {
-            for node in members {
-                self.machines[node].may_be_outdated = false;
-            }
+        for node in members {
+            self.machines[node].may_be_outdated = false;
         }
-        result
+        Ok(())
     }
 
     fn follow_advice(&mut self) {
@@ -202,7 +202,32 @@ impl Deployment for Collectors {
 /// The rounds cover identity, founding, measured copies and slow disks. The mutants in `tests/operations/mutants` name this test.
 #[simulated]
 fn fixed_rounds_keep_every_promise() {
-    let mut collectors = Collectors::found(Script::new(1), 2, false);
+    let mut collectors = Collectors::found(Script::new(1), 2, false, 3 * LOAD_PAUSE);
+    // The checks of these circumstances need no procedure.
+    for circumstance in [
+        Circumstance::AddressesAreExchanged,
+        Circumstance::DiskIsSlow,
+    ] {
+        collectors.begin(circumstance);
+        collectors.write(Data::Sealed);
+        // The leader gets the time to act on the circumstance.
+        std::thread::sleep(Collectors::FAILOVER);
+        collectors.check_answers();
+        collectors.end();
+        collectors.wait_until_green();
+    }
+    for round in [
+        (Procedure::ReplaceDisk, Circumstance::NamesResolveLate),
+        (Procedure::RemoveNode, Circumstance::DiskIsShort),
+    ] {
+        operations::play(&mut collectors, round);
+    }
+}
+
+#[simulated]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+fn matrix_rounds_with_changes_of_copies_keep_every_promise() {
+    let mut collectors = Collectors::found(Script::new(1), 2, false, LOAD_PAUSE);
     for round in [
         (Procedure::ChangeCopies, Circumstance::AddressesAreExchanged),
         (Procedure::ReplaceDisk, Circumstance::NamesResolveLate),
@@ -217,7 +242,7 @@ fn fixed_rounds_keep_every_promise() {
 #[test]
 #[ignore = "repeats a scenario; .ci/release runs it"]
 fn matrix_round_in_real_time_keeps_every_promise() {
-    let mut collectors = Collectors::found(Script::new(1), 2, false);
+    let mut collectors = Collectors::found(Script::new(1), 2, false, LOAD_PAUSE);
     let round = (Procedure::ReplaceDisk, Circumstance::AddressesAreExchanged);
     operations::play(&mut collectors, round);
 }
@@ -227,7 +252,8 @@ fn matrix_round_in_real_time_keeps_every_promise() {
 fn drawn_rounds_keep_every_promise() {
     let seed = chance::seed();
     let (copies, is_ap) = [(2, false), (2, true), (3, false)][(seed % 3) as usize];
-    let mut collectors = Collectors::found(Script::with_late_faults(seed), copies, is_ap);
+    let mut collectors =
+        Collectors::found(Script::with_late_faults(seed), copies, is_ap, LOAD_PAUSE);
     for _ in 0..ROUNDS_PER_SEED {
         let round = operations::draw(&mut collectors);
         operations::play(&mut collectors, round);

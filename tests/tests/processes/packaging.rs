@@ -8,12 +8,12 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_tests::binary;
 use quorate_tests::collector_cluster::CollectorCluster;
 use quorate_tests::process::Process;
 use quorate_tests::simulated;
 use quorate_tests::spans::{hex, request, span};
 use quorate_tests::wait::until;
+use quorate_tests::{binary, chance};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -188,9 +188,9 @@ impl StatefulSet {
         self.all_ready().await;
     }
 
-    /// Restarts one pod at a time, and then all at once.
+    /// Restarts the last pod, or at a larger scale each pod in turn, and then all at once.
     async fn restart(&mut self) {
-        for pod in (0..PODS).rev() {
+        for pod in chance::share((0..PODS).rev(), 0, PODS) {
             self.stop(pod).await;
             self.start(pod);
             self.all_ready().await;

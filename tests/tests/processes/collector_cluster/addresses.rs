@@ -7,7 +7,7 @@ use quorate_tests::wait::until;
 use serde_json::Value;
 
 use super::joining::is_refused;
-use super::{TRACES, all_have, has_warning, node_with, said, spans};
+use super::{all_have, first_traces, has_warning, node_with, said, spans};
 
 /// Gives a node another peer address and other seeds.
 fn place(cluster: &CollectorCluster, node: usize, peer: &str, join: &[String]) {
@@ -37,7 +37,7 @@ fn ids(cluster: &CollectorCluster) -> Vec<u64> {
 #[simulated]
 async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
     let mut cluster = CollectorCluster::start(3, 2).await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     let (before, peers) = (ids(&cluster), cluster.peers.clone());
     let (lower, higher) = if before[1] < before[2] {
         (1, 2)
@@ -66,7 +66,7 @@ async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
     }
     cluster.settled().await;
     assert_eq!(ids(&cluster), before);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
@@ -89,14 +89,14 @@ async fn the_last_node_to_start_learns_the_new_addresses_of_all_others() {
 #[simulated]
 async fn the_founder_moves_and_leaves_while_the_others_run_since_they_joined() {
     let mut cluster = CollectorCluster::start(3, 2).await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.nodes[0].kill();
     let [[moved, _]] = free_addresses();
     place(&cluster, 0, &moved, &[]);
     cluster.launch(0);
     cluster.settled().await;
     cluster.remove(0).await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
@@ -147,7 +147,7 @@ async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
     says_why_not_ready(&cluster, 0, &peers[2]).await;
     cluster.launch(2);
     cluster.settled().await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     let name = cluster.status(0).unwrap()["cluster"].clone();
     assert!(name.as_str().unwrap().starts_with("shop-"), "{name}");
 
@@ -159,7 +159,7 @@ async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
     (1..3).for_each(|step| cluster.launch((founder + step) % 3));
     cluster.settled().await;
     assert_eq!(cluster.status(founder).unwrap()["cluster"], name);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 
     cluster.nodes[0].kill();
     cluster.configure(0, |text| text.replace("\"shop\"", "\"bank\""));
@@ -187,7 +187,7 @@ async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
         cluster.launch(node);
     }
     cluster.settled().await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     (0..3).for_each(|node| cluster.nodes[node].kill());
     cluster.lose_disk(0);
     cluster.launch(0);
@@ -195,7 +195,7 @@ async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
     (1..3).for_each(|node| cluster.launch(node));
     cluster.settled().await;
     assert_eq!(cluster.id(0), 4);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]

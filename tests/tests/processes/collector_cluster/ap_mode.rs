@@ -4,7 +4,7 @@ use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::simulated;
 use quorate_tests::wait::until;
 
-use super::{TRACES, all_have, said, sealed_with, spans};
+use super::{all_have, first_traces, said, sealed_with, spans};
 
 const AP: &str = "mode = \"ap\"\n";
 
@@ -20,13 +20,16 @@ fn search(cluster: &CollectorCluster, node: usize) -> String {
 async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, AP).await;
     let alone = cluster.id(2).to_string();
-    cluster.send(0, &spans(TRACES, 1)).await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 
     // The majority accepts spans without the third node, and says that this may hold others.
     cluster.nodes[2].kill();
-    assert_eq!(cluster.nodes[0].send(&spans(TRACES, 2)).unwrap(), 200);
-    for trace in TRACES {
+    assert_eq!(
+        cluster.nodes[0].send(&spans(first_traces(), 2)).unwrap(),
+        200
+    );
+    for trace in first_traces() {
         sealed_with(&cluster.nodes[1], trace, 2).await;
     }
     assert!(search(&cluster, 0).contains(&format!("wait in the outbox of node {alone}")));
@@ -41,7 +44,12 @@ async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
     cluster.nodes[1].kill();
     for number in [3, 4] {
         cluster.nodes[2].run().await;
-        assert_eq!(cluster.nodes[2].send(&spans(TRACES, number)).unwrap(), 200);
+        assert_eq!(
+            cluster.nodes[2]
+                .send(&spans(first_traces(), number))
+                .unwrap(),
+            200
+        );
         let is_reported =
             || said(&cluster.command(2, &["status"])).contains("waiting in its outbox");
         until("the status shows the outbox", is_reported).await;
@@ -53,7 +61,7 @@ async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
     // Its outbox is delivered even if it returns in CP mode.
     cluster.configure(2, |text| text.replace(AP, ""));
     (0..3).for_each(|node| cluster.launch(node));
-    for trace in TRACES {
+    for trace in first_traces() {
         let summary = sealed_with(&cluster.nodes[trace as usize % 3], trace, 4).await;
         assert_eq!(summary["completeness"]["verdict"], "complete", "{summary}");
     }
@@ -69,7 +77,7 @@ async fn a_full_outbox_refuses_spans_and_loses_none() {
     let keys = format!("{AP}outbox = \"16 KiB\"\n");
     let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, &keys);
     cluster.nodes[0].run().await;
-    let is_accepted = |number: &u64| cluster.nodes[0].send(&spans(TRACES, *number)).unwrap() == 200;
+    let is_accepted = |number: &u64| cluster.nodes[0].send(&spans(1..41, *number)).unwrap() == 200;
     let accepted = (1..100).take_while(is_accepted).count();
     assert!((2..20).contains(&accepted), "{accepted}");
     let (status, text) = cluster.nodes[0].get("/readyz").unwrap();
@@ -80,7 +88,7 @@ async fn a_full_outbox_refuses_spans_and_loses_none() {
 
     cluster.launch(1);
     cluster.nodes[0].ready().await;
-    for trace in TRACES {
+    for trace in 1..41 {
         sealed_with(&cluster.nodes[1], trace, accepted).await;
     }
 }

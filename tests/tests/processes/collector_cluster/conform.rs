@@ -1,6 +1,6 @@
 //! `quorate conform --collectors` on the event logs of a cluster that is killed, restarted and repaired.
 
-use super::{TRACES, said, spans};
+use super::{first_traces, said, spans};
 use quorate_tests::binary;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::simulated;
@@ -36,15 +36,15 @@ async fn event_logs_conform_through_a_kill_and_a_lost_disk_and_altered_ones_do_n
     let events = events.path();
     let keys = format!("event_log = {events:?}\n");
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, &keys).await;
-    cluster.send(0, &spans(TRACES, 2)).await;
+    cluster.send(0, &spans(first_traces(), 2)).await;
     cluster.nodes[0].kill();
-    cluster.send(1, &spans(TRACES, 1)).await;
+    cluster.send(1, &spans(first_traces(), 1)).await;
     cluster.launch(0);
     cluster.settled().await;
-    cluster.send(0, &spans(TRACES, 3)).await;
+    cluster.send(0, &spans(first_traces(), 3)).await;
     cluster.lose_disk(2);
     cluster.launch(2);
-    cluster.send(1, &spans(TRACES, 4)).await;
+    cluster.send(1, &spans(first_traces(), 4)).await;
     cluster.settled().await;
     cluster.all_sealed().await;
     cluster.nodes.iter_mut().for_each(|node| node.kill());

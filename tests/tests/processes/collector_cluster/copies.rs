@@ -12,7 +12,7 @@ use quorate_tests::spans::{attribute, request, span};
 use quorate_tests::wait::until;
 use serde_json::Value;
 
-use super::{TRACES, all_have, has_warning, metric, node_with, said, spans};
+use super::{all_have, first_traces, has_warning, metric, node_with, said, spans};
 
 const OFTEN: &str = "compare_interval = \"1s\"\n";
 
@@ -21,7 +21,7 @@ fn assert_all_found(cluster: &CollectorCluster, node: usize) {
     let found = cluster.nodes[node].json("/api/quorate/search?limit=1000");
     let found = found.unwrap();
     let count = found["traces"].as_array().unwrap().len();
-    assert_eq!(count, TRACES.count(), "{found}");
+    assert_eq!(count, first_traces().count(), "{found}");
 }
 
 pub(super) async fn all_compared(cluster: &CollectorCluster) {
@@ -54,7 +54,7 @@ async fn delete_early(cluster: &mut CollectorCluster, node: usize) {
 #[simulated]
 async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     let (short, other) = (cluster.id(1), cluster.id(2));
     delete_early(&mut cluster, 1).await;
@@ -87,7 +87,7 @@ async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again(
     assert!(metric(&cluster, 1, "quorate_cluster_repaired_traces_total") > Some(0));
     assert!(said(&cluster.command(0, &["status"])).contains("256 of 256 slots were compared"));
     cluster.lose_disk(2);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
@@ -104,7 +104,7 @@ async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() 
         cluster.send(0, &request("shop", vec![large])).await;
     }
     cluster.all_sealed().await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     delete_early(&mut cluster, 1).await;
     cluster.launch(2);
@@ -113,8 +113,8 @@ async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() 
             && node_with(status, 2)["shortSlots"].as_u64() > Some(0)
     };
     cluster.until("the new node owns slots", is_owner).await;
-    cluster.send(0, &spans(TRACES, 2)).await;
-    all_have(&cluster, TRACES, 2, 2).await;
+    cluster.send(0, &spans(first_traces(), 2)).await;
+    all_have(&cluster, first_traces(), 2, 2).await;
 }
 
 #[simulated]
@@ -145,14 +145,14 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     );
     cluster.launch(1);
     cluster.settled().await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     cluster.stop(1).await;
     fs::remove_dir_all(&store).unwrap();
     move_data(&earlier, &store);
     cluster.launch(1);
     cluster.nodes[1].ready().await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
     // The command is refused until the store has caught up, after which the only copy of some traces is in that store.
     let is_lowered = || cluster.command(0, &["copies", "1"]).status.success();
     until("the number of copies is lowered", is_lowered).await;
@@ -164,7 +164,7 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
 #[simulated]
 async fn a_clock_that_jumps_ahead_deletes_nothing() {
     let cluster = CollectorCluster::with(3, SHORT_WINDOWS, "").await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     // The first jump would end the store's partition, and the second would delete it.
     for days in [8, 16] {
@@ -199,7 +199,7 @@ pub(super) fn files_in(dir: &Path) -> Vec<PathBuf> {
 async fn traces_that_expire_while_a_node_is_stopped_stay_gone() {
     let sections = format!("{SHORT_WINDOWS}[store]\nmax_age = \"1h\"\n");
     let mut cluster = CollectorCluster::with(2, &sections, "").await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     // Spans that are still in the logs would be stored after the stop.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
@@ -235,7 +235,7 @@ async fn the_loss_of_a_zone_loses_no_span_and_refuses_none_after_the_hand_over()
                 )
             };
             until("the status says that one zone has all copies", warns).await;
-            cluster.send(0, &spans(TRACES, 1)).await;
+            cluster.send(0, &spans(first_traces(), 1)).await;
         }
         if node == 2 {
             let says = || said(&cluster.command(0, &["status"])).contains("the loss of zone a");
@@ -260,7 +260,7 @@ async fn the_loss_of_a_zone_loses_no_span_and_refuses_none_after_the_hand_over()
         let node = &cluster.nodes[2 + trace as usize % 3];
         assert_eq!(node.send(&spans(trace..trace + 1, 1)).unwrap(), 200);
     }
-    for traces in [TRACES, 100..140, 200..240] {
+    for traces in [first_traces(), 100..140, 200..240] {
         all_have(&cluster, traces, 1, 1).await;
     }
 }

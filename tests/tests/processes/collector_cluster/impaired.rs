@@ -8,7 +8,7 @@ use quorate_tests::wait::until;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{TRACES, all_have, metric, node_with, said, spans};
+use super::{all_have, first_traces, metric, node_with, said, spans};
 
 /// The leader and the two followers.
 fn by_role(cluster: &CollectorCluster) -> [usize; 3] {
@@ -24,7 +24,8 @@ fn is_left_out(status: &Value, id: u64, reason: &str) -> bool {
 }
 
 #[simulated]
-async fn a_follower_with_a_slow_disk_is_left_out_until_it_recovers() {
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_a_follower_with_a_slow_disk_is_left_out_until_it_recovers() {
     slow_disk_is_left_out(false).await;
 }
 
@@ -47,14 +48,14 @@ async fn slow_disk_is_left_out(is_leader: bool) {
         is_left_out(&status, id, "slow_disk") && has_other_leader
     })
     .await;
-    cluster.send(fast, &spans(TRACES, 1)).await;
+    cluster.send(fast, &spans(first_traces(), 1)).await;
     assert_eq!(node_with(&seen(), id)["acceptedSpans"], 0);
     let name = "quorate_cluster_nodes_impaired{reason=\"slow_disk\"}";
     assert!(metric(&cluster, fast, name) >= Some(1));
     assert!(said(&cluster.command(fast, &["status"])).contains("ms for a sync"));
     host.slow_disk(Duration::ZERO);
     cluster.settled().await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
@@ -68,7 +69,7 @@ async fn one_end_of_a_broken_link_between_followers_is_left_out() {
         is_left_out(&status, id, "broken_link")
     };
     until("the node with the higher id is left out", is_avoided).await;
-    cluster.send(leader, &spans(TRACES, 1)).await;
+    cluster.send(leader, &spans(first_traces(), 1)).await;
     let name = "quorate_cluster_nodes_impaired{reason=\"broken_link\"}";
     until("the metric shows it", || {
         metric(&cluster, leader, name) == Some(1)
@@ -118,7 +119,10 @@ async fn spans_that_wait_make_a_node_unready_for_intake_but_not_for_queries() {
     let code = |path| cluster.nodes[0].get(path).unwrap().0;
     // The probes are answered, and no other node can take this one's place.
     cluster.nodes[1].host().slow_disk(Duration::MAX);
-    assert_eq!(cluster.nodes[0].send(&spans(TRACES, 1)).unwrap(), 503);
+    assert_eq!(
+        cluster.nodes[0].send(&spans(first_traces(), 1)).unwrap(),
+        503
+    );
     assert_eq!([code("/readyz"), code("/readyz/queries")], [503, 200]);
     assert_eq!(cluster.command(0, &["status"]).status.code(), Some(3));
     cluster.nodes[1].host().slow_disk(Duration::ZERO);

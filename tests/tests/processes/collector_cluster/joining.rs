@@ -10,7 +10,7 @@ use quorate_tests::spans::hex;
 use quorate_tests::wait::until;
 use tempfile::TempDir;
 
-use super::{TRACES, all_have, sealed_with, spans};
+use super::{all_have, first_traces, sealed_with, spans};
 
 /// Starts a node that must exit with an error that contains `reason`.
 pub(super) async fn is_refused(collector: &mut Collector, reason: &str) {
@@ -29,7 +29,7 @@ async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_trac
     let alone = as_node.split("[cluster]").next().unwrap().to_owned();
     cluster.configure(0, |_| alone.clone());
     cluster.nodes[0].run().await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.send(0, &spans(100..140, 2)).await;
     sealed_with(&cluster.nodes[0], 1, 1).await;
     cluster.nodes[0].kill();
@@ -60,7 +60,7 @@ async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_trac
     cluster.send(2, &spans(100..140, 1)).await;
     all_have(&cluster, 100..140, 1, 2).await;
     cluster.stop(0).await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 
     cluster.configure(0, |_| alone);
     is_refused(&mut cluster.nodes[0], "belongs to a node of a cluster").await;
@@ -69,7 +69,7 @@ async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_trac
 #[simulated]
 async fn the_first_node_joins_again_after_losing_its_disk() {
     let mut cluster = CollectorCluster::start(3, 2).await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     let name = cluster.status(0).unwrap()["cluster"].clone();
     cluster.nodes[0].kill();
     fs::remove_dir_all(cluster.nodes[0].data().join("store")).unwrap();
@@ -80,7 +80,7 @@ async fn the_first_node_joins_again_after_losing_its_disk() {
     assert_eq!(cluster.status(0).unwrap()["cluster"], name);
     assert_eq!(cluster.id(0), 4);
     cluster.lose_disk(1);
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]
@@ -131,8 +131,8 @@ async fn only_a_node_with_a_certificate_of_the_cluster_joins() {
     });
     is_refused(&mut cluster.nodes[4], "is not a certificate for 127.0.0.1").await;
     cluster.settled().await;
-    cluster.send(1, &spans(TRACES, 1)).await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    cluster.send(1, &spans(first_traces(), 1)).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]

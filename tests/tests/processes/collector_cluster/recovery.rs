@@ -8,7 +8,7 @@ use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::Value;
 
-use super::{TRACES, all_have, has_warning, metric, said, spans};
+use super::{all_have, first_traces, has_warning, metric, said, spans};
 
 /// Recovers the first node's directory, and adds those of the others. Returns the output.
 pub(super) fn recover(cluster: &CollectorCluster, nodes: &[usize]) -> Result<String, String> {
@@ -57,7 +57,7 @@ async fn start_new_cluster(cluster: &mut CollectorCluster) {
 async fn survivors_of_a_lost_majority_become_a_new_cluster() {
     let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
     let mut cluster = CollectorCluster::with(3, sections, "").await;
-    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.send(0, &spans(first_traces(), 1)).await;
     cluster.all_sealed().await;
     // These lack their roots, so they stay open.
     cluster.send(0, &spans(100..140, 2)).await;
@@ -76,7 +76,7 @@ async fn survivors_of_a_lost_majority_become_a_new_cluster() {
     let both = recover(&cluster, &[0, 1]).unwrap();
     assert!(both.contains("had all 256 slots"), "{both}");
     start_new_cluster(&mut cluster).await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
     let are_open = || {
         let open = (0..3).filter_map(|node| metric(&cluster, node, "quorate_open_spans"));
         open.sum::<u64>() >= 40
@@ -98,14 +98,14 @@ async fn a_recovery_keeps_all_outboxes_and_does_not_count_a_survivor_that_was_be
     all_recorded(&cluster).await;
     (0..3).for_each(|node| cluster.nodes[node].kill());
     cluster.nodes[1].run().await;
-    cluster.send(1, &spans(TRACES, 1)).await;
+    cluster.send(1, &spans(first_traces(), 1)).await;
     cluster.nodes[1].kill();
 
     // The first node has not copied the slots for which it stands in, and the second one lacks their latest ledgers.
     let output = recover(&cluster, &[0, 1]).unwrap();
     assert!(output.contains("traces may be missing in"), "{output}");
     start_new_cluster(&mut cluster).await;
-    all_have(&cluster, TRACES, 1, 1).await;
+    all_have(&cluster, first_traces(), 1, 1).await;
 }
 
 #[simulated]

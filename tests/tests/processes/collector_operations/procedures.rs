@@ -271,7 +271,11 @@ impl Collectors {
     /// Removes the ids that belong to no machine any more, if the status advises that.
     pub(super) fn remove_abandoned_ids(&mut self) {
         let members = self.machines.members();
-        if members != self.running() {
+        let has_advice = |status: Value| {
+            let mut nodes = nodes_in(&status).iter();
+            nodes.any(|node| node["problem"].to_string().contains("remove it"))
+        };
+        if members != self.running() || !self.status_at(members[0]).is_ok_and(has_advice) {
             return;
         }
         let statuses = members.iter().map(|node| self.status_at(*node));

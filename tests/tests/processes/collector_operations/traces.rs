@@ -25,7 +25,6 @@ const READ_BY_ID: usize = 6;
 
 /// The background load sends one trace at a time, with numbers from this one on.
 const LOAD_FIRST: TraceNumber = 1 << 32;
-const LOAD_PAUSE: Duration = Duration::from_millis(400);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// In AP mode, every kind also passes through an outbox.
@@ -87,7 +86,7 @@ fn kept_span(trace: TraceNumber, number: u64) -> Span {
 }
 
 /// Sends traces to the machines in turn, so that requests are under way during every step.
-fn start_load(machines: &Machines) -> Arc<Mutex<Vec<Acknowledged>>> {
+fn start_load(machines: &Machines, pause: Duration) -> Arc<Mutex<Vec<Acknowledged>>> {
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let target = |node: usize| {
         let url = format!("http://{}/v1/traces", machines[node].collector.http);
@@ -99,7 +98,7 @@ fn start_load(machines: &Machines) -> Arc<Mutex<Vec<Acknowledged>>> {
         let config = ureq::Agent::config_builder().timeout_global(Some(LOAD_TIMEOUT));
         let agent: ureq::Agent = config.build().into();
         for (trace, (node, url, is_ap)) in (LOAD_FIRST..).zip(targets.iter().cycle()) {
-            std::thread::sleep(LOAD_PAUSE);
+            std::thread::sleep(pause);
             let Some(acknowledged) = weak.upgrade() else {
                 return;
             };
@@ -152,12 +151,12 @@ fn spans_by_id(collector: &Collector, trace: TraceNumber) -> Result<(u64, bool),
 }
 
 impl Traces {
-    pub(super) fn new(machines: &Machines) -> Self {
+    pub(super) fn new(machines: &Machines, load_pause: Duration) -> Self {
         Traces {
             all: BTreeMap::new(),
             next: 1,
             last_read: 0,
-            load: start_load(machines),
+            load: start_load(machines, load_pause),
         }
     }
 

@@ -181,6 +181,15 @@ async fn on_each_protocol(test: impl AsyncFn(Protocol)) {
     tokio::time::timeout(DEADLINE, all).await.unwrap();
 }
 
+/// As [`on_each_protocol`], for a test of code that all protocols share. Only Raft is run by default.
+async fn on_any_protocol(test: impl AsyncFn(Protocol)) {
+    if crate::is_scaled_up() {
+        return on_each_protocol(test).await;
+    }
+    let raft = test(Protocol::of::<Raft<Count>>());
+    tokio::time::timeout(DEADLINE, raft).await.unwrap();
+}
+
 /// A member on a runtime of its own, as if it were a process. The runtime's threads have the member's id as their name.
 struct Member {
     replica: Replica<Count>,

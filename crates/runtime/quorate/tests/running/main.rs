@@ -49,6 +49,11 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 type Peers = BTreeMap<NodeId, String>;
 
+/// Whether `QUORATE_TEST_SCALE` asks for more repetitions than the default.
+fn is_scaled_up() -> bool {
+    std::env::var("QUORATE_TEST_SCALE").is_ok_and(|scale| scale.parse::<u32>().unwrap() > 1)
+}
+
 /// Reserves an address for each of the nodes 1 to `count`.
 fn reserve_peers(count: u32) -> Peers {
     let address = || quorate_process::ports::reserve().unwrap().to_string();

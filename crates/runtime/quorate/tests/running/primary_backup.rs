@@ -46,9 +46,14 @@ fn virtual_time_finds_the_same() {
         (runs[0].findings[0].verdict, runs[0].count("faults"))
     };
     assert_eq!(found(2, 500).0, Verdict::Violated);
-    let (verdict, faults) = found(3, 100);
+    let (runs, faults_min) = if crate::is_scaled_up() {
+        (100, 200)
+    } else {
+        (15, 15)
+    };
+    let (verdict, faults) = found(3, runs);
     assert_eq!(verdict, Verdict::Holds);
-    assert!(faults > Some(200), "{faults:?}");
+    assert!(faults > Some(faults_min), "{faults:?}");
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! A slow state machine causes no election and no failed request.
 
-use super::{Call, Cluster, Count, DEADLINE, Protocol, QUICK, apply_at_once, on_each_protocol};
+use super::{
+    Call, Cluster, Count, DEADLINE, Protocol, QUICK, apply_at_once, on_any_protocol,
+    on_each_protocol,
+};
 use quorate::raft::Raft;
 use quorate::task::SpawnBoxed;
 use quorate::{GroupId, Replica, RoleName, Term, Tuning};
@@ -11,9 +14,9 @@ use tokio::task::JoinSet;
 /// Longer than the longest election timeout.
 const STALL_MS: u64 = 3_000;
 
-/// Runs `test` on each protocol. It returns the term that must have lasted until its end.
+/// Runs `test` on a new cluster. It returns the term that must have lasted until its end.
 async fn assert_no_election(workers: usize, test: impl AsyncFn(&mut Cluster) -> Term) {
-    on_each_protocol(async |protocol| {
+    on_any_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, workers).start().await;
         assert_eq!(test(&mut cluster).await, cluster.term());
         cluster.stop().await;

@@ -87,7 +87,7 @@ async fn reads_and_writes_continue_when_the_source_fails(protocol: Protocol) {
     );
 }
 
-on_each_protocol!(late_observer_loads_a_snapshot);
+on_any_protocol!(late_observer_loads_a_snapshot);
 async fn late_observer_loads_a_snapshot(protocol: Protocol) {
     let cluster = observable(protocol, 1, ObserverAccess::read_only()).await;
     let shop = &cluster[cluster.leader().await.unwrap()];

@@ -64,4 +64,4 @@ async fn running_members_heal_a_record_that_is_damaged_on_all_of_them(protocol: 
     }
     assert_eq!(numbers(&cluster, leader).await, Vec::from_iter(0..10));
 }
-on_each_protocol!(running_members_heal_a_record_that_is_damaged_on_all_of_them);
+on_any_protocol!(running_members_heal_a_record_that_is_damaged_on_all_of_them);

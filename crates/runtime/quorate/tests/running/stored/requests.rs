@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-on_each_protocol!(a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer);
+on_any_protocol!(a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer);
 async fn a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let (_, follower) = roles(&cluster).await;
@@ -51,7 +51,13 @@ async fn a_slow_store_causes_no_election_and_no_failure(protocol: Protocol) {
     let (cluster, controls) = cluster(protocol, options).await;
     let (ids, mut answers) = (cluster.ids(), Vec::new());
     let term = cluster[cluster.leader().await.unwrap()].status().term;
-    for (callers, commands, millis) in [(1000, 2, 2), (32, 1, 200)] {
+    // The store needs two seconds for one command of each caller.
+    let (many, short): (usize, _) = if crate::is_scaled_up() {
+        (1000, 2)
+    } else {
+        (250, 8)
+    };
+    for (callers, commands, millis) in [(many, 2, short), (32, 1, 200)] {
         controls.apply_millis.store(millis, Relaxed);
         let calls = (0..callers).map(|caller| {
             let replica = cluster[ids[caller % 3]].clone();
@@ -66,7 +72,7 @@ async fn a_slow_store_causes_no_election_and_no_failure(protocol: Protocol) {
         answers.extend(calls.collect::<JoinSet<_>>().join_all().await.concat());
     }
     answers.sort_unstable();
-    assert_eq!(answers, Vec::from_iter(1..=2032));
+    assert_eq!(answers, Vec::from_iter(1..=2 * many as u64 + 32));
     assert!(cluster.running().all(|(_, it)| it.status().term == term));
 }
 

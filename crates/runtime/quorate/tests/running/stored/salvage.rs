@@ -83,8 +83,13 @@ async fn a_survivor_gives_every_command<M: Consensus<Ordered, Record: Wire>>(pro
 }
 
 #[simulated(flavor = "current_thread")]
-async fn a_survivor_gives_every_command_on_each_protocol() {
+async fn a_survivor_gives_every_command_on_raft() {
     a_survivor_gives_every_command::<Raft<Ordered>>(RAFT).await;
+}
+
+#[simulated(flavor = "current_thread")]
+#[ignore = "repeats a scenario; .ci/release runs it"]
+async fn matrix_a_survivor_gives_every_command_on_multi_paxos_and_zab() {
     a_survivor_gives_every_command::<MultiPaxos<Ordered>>(MULTI_PAXOS).await;
     a_survivor_gives_every_command::<Zab<Ordered>>(ZAB).await;
 }
