@@ -17,22 +17,22 @@ from pathlib import Path
 
 # Lower a limit when its count falls. Before you raise one, see "Build time" in CONTRIBUTING.md.
 LIMITS = {
-    "kB of code": 0,
-    "kB in the largest target": 0,
-    "kB in unit test programs": 0,
-    "test programs": 0,
-    "searches": 0,
-    "task types": 0,
-    "replicas": 0,
-    "stable sorts": 0,
+    "kB of code": 322_000,
+    "kB in the largest target": 26_000,
+    "kB in unit test programs": 51_000,
+    "test programs": 149,
+    "searches": 24,
+    "task types": 430,
+    "replicas": 28,
+    "stable sorts": 640,
 }
 
 # For each large generic, a part of the symbol of a function that every copy has.
 MARKERS = {
-    "searches": b"BfsChecker$LT$M$GT$11check_block",
-    "task types": b"4task4core17Cell$LT$T$C$S$GT$3new",
-    "replicas": b"Replica$LT$S$GT$$GT$6around",
-    "stable sorts": b"6stable14driftsort_main",
+    "searches": b"BfsChecker$LT$M$GT$11check_block17h",
+    "task types": b"4task4core17Cell$LT$T$C$S$GT$3new17h",
+    "replicas": b"Replica$LT$S$GT$$GT$6around17h",
+    "stable sorts": b"6stable14driftsort_main17h",
 }
 
 SECTION_HEADER = struct.Struct("<IIQQQQIIQQ")

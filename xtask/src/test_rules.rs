@@ -43,18 +43,26 @@ fn ignored_tests(file: &Path, source: &str) -> Vec<Ignored> {
         let is_conditional = line.starts_with("#[cfg_attr(") && line.contains("ignore");
         if line.starts_with("#[ignore") || is_conditional {
             is_ignored = !line.contains(CHILD_PROCESS);
-        } else if is_ignored
-            && !line.starts_with("//")
-            && let Some((_, function)) = line.split_once("fn ")
-        {
+        } else if is_ignored && let Some(name) = declared_name(line) {
             is_ignored = false;
             let mut parts = modules(file);
-            parts.extend(function.split('(').next());
+            parts.push(name);
             let (file, name) = (file.to_owned(), parts.join("::"));
             tests.push(Ignored { file, name });
         }
     }
     tests
+}
+
+/// The name of the function that a line declares. A line with only a name is the argument of a macro, which declares a module
+/// of tests with that name.
+fn declared_name(line: &str) -> Option<&str> {
+    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    match line.split_once("fn ") {
+        _ if line.is_empty() || line.starts_with("//") => None,
+        Some((_, function)) => function.split('(').next(),
+        None => line.chars().all(is_name).then_some(line),
+    }
 }
 
 /// The path of a file's module in its crate.
@@ -190,6 +198,16 @@ mod tests {
         ] {
             assert_eq!(complaints("a/tests/all.rs", "#[ignore]", script).len(), 1);
         }
+    }
+
+    #[test]
+    fn a_module_of_ignored_tests_from_a_macro_has_its_own_name() {
+        let source = "suite!(\n    #[ignore]\n    matrix\n);\nfn helper() {}\n";
+        let tests = ignored_tests(Path::new("a/tests/all/disk.rs"), source);
+        assert_eq!(
+            Vec::from_iter(tests.iter().map(|it| &it.name)),
+            ["disk::matrix"]
+        );
     }
 
     #[test]

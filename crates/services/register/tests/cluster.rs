@@ -171,14 +171,14 @@ async fn without_a_majority_nothing_is_answered_and_nothing_is_promised() {
         matches!(silent, Err(ClientError::Unavailable { .. })),
         "{silent:?}"
     );
-    // The member goes on trying for both.
-    assert_eq!(alone.registers.status().waiting, 2);
+    // The member keeps trying the proposal, and drops the read once it notices that the client has gone.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(alone.registers.status().waiting, 1);
 
     let waiting = alone.registers.clone();
     let waiting = task::spawn(async move { waiting.propose("key", "other").await });
-    while alone.registers.status().waiting < 3 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(alone.registers.status().waiting, 2);
     let client = alone.client(Duration::from_secs(3));
     alone.node.shutdown().await.unwrap();
     assert_eq!(waiting.await.unwrap(), Err(RegisterError::Unknown));

@@ -1,6 +1,5 @@
 //! A state machine that is slow, panics or misstates its sizes, on each consensus protocol.
 
-mod encodings;
 mod queries;
 mod sizes;
 mod slow;
@@ -49,8 +48,6 @@ enum Call {
     },
     /// Logs the thread that evaluates it in [`queries::EVALUATED`].
     Traced(u64),
-    /// Counts its encodings under this number, in [`encodings`].
-    Counted(u8),
 }
 
 const QUICK: Call = Call::Sleep { ms: 0 };
@@ -68,7 +65,7 @@ impl Call {
             Call::Sleep { ms } => sleep(Duration::from_millis(*ms)),
             Call::Panic => panic!("division by zero"),
             Call::Traced(id) => queries::trace(*id),
-            Call::Data(_) | Call::Opaque(_) | Call::SlowLoad { .. } | Call::Counted(_) => {}
+            Call::Data(_) | Call::Opaque(_) | Call::SlowLoad { .. } => {}
         }
     }
 }
@@ -82,10 +79,6 @@ impl Wire for Call {
             Call::Opaque(Opaque(data)) => (3, data),
             Call::SlowLoad { ms } => (4, &ms.to_le_bytes()),
             Call::Traced(id) => (5, &id.to_le_bytes()),
-            Call::Counted(number) => {
-                encodings::count(*number, out);
-                (6, &[*number])
-            }
         };
         out.extend_from_slice(&[kind]);
         out.extend_from_slice(content);
@@ -100,8 +93,7 @@ impl Wire for Call {
             2 => Call::Data(content),
             3 => Call::Opaque(Opaque(content)),
             4 => Call::SlowLoad { ms: number() },
-            5 => Call::Traced(number()),
-            _ => Call::Counted(content[0]),
+            _ => Call::Traced(number()),
         })
     }
 }

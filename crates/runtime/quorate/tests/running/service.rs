@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
+mod encodings;
 mod guides;
 mod leadership;
 mod observers;
