@@ -64,7 +64,7 @@ def measure(options: argparse.Namespace, rate: int) -> dict[str, float]:
 def check(options: argparse.Namespace) -> None:
     load, idle = measure(options, options.rate), measure(options, 0)
     rows = [
-        ("page faults per span", load["faults"] / load["spans"], FAULTS_PER_SPAN_MAX),
+        ("page faults per span", load["faults"] / load["spans"], options.faults_max),
         ("idle wake-ups a second", idle["wake-ups"] / idle["seconds"], IDLE_WAKE_UPS_MAX),
     ]
     for name, count, limit in rows:
@@ -79,6 +79,7 @@ def main() -> None:
     parser.add_argument("quorate", help="the binary")
     parser.add_argument("--rate", type=int, default=20_000, help="spans per second")
     parser.add_argument("--seconds", type=int, default=20, help="after the warm-up")
+    parser.add_argument("--faults-max", type=float, default=FAULTS_PER_SPAN_MAX, help="page faults per span")
     try:
         check(parser.parse_args())
     except Failure as failure:
