@@ -52,6 +52,7 @@
 //! ```
 
 mod actors;
+pub mod adapter;
 mod assumptions;
 mod bound;
 mod checkpoints;

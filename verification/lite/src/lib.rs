@@ -14,6 +14,7 @@
 
 /// The model checker, the simulator, the prover, and their command line.
 pub mod checking {
+    pub use quorate_check::adapter;
     pub use quorate_check::link;
     pub use quorate_check::{
         CheckError, Checks, Engine, Evidence, Finding, Markdown, Run, Settings, SimulatedModel,
