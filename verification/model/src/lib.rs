@@ -24,7 +24,7 @@
 //!   the network holds more than its bound must it lose something, and then every choice is
 //!   explored. A search makes that choice within the sending step, and does not store or count the
 //!   overfull state. Nothing needs to be done either about a delivery that changes nothing: the message
-//!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link arrives or is lost.
+//!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
 //! - **A timer fires**, if it is armed. Ticks mean nothing here, so more orders are explored than
 //!   clocks allow, and no property may rest on durations.
 //! - **A sync completes**: the records of the oldest unsynced step become durable and what waited
@@ -135,7 +135,8 @@ pub use explore::{Explorable, explore, explore_all};
 #[doc(hidden)]
 pub use identity::INCOMPLETE_HASH;
 pub use known_bad_design::{KnownBadDesign, Specimen};
-pub use links::{DUPLICATING, NARROWED, ORDERED};
+pub use linearizable::LinearizabilityError;
+pub use links::{DUPLICATING, NARROWED, ORDERED, OVERFULL_CUT_OFF};
 pub use liveness::{
     Liveness, LivenessError, LivenessFinding, LivenessReport, Pattern, check_liveness,
     check_liveness_covered,

@@ -3,6 +3,9 @@
 //! An unordered network is a multiset. Two reductions apply to it: a message is lost by never arriving, and a message
 //! whose delivery changes nothing stays in flight. On an ordered link either message would block those behind it, so
 //! there a loss is a step, and every delivery removes its message.
+//!
+//! Within the bound on messages in flight, an ordered link loses only its oldest message, because a later one can still be
+//! lost when its turn comes. An overfull network cannot wait for that, so it loses messages from any position.
 
 use crate::sorting::sort_few;
 use crate::{Cached, Envelope, Protocol, State};
@@ -17,6 +20,12 @@ pub const DUPLICATING: &str = "every message can arrive any number of times";
 /// The beginning of the [note](crate::Covered::notes) of a search that covers less than the model that it was converted
 /// from.
 pub const NARROWED: &str = "narrower than the stateright model";
+/// The [note](crate::Covered::notes) of a safety search on ordered links that has not followed every overfull network.
+#[doc(hidden)]
+pub const OVERFULL_CUT_OFF: &str = "runs beyond the bound on messages in flight are cut off";
+
+/// With a higher bound, ordered links do not lose the excess: they could keep exponentially many different queues.
+const LOSSY_IN_FLIGHT_MAX: usize = 31;
 
 type Sent<M> = Cached<Envelope<M>>;
 
@@ -34,6 +43,24 @@ impl<P: Protocol> State<P> {
         });
         groups.filter_map(<[_]>::first)
     }
+
+    /// The messages in flight, equal ones once.
+    pub(crate) fn distinct_messages(&self) -> impl Iterator<Item = &Sent<P::Machine>> {
+        let messages = self.network.iter().enumerate();
+        messages.filter_map(|(at, sent)| (!self.network[..at].contains(sent)).then_some(sent))
+    }
+}
+
+/// Whether a safety search continues from an overfull network by losing messages, instead of cutting the run off.
+pub(crate) fn loses_excess<P: Protocol>(protocol: &P, in_flight: usize) -> bool {
+    !protocol.is_ordered() || protocol.loses_messages() && in_flight <= LOSSY_IN_FLIGHT_MAX
+}
+
+/// Whether two equal messages have a different one between them. A loss names its message by value and removes the
+/// oldest such message, so the search cannot lose only the later one.
+pub(crate) fn has_separated_copies<T: PartialEq>(messages: &[T]) -> bool {
+    (1..messages.len())
+        .any(|at| messages[at - 1] != messages[at] && messages[..at].contains(&messages[at]))
 }
 
 /// Brings messages into the order of a state's network. Those of an ordered link keep their order.

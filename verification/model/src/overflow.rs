@@ -10,6 +10,8 @@ use crate::coverage::ShapeId;
 use crate::cut::Position;
 use crate::draft::Draft;
 use crate::known::Fact;
+use crate::links::has_separated_copies;
+use crate::protocol::IN_FLIGHT;
 use crate::reads::track_network;
 use crate::trace::PathStep;
 use crate::{Action, Protocol, State, System};
@@ -46,7 +48,12 @@ struct Losses {
 
 impl Losses {
     /// `None` if the network is not overfull, or if there are more than `sets_max` sets.
-    fn of<T: PartialEq>(messages: &[T], in_flight: usize, sets_max: usize) -> Option<Losses> {
+    fn of<T: PartialEq>(
+        messages: &[T],
+        is_ordered: bool,
+        in_flight: usize,
+        sets_max: usize,
+    ) -> Option<Losses> {
         if messages.len() <= in_flight || messages.len() > u32::BITS as usize {
             return None;
         }
@@ -58,8 +65,13 @@ impl Losses {
             for at in smaller {
                 let set = sets[at];
                 let next = (u32::BITS - set.leading_zeros()) as usize;
-                // Equal messages are neighbours, and are lost in their order.
-                let is_first = |at: &usize| *at == next || messages[at - 1] != messages[*at];
+                // Equal messages are lost in their order. In an unordered network they are neighbours.
+                let is_first = |at: &usize| match is_ordered {
+                    true => {
+                        (0..*at).all(|old| set >> old & 1 == 1 || messages[old] != messages[*at])
+                    }
+                    false => *at == next || messages[at - 1] != messages[*at],
+                };
                 let added = (next..messages.len()).filter(is_first);
                 sets.extend(added.map(|at| set | 1 << at));
                 if sets.len() > sets_max {
@@ -92,14 +104,29 @@ pub(crate) struct Generated {
 impl<P: Protocol> System<P> {
     /// The losses that follow a step to `next`, from a state that offers this many actions.
     fn losses_after(&self, next: &mut Draft<'_, P>, actions: usize) -> Option<Losses> {
-        let is_overfull = next.messages.len() > self.bounds.in_flight;
-        if !is_overfull || self.stores_overfull || self.protocol.is_ordered() {
+        let (messages, in_flight) = (next.messages.len(), self.bounds.in_flight);
+        if messages <= in_flight || self.stores_overfull || self.overfills_links(messages) {
             return None;
         }
         let sets_max = CHOICES_MAX.min(INDEXES_MAX / actions);
-        let losses = Losses::of(&next.messages, self.bounds.in_flight, sets_max)?;
+        let losses = Losses::of(
+            &next.messages,
+            self.protocol.is_ordered(),
+            in_flight,
+            sets_max,
+        )?;
         losses.choose(0, next);
         Some(losses)
+    }
+
+    /// Counts a cut if an overfull network with these messages has losses that the search cannot choose.
+    pub(crate) fn count_omitted_losses<T: PartialEq>(&self, messages: &[T]) {
+        if let Some(tally) = &self.tally
+            && self.protocol.is_ordered()
+            && has_separated_copies(messages)
+        {
+            tally.cut(ShapeId::LOSS, IN_FLIGHT);
+        }
     }
 
     /// Counts the steps that begin with `actions[action]`, and adds the states that the search must visit to `frontier`.
@@ -145,6 +172,7 @@ impl<P: Protocol> System<P> {
         if let Some(tally) = &self.tally {
             tally.overflow(states, next.spent);
         }
+        self.count_omitted_losses(&next.messages);
         if is_always_within && frontier.is_repeated(&next) {
             return states;
         }
@@ -270,11 +298,11 @@ mod tests {
 
     #[test]
     fn each_multiset_of_losses_is_listed_once() {
-        let losses = Losses::of(&['a', 'b', 'b', 'c'], 2, 8).unwrap();
+        let losses = Losses::of(&['a', 'b', 'b', 'c'], false, 2, 8).unwrap();
         let (transient, sufficient) = losses.sets.split_at(losses.first_sufficient);
         assert_eq!(transient, [0b0000, 0b0001, 0b0010, 0b1000]);
         assert_eq!(sufficient, [0b0011, 0b1001, 0b0110, 0b1010]);
-        assert!(Losses::of(&['a', 'b', 'b', 'c'], 2, 7).is_none());
-        assert!(Losses::of(&['a', 'b'], 2, 8).is_none());
+        assert!(Losses::of(&['a', 'b', 'b', 'c'], false, 2, 7).is_none());
+        assert!(Losses::of(&['a', 'b'], false, 2, 8).is_none());
     }
 }

@@ -106,7 +106,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 
     /// Whether the messages from one node to another arrive in the order in which they were sent, as they do over TCP.
     ///
-    /// [`Protocol::copies`] does not apply to ordered links, and a run that exceeds [`Bounds::in_flight`] is cut off.
+    /// [`Protocol::copies`] does not apply to ordered links. If they [lose nothing](Protocol::loses_messages), a run that
+    /// exceeds [`Bounds::in_flight`] is cut off, and the verdict says so.
     fn is_ordered(&self) -> bool {
         false
     }
@@ -372,7 +373,7 @@ pub struct Bounds {
     pub duplications: u8,
     /// Messages in flight. Beyond it the network must lose some, and every choice is explored: it
     /// covers all runs in which, at any moment, at most so many of the messages in flight will ever
-    /// be delivered. On [ordered links](Protocol::is_ordered), runs with more are cut off.
+    /// be delivered. On [links without losses](Protocol::loses_messages), runs with more are cut off.
     pub in_flight: usize,
     /// Steps of a node whose records are not durable yet. Runs with more are cut off.
     pub unsynced: usize,

@@ -172,6 +172,15 @@ impl<M: Machine> History<M> {
         })
     }
 
+    /// The history without the outputs that `is_omitted` selects, such as those that answer no request.
+    #[must_use]
+    pub fn without_outputs(&self, is_omitted: impl Fn(&M::Output) -> bool) -> Self {
+        let mut kept = self.clone();
+        kept.seen
+            .retain(|seen| !matches!(seen, Seen::Told { output, .. } if is_omitted(output)));
+        kept
+    }
+
     /// The former name of [`History::outputs`].
     pub fn told(&self) -> impl Iterator<Item = &M::Output> {
         self.outputs()

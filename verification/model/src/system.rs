@@ -13,7 +13,7 @@ use crate::recent::Recent;
 use crate::state::{Node, State};
 use crate::step::{self, Action, node_index};
 use crate::symmetry::Mirror;
-use crate::{Bounds, Expectation, Protocol, Request, Trace};
+use crate::{Bounds, Expectation, Protocol, Request, Trace, links};
 use quorate_machine::NodeId;
 use stateright::{Model, Path};
 use std::sync::Arc;
@@ -206,12 +206,13 @@ impl<P: Protocol> System<P> {
         Some(read(next, played.shape))
     }
 
-    /// Whether the network has ordered links, and this many messages exceed its bound.
+    /// Whether this many messages exceed the bound of a network that cannot lose the excess.
     pub(crate) fn overfills_links(&self, messages: usize) -> bool {
-        messages > self.bounds.in_flight && self.protocol.is_ordered()
+        let in_flight = self.bounds.in_flight;
+        messages > in_flight && !links::loses_excess(self.protocol(), in_flight)
     }
 
-    /// The name of a bound that `state` exceeds, other than that on the messages of an unordered network.
+    /// The name of a bound that `state` exceeds, other than that on the messages of a network that loses the excess.
     pub(crate) fn exceeded(&self, state: &State<P>) -> Option<&'static str> {
         if self.overfills_links(state.network.len()) {
             note(Reads::NETWORK);
@@ -246,15 +247,15 @@ impl<P: Protocol> System<P> {
         };
         self.all_actions(state, limits, actions);
         if self.protocol.loses_messages() {
-            self.losses(state, actions);
+            let next = state.deliverable(self.protocol());
+            actions.extend(next.cloned().map(Action::Lose));
         }
     }
 
-    /// Adds the loss of each message that could arrive next, unless the links lose none.
+    /// Adds the loss of each message in flight, unless the links lose none.
     pub(crate) fn losses(&self, state: &State<P>, actions: &mut Vec<Action<P::Machine>>) {
         if self.can_lose() {
-            let next = state.deliverable(self.protocol());
-            actions.extend(next.cloned().map(Action::Lose));
+            actions.extend(state.distinct_messages().cloned().map(Action::Lose));
         }
     }
 
@@ -276,8 +277,12 @@ impl<P: Protocol> System<P> {
         let Some(tally) = &self.tally else {
             return;
         };
+        let is_overfull = state.network.len() > self.bounds.in_flight;
+        if is_overfull {
+            self.count_omitted_losses(&state.network);
+        }
         let mut held = tally.expand();
-        if state.network.len() > self.bounds.in_flight {
+        if is_overfull {
             // The step that overfilled the network is explored, but never with all of its messages.
             held.by(IN_FLIGHT, 1);
         } else if !state.nodes().any(Node::has_failed) {

@@ -46,7 +46,7 @@ pub struct Underway {
 }
 
 /// The cycle of a [`Trace`]: all but the first `after` steps repeat for ever. If there are no such steps, nothing
-/// happens any more.
+/// changes any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cycle {
     /// The number of steps before the cycle.
@@ -415,14 +415,14 @@ impl Trace {
 
 impl Cycle {
     /// The closing line for a trace of `steps` steps: the state that the cycle returns to, or that nothing more
-    /// happens.
+    /// changes.
     pub fn closing(&self, steps: usize) -> String {
         let home = match self.after {
             0 => "the initial state".to_owned(),
             after => format!("the state after step {after}"),
         };
         match &self.but_for {
-            _ if self.after >= steps => "And then nothing happens any more.".to_owned(),
+            _ if self.after >= steps => "And then nothing changes any more.".to_owned(),
             Some(but_for) => format!("Back to {home}, except for {but_for}."),
             None => format!("Back to {home}."),
         }

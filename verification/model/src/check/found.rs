@@ -133,11 +133,17 @@ impl<P: Protocol> Watched for System<P> {
         let slots = self.slots.iter();
         let unapplied = slots.filter(|slot| !slot.has_applied.load(Ordering::Relaxed));
         let mirror = self.mirror.as_ref();
+        let observed = self.observed(Scrutiny::Kinds);
         let mut notes = crate::links::notes(self.protocol());
+        notes.extend(
+            observed
+                .cuts_overfull
+                .then(|| crate::OVERFULL_CUT_OFF.to_owned()),
+        );
         notes.extend(mirror.map(|mirror| mirror.described()));
         notes.extend(self.parts.notes());
         Outcome {
-            observed: self.observed(Scrutiny::Kinds),
+            observed,
             unapplied: unapplied.map(|slot| slot.property.name).collect(),
             asymmetry: mirror.and_then(|mirror| Some(mirror.asymmetry()?.to_owned())),
             notes,

@@ -33,6 +33,8 @@ pub(crate) struct Observed {
     pub(crate) coverage: Coverage,
     /// One sentence for each kind of step that a bound makes impossible.
     pub(crate) impossible: Vec<String>,
+    /// Whether the bound on messages in flight has ended a run, instead of making it lose messages.
+    pub(crate) cuts_overfull: bool,
     /// The bounds that have cut off transitions, with their limits, as a list in a sentence.
     cutting: String,
 }
@@ -73,7 +75,9 @@ impl Observed {
         let coverage = tally.coverage();
         let cutting = coverage.of(Category::CutOff);
         let cutting: Vec<_> = cutting.map(|(name, _)| described(bounds, name)).collect();
+        let mut cuts = totals.iter().flat_map(|(_, counts)| &counts.cut);
         Observed {
+            cuts_overfull: cuts.any(|(bound, _)| *bound == IN_FLIGHT),
             cutting: cutting.join(", "),
             coverage,
             impossible,

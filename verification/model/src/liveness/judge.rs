@@ -257,26 +257,46 @@ impl<P: Protocol> Judge<'_, '_, P> {
         let whole = lasso.clone().into_path().into_iter();
         let path: Vec<_> = whole.map(|(state, action)| (state.whole, action)).collect();
         let same = self.live.liveness.same.as_ref();
+        let last = lasso.state(lasso.stem).filter(|_| lasso.ends());
+        let repeating = last.map(|last| self.ineffective_steps(last));
         Trace {
             cycle: Some(Cycle {
                 after: lasso.stem,
                 but_for: same.map(|same| same.but_for.to_owned()),
-                fairness: arguments(&lasso.fairness),
+                fairness: arguments(&lasso.fairness, &repeating.unwrap_or_default()),
             }),
             ..Trace::new(self.live.protocol(), &path)
         }
     }
+
+    /// The steps other than faults that are possible in `state`, but leave it as it is.
+    fn ineffective_steps(&self, state: &LiveState<P>) -> Vec<String> {
+        let (live, mut actions) = (self.live, Vec::new());
+        live.actions(state, &mut actions);
+        actions.retain(|action| {
+            let has_class = live.class(state, action).is_some();
+            has_class && live.step(state, action).is_none_or(|next| next == *state)
+        });
+        Vec::from_iter(actions.iter().map(|action| live.format_action(action)))
+    }
 }
 
-/// Why a cycle is fair, a line for each class; what is enabled nowhere in it is only counted.
-pub(crate) fn arguments<C: std::fmt::Display>(fairness: &[Argument<C>]) -> Vec<String> {
+/// The reasons why a cycle is fair, a line for each class. Classes that are enabled nowhere in it are only counted.
+///
+/// The graph has no edge for a step that changes nothing. `repeating` has such steps of the last state of a lasso
+/// without a cycle, whose run would otherwise seem to ignore an armed timer.
+pub(crate) fn arguments<C: std::fmt::Display>(
+    fairness: &[Argument<C>],
+    repeating: &[String],
+) -> Vec<String> {
     let idle = |argument: &&Argument<C>| argument.reason == Reason::NeverEnabled;
     let busy = fairness.iter().filter(|argument| !idle(argument));
-    let mut lines: Vec<String> = busy
-        .map(|one| format!("{} ({}): {}", one.class, one.fairness, one.reason))
-        .collect();
+    let busy = busy.map(|one| format!("{} ({}): {}", one.class, one.fairness, one.reason));
+    let repeats = |step| format!("`{step}` repeats for ever, and has no effect");
+    let mut lines = Vec::from_iter(repeating.iter().map(repeats).chain(busy));
     match fairness.iter().filter(idle).count() {
         0 => {}
+        _ if !repeating.is_empty() => lines.push("no other fair step is enabled".to_owned()),
         _ if lines.is_empty() => lines.push("no fair step is enabled in the cycle".to_owned()),
         1 => lines.push("one more class: enabled nowhere in the cycle".to_owned()),
         more => lines.push(format!("{more} more classes: enabled nowhere in the cycle")),

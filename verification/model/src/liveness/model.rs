@@ -168,7 +168,11 @@ impl<P: Protocol> Live<P> {
     }
 
     /// The state after `action`. The step is not counted.
-    fn step(&self, last: &LiveState<P>, action: &Action<P::Machine>) -> Option<LiveState<P>> {
+    pub(super) fn step(
+        &self,
+        last: &LiveState<P>,
+        action: &Action<P::Machine>,
+    ) -> Option<LiveState<P>> {
         let mut spent = last.spent;
         match action {
             Action::Timeout(node, timer) => spent = self.fired(last, *node, *timer)?,

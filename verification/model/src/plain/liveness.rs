@@ -4,6 +4,7 @@ use super::safety::{BOUNDARY, IDLE, hash_note, notes};
 use super::search::{Cuts, PRINTED_STATES, refine, search};
 use super::trace::trace;
 use super::{Condition, ModelScenario, Promise, SharedModel};
+use crate::cached::fixed_hash;
 use crate::declared::duplicate;
 use crate::identity::text_hash;
 use crate::liveness::{Watch, arguments, undecided};
@@ -213,7 +214,7 @@ fn decide<M: SharedModel>(
         return Ok(undecided(report, None, Some(reason.clone()), watch.began).report);
     }
     for finding in &mut report.properties {
-        judge(scenario, &explored, finding)?;
+        judge(&bounded, &explored, finding)?;
         if is_idle && finding.verdict == Verdict::Holds {
             finding.verdict = Verdict::Undecided;
             finding.trace = Some(Trace::undecided(IDLE.to_owned()));
@@ -267,11 +268,11 @@ fn property<M: SharedModel>(promise: &Promise<M>, model: &Arc<M>) -> Property<Bo
 }
 
 fn judge<M: SharedModel>(
-    scenario: &ModelScenario<M>,
+    bounded: &Bounded<M>,
     explored: &Explored<'_, Bounded<M>, Class>,
     finding: &mut LivenessFinding,
 ) -> Result<(), LivenessError> {
-    let fairness = |class: &Class| scenario.rules[class.rule].fairness;
+    let fairness = |class: &Class| bounded.scenario.rules[class.rule].fairness;
     let explained = explored.explain(&finding.name, &fairness)?;
     let missing = || LivenessError::NoSuchProperty(finding.name.clone());
     let (decided, stall) = explained.ok_or_else(missing)?;
@@ -280,10 +281,10 @@ fn judge<M: SharedModel>(
     finding.seconds = decided.time.as_secs_f64();
     if let Some(lasso) = decided.verdict.lasso() {
         finding.verdict = Verdict::Violated;
-        finding.trace = Some(lasso_trace(lasso, None));
+        finding.trace = Some(lasso_trace(bounded, lasso, None));
         finding.length = Some(lasso.steps.len());
     } else if let Some(stall) = stall {
-        let mut trace = lasso_trace(&stall.path, Some(stall.kind.to_string()));
+        let mut trace = lasso_trace(bounded, &stall.path, Some(stall.kind.to_string()));
         trace.cycle = trace.cycle.filter(|_| stall.kind != StallKind::Stuck);
         finding.trace = Some(trace);
         finding.length = Some(stall.path.steps.len());
@@ -301,13 +302,27 @@ fn judge<M: SharedModel>(
     Ok(())
 }
 
-fn lasso_trace<S: fmt::Debug, A>(lasso: &Lasso<S, A, Class>, reason: Option<String>) -> Trace {
+fn lasso_trace<M: SharedModel>(
+    bounded: &Bounded<M>,
+    lasso: &Lasso<Keyed<M::State>, M::Action, Class>,
+    reason: Option<String>,
+) -> Trace {
+    let mut repeating = Vec::new();
+    if let Some(last) = lasso.state(lasso.stem).filter(|_| lasso.ends()) {
+        let mut steps = bounded.next_steps(last);
+        steps.retain(|(_, next)| fixed_hash(next) == fixed_hash(last));
+        repeating.extend(
+            steps
+                .iter()
+                .map(|(action, _)| bounded.format_action(action)),
+        );
+    }
     let steps = lasso.steps.iter().map(|step| (&step.text, &step.state));
     Trace {
         cycle: Some(Cycle {
             after: lasso.stem,
             but_for: None,
-            fairness: arguments(&lasso.fairness),
+            fairness: arguments(&lasso.fairness, &repeating),
         }),
         ..trace(reason, &lasso.initial, steps)
     }
