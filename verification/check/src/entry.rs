@@ -33,20 +33,47 @@ pub struct Entry {
 
 impl Entry {
     /// The protocol's checks in a scope, filtered by `wanted`.
+    ///
+    /// A configuration also declares the properties that the other engine decides. If the scope `deep` has no task for one
+    /// of them, it gets a configuration with that property from a smaller scope.
     pub fn checks(&self, scope: Scope, wanted: impl Fn(&dyn Task) -> bool) -> Checks {
         let mut checks = Checks::new(self.name).promise(self.promise);
         if !self.tour.is_empty() {
             checks = checks.tour(self.tour);
         }
-        for configuration in (self.configurations)(scope) {
-            checks = checks.task(SafetyTask::new(configuration));
-        }
-        for configuration in (self.liveness)(scope) {
-            checks = checks.task(LivenessTask::new(configuration));
+        checks = self.add_searches(checks, scope, |_, _| true);
+        if scope == Scope::Deep {
+            for smaller in [Scope::Quick, Scope::Ci] {
+                checks = self.add_searches(checks, smaller, |checks, task| {
+                    checks.assignments.is_needed(task)
+                });
+            }
         }
         for simulated in self.simulations {
             checks = checks.task(SimulationTask::named(simulated));
         }
         checks.only(wanted)
+    }
+
+    fn add_searches(
+        &self,
+        mut checks: Checks,
+        scope: Scope,
+        is_added: fn(&Checks, &dyn Task) -> bool,
+    ) -> Checks {
+        for task in (self.configurations)(scope)
+            .into_iter()
+            .map(SafetyTask::new)
+        {
+            if is_added(&checks, &task) {
+                checks = checks.task(task);
+            }
+        }
+        for task in (self.liveness)(scope).into_iter().map(LivenessTask::new) {
+            if is_added(&checks, &task) {
+                checks = checks.task(task);
+            }
+        }
+        checks
     }
 }

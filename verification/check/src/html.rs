@@ -37,6 +37,9 @@ pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramO
         verdict(runs),
         extent(runs),
     );
+    for line in crate::covered(runs).lines() {
+        put!(out, "<p>{}</p>", escape(line));
+    }
     assumptions(&mut out, runs);
     let protocols = || runs.chunk_by(|one, other| one.protocol == other.protocol);
     out.push_str("<nav>\n");

@@ -59,6 +59,7 @@ mod checkpoints;
 mod checks;
 mod compat;
 mod conclusion;
+mod covered;
 mod entry;
 mod html;
 mod in_test;
@@ -90,6 +91,7 @@ pub use checks::{
 #[allow(deprecated)]
 pub use compat::Described;
 pub use conclusion::{Summary, conclusion};
+pub use covered::covered;
 pub use entry::Entry;
 pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;

@@ -5,8 +5,8 @@ use crate::matrix::{Row, counted, rows};
 use crate::{Engine, Run};
 use std::fmt::{self, Display};
 
-/// Runs as a Markdown table. Each property that must hold has a row; a protocol's reached `sometimes` properties share
-/// one row, and so do its detected mutants.
+/// Runs as Markdown: a list of what was [covered](crate::covered()), and a table. Each property that must hold has a
+/// row; a protocol's reached `sometimes` properties share one row, and so do its detected mutants.
 #[derive(Clone, Copy, Debug)]
 pub struct Markdown<'a>(
     /// The runs.
@@ -15,6 +15,13 @@ pub struct Markdown<'a>(
 
 impl Display for Markdown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let covered = crate::covered(self.0);
+        for line in covered.lines() {
+            writeln!(f, "- {line}")?;
+        }
+        if !covered.is_empty() {
+            writeln!(f)?;
+        }
         let all = rows(self.0);
         let (reached, others): (Vec<_>, Vec<_>) = all.into_iter().partition(Row::is_reached);
         let is_bug = |row: &Row<'_>| row.engine == Engine::SeededBugs && row.passed();

@@ -163,6 +163,18 @@ impl Assignments {
         }
     }
 
+    /// Whether `task` would check a property that is declared, and that no task checks yet.
+    pub(crate) fn is_needed(&self, task: &dyn Task) -> bool {
+        let mut own = Assignments::default();
+        own.add(task);
+        let declared = self.elsewhere.iter().flat_map(|(plan, must_fail)| {
+            let names = plan.properties.iter();
+            names.map(|name| claim(plan.engine, name, must_fail))
+        });
+        let mut open = declared.filter(|claim| !self.checked.contains(claim));
+        open.any(|claim| own.checked.contains(&claim))
+    }
+
     /// An undecided run for each configuration with properties that no task checks.
     pub(crate) fn unchecked(&self) -> Vec<Run> {
         let mut known: HashSet<Claim> = self.checked.iter().cloned().collect();

@@ -26,8 +26,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Shard, Table, assumptions, conclusion, junit, passed, undecided,
-    write_counterexamples, write_diagrams, write_report,
+    Checks, Engine, Run, Settings, Shard, Table, assumptions, conclusion, covered, junit, passed,
+    undecided, write_counterexamples, write_diagrams, write_report,
 };
 use quorate_model::Search;
 
@@ -444,7 +444,8 @@ impl CheckArgs {
         write!(out, "{}", undecided(runs))?;
         write!(out, "{}", checkpoint::notes(runs))?;
         if !runs.is_empty() {
-            writeln!(out, "{}{}", assumptions(runs), conclusion(runs))?;
+            let (covered, assumed) = (covered(runs), assumptions(runs));
+            writeln!(out, "{covered}{assumed}{}", conclusion(runs))?;
         }
         if is_interrupted {
             writeln!(out, "interrupted: this is what is known so far")?;

@@ -76,9 +76,10 @@ fn a_protocol_is_a_line_unless_more_is_asked_for() {
     let (assumed, lines): (Vec<_>, Vec<_>) =
         (lines.into_iter()).partition(|line| line.starts_with("assumed for "));
     assert!(assumed[0].starts_with("assumed for safety: no "), "{told}");
-    assert_eq!(lines.len(), 2, "{told}");
+    assert_eq!(lines.len(), 3, "{told}");
     assert!(lines[0].starts_with("paxos  passed: "), "{told}");
-    assert!(lines[1].starts_with("passed: "), "{told}");
+    assert!(lines[1].starts_with("covered in paxos: 1 node; "), "{told}");
+    assert!(lines[2].starts_with("passed: "), "{told}");
     for tables in ["-v", "--tables"] {
         let output = quorate(&[&check[..], &[tables]].concat());
         let told = String::from_utf8(output.stdout).unwrap();
@@ -94,7 +95,7 @@ fn a_protocol_is_a_line_unless_more_is_asked_for() {
 fn each_of_several_protocols_is_reported_once() {
     let output = quorate(&["check", "--engine", "safety", "--configuration", "counter"]);
     let text = String::from_utf8(output.stdout).unwrap();
-    let lines = text.lines();
+    let lines = text.lines().filter(|line| !line.starts_with("covered in "));
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("assumed for "));
     let starts: Vec<&str> = lines.filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(

@@ -175,7 +175,8 @@ fn the_page_shows_the_diagram_of_a_failure() {
 #[test]
 fn markdown_puts_together_what_must_be_reachable() {
     let table = Markdown(&runs(7)).to_string();
-    assert_eq!(table.lines().count(), 2 + 5, "{table}");
+    let rows = table.lines().filter(|line| line.starts_with('|'));
+    assert_eq!(rows.count(), 2 + 5, "{table}");
     // The three built-in ones that a model without crashes cannot reach are not asked of it.
     assert!(
         table.contains("| 1 state that must be reached |"),

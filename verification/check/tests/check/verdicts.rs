@@ -4,10 +4,12 @@
 //! way to get a wrong verdict or to lose a result.
 
 mod bounds;
+mod covered;
 mod deadlock;
 mod endings;
 mod files;
 mod identity;
+mod linearizable;
 mod random;
 mod skipped;
 mod toy;

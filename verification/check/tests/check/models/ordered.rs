@@ -2,9 +2,12 @@
 
 use crate::models::{counterexample, finding, run, trace};
 use quorate_check::{ActorSelection, Checks, Engine, SimulatedModel, Table, passed};
+use quorate_check::{assumptions, covered};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::actors::SAME_STATES;
-use quorate_model::{Bounds, Fairness, Pattern, Scenario, State, Verdict, replay};
+use quorate_model::{
+    Bounds, ClientView, Fairness, Pattern, Protocol, Scenario, State, Verdict, replay,
+};
 
 const IN_ORDER: &str = "numbers arrive in order";
 const NO_GAP: &str = "no number is skipped";
@@ -121,8 +124,72 @@ fn equal_messages_keep_their_places() {
 
 #[test]
 fn a_link_that_overflows_in_every_run_is_undecided() {
-    let model = stream(2, &[1; 9]).ordered().always(IN_ORDER, is_sorted);
+    let model = stream(2, &[1; 9]).ordered_without_losses();
+    let model = model.always(IN_ORDER, is_sorted);
     assert_eq!(verdict(model, IN_ORDER), Verdict::Undecided);
+}
+
+fn in_flight(limit: u64, mut model: Model) -> Model {
+    assert!(model.set_bound("messages in flight", limit));
+    model
+}
+
+#[test]
+fn broadcasts_race_although_together_they_overfill_the_links() {
+    const NO_RACE: &str = "no two broadcasts are under way at once";
+    let once = |sender: u8| {
+        move |me: &ClientView<'_, Stream>, node| {
+            (me.request().is_none() && node == NodeId(sender.into())).then(|| vec![sender])
+        }
+    };
+    let peers = |me, all: &[NodeId]| all.iter().copied().filter(|one| *one != me).collect();
+    let model = Model::new("stream", 3, peers).ordered();
+    let model = model.client_fn(once(1)).client_fn(once(2));
+    // Only the states within the bound count, because a search also judges those one step beyond it.
+    let model = in_flight(2, model).always(NO_RACE, |state| {
+        !state.network().map(|sent| sent.message).eq([1, 2])
+    });
+    assert_eq!(verdict(model, NO_RACE), Verdict::Violated);
+}
+
+#[test]
+fn an_overfull_link_keeps_each_choice_of_its_messages_in_order() {
+    for kept in [[1, 2], [1, 3], [1, 4], [2, 3], [2, 4], [3, 4]] {
+        let model = || {
+            let model = in_flight(2, stream(2, &[1, 2, 3, 4]).ordered());
+            let differs = move |state: &State<Model>| state.machines().all(|one| one.0 != kept);
+            model.always(IN_ORDER, is_sorted).always("other", differs)
+        };
+        let runs = run(Checks::new("toy").safety(model()));
+        let found = finding(&runs, Engine::Safety, "other");
+        assert_eq!(found.verdict, Verdict::Violated, "{kept:?}");
+        let replayed = replay(model(), &counterexample("stream", found));
+        assert!(!replayed.unwrap().passed(), "{kept:?}");
+    }
+    let model = in_flight(2, stream(2, &[1, 2, 3, 4]).ordered());
+    assert_eq!(
+        verdict(model.always(IN_ORDER, is_sorted), IN_ORDER),
+        Verdict::Holds
+    );
+}
+
+#[test]
+fn the_verdict_names_runs_that_overfull_links_have_cut_off() {
+    let is_named = |model: Model| {
+        let model = in_flight(2, model).always("true", |_| true);
+        let runs = run(Checks::new("toy").safety(model));
+        assert!(passed(&runs), "{}", Table(&runs));
+        let is_assumed = assumptions(&runs).contains("messages in flight are cut off");
+        let is_listed = covered(&runs).contains("cut off beyond 2 messages in flight");
+        assert_eq!(is_assumed, is_listed);
+        is_assumed
+    };
+    let twice = || stream(2, &[1, 2]).client([vec![3]]);
+    assert!(is_named(twice().ordered_without_losses()));
+    assert!(!is_named(twice().ordered()));
+    assert!(!is_named(stream(2, &[1, 2]).ordered_without_losses()));
+    // The search cannot lose the second 1 and keep the first.
+    assert!(is_named(stream(2, &[1, 2, 1]).ordered()));
 }
 
 #[test]
@@ -167,18 +234,15 @@ fn symmetry_tells_the_orders_of_a_link_apart() {
 
 #[test]
 fn the_actor_model_reaches_the_same_states() {
-    for (order, duplications) in [
-        (Model::ordered as fn(_) -> _, 0),
-        (Model::ordered_without_losses, 1),
+    for (order, duplications, limit) in [
+        (Model::ordered as fn(_) -> _, 0, 8),
+        (Model::ordered, 0, 2),
+        (Model::ordered_without_losses, 1, 8),
     ] {
         let source = move || {
             let mut model = order(stream(2, &[0, 1, 1, 2])).always(IN_ORDER, is_sorted);
-            assert!(quorate_model::Protocol::set_bound(
-                &mut model,
-                "duplications",
-                duplications
-            ));
-            Checks::new("toy").safety(model)
+            assert!(model.set_bound("duplications", duplications));
+            Checks::new("toy").safety(in_flight(limit, model))
         };
         let actors = Checks::new("toy").with_actors(&source, &ActorSelection::default());
         let runs = run(actors.unwrap().0);

@@ -156,12 +156,13 @@ fn every_report_says_that_no_message_is_lost() {
 }
 
 #[test]
-fn only_the_assumptions_of_properties_that_hold_are_named() {
+fn only_the_shared_assumptions_of_properties_that_hold_are_named() {
     let all = checks()
         .liveness(answering(Design::AsksOnce, 0))
         .liveness(answering(Design::Retries, 1))
         .liveness(answering(Design::AsksOnce, 2));
     let line = assumptions(&run(all));
-    let expected = ": no message is lost (1 of 2 configurations); at most 1 message is lost (1 of 2 configurations); no node";
-    assert!(line.contains(expected), "{line}");
+    let expected = "assumed for liveness: at most 1 message is lost; no node crashes; no message is duplicated; \
+                    scheduling is fair; more in some configurations (--tables)\n";
+    assert_eq!(line, expected);
 }

@@ -3,10 +3,11 @@
 use crate::verdicts::toy::{Config, Input, TICKS, Timer, Toy};
 use crate::verdicts::toy::{Message, Model, checks, counters, counts, expect, expect_because};
 use crate::verdicts::toy::{expect_violation, highest_count, model, run, settings};
-use quorate_check::{Settings, SimulatedModel, passed};
+use quorate_check::{Entry, Settings, SimulatedModel, passed};
 use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Refuted, Survived, Undecided, Violated};
 use quorate_model::{Fairness, KnownBadDesign, NO_FAILURE, NO_SYMMETRY, Pattern, Search, State};
+use quorate_model::{Scope, boxed, liveness_checks};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 fn never(_: &State<Model>) -> bool {
@@ -28,6 +29,28 @@ fn invariant_given_only_to_the_liveness_check_is_undecided() {
     let model = counters(1).eventually("runs", always).always("safe", never);
     let runs = run(checks().liveness(model));
     expect_because(&runs, "safe", Undecided, "Checks::safety");
+}
+
+#[test]
+fn the_deep_scope_takes_a_smaller_configuration_for_a_property_without_a_task() {
+    fn small() -> Model {
+        counters(1).eventually("runs", always).always("safe", never)
+    }
+    let entry = Entry {
+        name: "toys",
+        promise: "",
+        tour: "",
+        configurations: |scope| match scope {
+            Scope::Deep => boxed(vec![counters(2)]),
+            _ => boxed(vec![counters(1), small()]),
+        },
+        liveness: |_| liveness_checks(vec![small()]),
+        simulations: &[],
+        refinement: None,
+    };
+    let runs = run(entry.checks(Scope::Deep, |_| true));
+    assert_eq!(runs.len(), 3);
+    expect(&runs, "safe", Violated);
 }
 
 #[test]
