@@ -312,7 +312,7 @@ impl<P: Safety> Protocol for Model<P> {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut all = properties::safety();
+        let mut all = properties::safety(self, &self.limits);
         all.extend(properties::reachable(&self.limits));
         self.own.properties(&mut all);
         let is_sometimes = |one: &mut Property<Self>| one.expectation() == Expectation::Sometimes;

@@ -40,21 +40,30 @@ pub const INSTALLED: &str = "a follower takes over a leader's snapshot";
 
 type Checked = Result<(), String>;
 
-pub(crate) fn safety<P: Safety>() -> Vec<Property<Model<P>>> {
-    vec![
+/// The invariants that the configuration can violate. One that holds for lack of requests would inflate the reports.
+pub(crate) fn safety<P: Safety>(model: &Model<P>, limits: &Limits) -> Vec<Property<Model<P>>> {
+    let has_requests = limits.scripts.iter().any(|script| !script.is_empty());
+    let mut disks = model.nodes().iter().map(|node| model.disk(*node));
+    let has_commands = has_requests || disks.any(|disk| disk != Default::default());
+    let mut all = vec![
         Property::always_because(AGREEMENT, agreement),
         Property::always_because(DURABLE, durable),
-        Property::always_because(MEMORY, memory),
-        Property::always_because(LINEARIZABLE, |state: &State<Model<P>>, model| {
-            let clients = state.clients();
-            ensure(clients.linearizable, || model.display_clients(clients))
-        }),
-        Property::always_because(STEADY, |state: &State<Model<P>>, model| {
-            let clients = state.clients();
-            ensure(clients.steady, || model.display_clients(clients))
-        }),
-        Property::always_because(ONCE, once),
-    ]
+    ];
+    all.extend(has_requests.then(|| Property::always_because(LINEARIZABLE, linearizable)));
+    all.push(Property::always_because(MEMORY, memory));
+    all.extend(has_requests.then(|| Property::always_because(STEADY, steady)));
+    all.extend(has_commands.then(|| Property::always_because(ONCE, once)));
+    all
+}
+
+fn linearizable<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {
+    let clients = state.clients();
+    ensure(clients.linearizable, || model.display_clients(clients))
+}
+
+fn steady<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {
+    let clients = state.clients();
+    ensure(clients.steady, || model.display_clients(clients))
 }
 
 fn agreement<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {

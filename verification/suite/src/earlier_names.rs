@@ -106,6 +106,11 @@ pub(crate) const CONFIGURATIONS: &[(&str, &str, &str)] = &[
     ),
     (
         "raft",
+        "Figure 8 with a crash and a command",
+        "Figure 8 with a crash",
+    ),
+    (
+        "raft",
         "a command as run, and a crash",
         "a command with production settings, and a crash",
     ),

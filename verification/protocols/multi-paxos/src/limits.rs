@@ -127,6 +127,9 @@ impl Safety for Limits {
         // The properties of Paxos come first, because they name the cause of a violation more precisely.
         all.splice(..0, properties::safety());
         all.extend(properties::reachable(self.reaches));
+        if self.shared.snapshots == 0 && self.past.is_empty() {
+            all.retain(|property| property.name() != properties::CHECKPOINT);
+        }
         if self.past == past::BEHIND {
             // The only candidate is the member that lags, so no leader has a snapshot that another member needs.
             all.retain(|property| property.name() != consensus::properties::INSTALLED);

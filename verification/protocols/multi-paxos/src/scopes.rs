@@ -92,6 +92,10 @@ fn quick() -> Vec<MultiPaxosModel> {
         ),
         ("a crash", Limits::new(1, write().crashes(1))),
         (
+            "two ballots, a crash and one message in flight",
+            Limits::new(2, write().crashes(1).in_flight(1)).reaching(&[TWO_LEADERS, RECOVERED]),
+        ),
+        (
             "a gap",
             after(GAP, none().in_flight(1)).reaching(&[NO_OP, PAGES, RECOVERED]),
         ),

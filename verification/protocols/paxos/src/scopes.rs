@@ -58,6 +58,14 @@ fn quick() -> Configurations {
             },
         ),
         (
+            "two proposers, a crash and one message in flight",
+            Limits {
+                crashes: 1,
+                in_flight: 1,
+                ..base()
+            },
+        ),
+        (
             "one proposer, one reader",
             Limits {
                 scripts: vec![vec![Op::Propose(1, 1)], vec![Op::Read(1)]],

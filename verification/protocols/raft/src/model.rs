@@ -331,7 +331,7 @@ impl Safety for Limits {
     }
 
     fn properties(&self, all: &mut Vec<Property<RaftModel>>) {
-        all.splice(..0, properties::safety());
+        all.splice(..0, properties::safety(self));
         all.extend(members::safety(self));
         all.extend(leases::safety(self));
         all.extend(properties::reachable(self));

@@ -31,8 +31,8 @@ fn every_pair(
 /// The paper's Figure 3, except for state-machine safety, which is shared. What a single step must not do (terms
 /// and commit go back, a leader overwrites its log, a committed entry changes, two leaders of one term
 /// at different times) is refused as it happens, by [`Protocol::stepped`].
-pub(super) fn safety() -> Vec<Property<RaftModel>> {
-    vec![
+pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
+    let mut all = vec![
         Property::always_because("election safety", |state: &Found, model| {
             ensure(invariants::election_safety(state.machines()), || {
                 let leaders = model
@@ -40,6 +40,21 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
                     .filter(|(_, up)| up.machine.is_leader());
                 let leaders = leaders.map(|(id, up)| format!("{id} leads {}", up.machine.term()));
                 Vec::from_iter(leaders).join(", ")
+            })
+        }),
+        Property::always_because("log matching", |state: &Found, model| {
+            let agree = |a: &Raft<_>, b: &Raft<_>| invariants::log_matching(a.log(), b.log());
+            every_pair(state, model, agree, |raft| format!("{:?}", raft.log()))
+        }),
+        Property::always_because("leader completeness", |state: &Found, model| {
+            model.running(state).try_for_each(|(id, up)| {
+                let checked = state
+                    .clients()
+                    .observed
+                    .past
+                    .check_leader(id, &up.machine, Index(0));
+                checked
+                    .map_err(|found| format!("{}; its log is {:?}", found.detail, up.machine.log()))
             })
         }),
         Property::always_because("a term begins with a candidate", |state: &Found, model| {
@@ -58,22 +73,10 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
                 )
             })
         }),
-        Property::always_because("log matching", |state: &Found, model| {
-            let agree = |a: &Raft<_>, b: &Raft<_>| invariants::log_matching(a.log(), b.log());
-            every_pair(state, model, agree, |raft| format!("{:?}", raft.log()))
-        }),
-        Property::always_because("leader completeness", |state: &Found, model| {
-            model.running(state).try_for_each(|(id, up)| {
-                let checked = state
-                    .clients()
-                    .observed
-                    .past
-                    .check_leader(id, &up.machine, Index(0));
-                checked
-                    .map_err(|found| format!("{}; its log is {:?}", found.detail, up.machine.log()))
-            })
-        }),
-        Property::always_because(
+    ];
+    // Only a snapshot that is taken or installed writes the record that this property is about.
+    if limits.snapshots > 0 || !limits.saved.is_empty() {
+        all.push(Property::always_because(
             "recovery needs no record from before a snapshot",
             |state: &Found, model| {
                 model.running(state).try_for_each(|(id, up)| {
@@ -83,8 +86,9 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
                     })
                 })
             },
-        ),
-    ]
+        ));
+    }
+    all
 }
 
 /// Whether somebody voted for itself in the latest term that a node is in: a term is entered to stand
@@ -152,10 +156,12 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     // Of two founders, each needs the other's vote, so the earlier leader has stepped down by then.
     let is_pair = limits.nodes <= 2 && limits.joins == 0;
     if limits.terms > 1 + begun.unwrap_or(0) && !is_pair {
-        all.push(Property::sometimes(
-            "two nodes lead in different terms at once",
-            |s: &Found, _| s.machines().filter(|raft| raft.is_leader()).count() > 1,
-        ));
+        if limits.candidates > 1 || limits.hand_overs > 0 {
+            all.push(Property::sometimes(
+                "two nodes lead in different terms at once",
+                |s: &Found, _| s.machines().filter(|raft| raft.is_leader()).count() > 1,
+            ));
+        }
         all.push(Property::sometimes(
             "a new leader leaves uncommitted entries behind",
             |s: &Found, _| s.machines().any(|leader| leaves_behind(leader, s)),

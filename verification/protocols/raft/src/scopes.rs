@@ -45,6 +45,16 @@ fn no_clients() -> Limits {
     }
 }
 
+/// A command under the options that production uses.
+fn production() -> Limits {
+    Limits {
+        in_flight: 1,
+        pre_vote: true,
+        check_quorum: true,
+        ..base()
+    }
+}
+
 fn quick() -> Vec<(&'static str, Limits)> {
     let (disks, committed) = figure_8();
     let longer_but_older = longer_but_older();
@@ -101,6 +111,21 @@ fn quick() -> Vec<(&'static str, Limits)> {
             },
         ),
         ("a command and two leaders", base()),
+        (
+            "a command, two leaders, a crash and one message in flight",
+            Limits {
+                crashes: 1,
+                in_flight: 1,
+                ..base()
+            },
+        ),
+        (
+            "a command with pre-vote and check-quorum",
+            Limits {
+                terms: 1,
+                ..production()
+            },
+        ),
         // These two are small enough for the actor model.
         (
             "three nodes, two terms and one message in flight",
@@ -169,14 +194,6 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 terms: 1,
                 retries: 1,
                 ..base()
-            },
-        ),
-        (
-            "a snapshot for a member that was away",
-            Limits {
-                snapshots: 1,
-                terms: 3,
-                ..away(4)
             },
         ),
         (
@@ -266,6 +283,22 @@ fn ci() -> Vec<(&'static str, Limits)> {
             Limits {
                 crashes: 1,
                 ..base()
+            },
+        ),
+        (
+            "a command, pre-vote, check-quorum, two terms and a crash",
+            Limits {
+                candidates: 1,
+                crashes: 1,
+                ..production()
+            },
+        ),
+        (
+            "a snapshot for a member that was away",
+            Limits {
+                snapshots: 1,
+                terms: 3,
+                ..away(4)
             },
         ),
         (
@@ -522,7 +555,7 @@ fn deep() -> Vec<(&'static str, Limits)> {
             },
         ),
         (
-            "Figure 8 with a crash and a command",
+            "Figure 8 with a crash",
             Limits {
                 terms: 4,
                 batch: 1,

@@ -105,6 +105,10 @@ fn quick() -> Vec<Model<ZabLimits>> {
             takeover(new(writes(2))).reaching(TWO_EPOCHS),
         ),
         (
+            "a takeover, a crash and one message in flight",
+            takeover(new(writes(2).crashes(1).in_flight(1))).reaching(TWO_EPOCHS),
+        ),
+        (
             "a read at a deposed leader",
             takeover(new(write_and_read())).reaching(TWO_LEADERS),
         ),

@@ -35,7 +35,67 @@ fn mutants_are_tried_beyond_the_quick_scope() {
 }
 
 #[test]
+fn every_declared_property_has_a_task_in_every_scope() {
+    for scope in [Scope::Quick, Scope::Ci, Scope::Deep] {
+        for checks in checks(scope) {
+            let unchecked = checks.planned().split_off(checks.tasks().len());
+            assert_eq!(unchecked, [], "{scope:?}");
+        }
+    }
+}
+
+/// Whether the default scope has a search of the protocol's own model in which each of these bounds is at least as given.
+fn searches_by_default(protocol: &str, wanted: &[(&str, u64)]) -> bool {
+    let entries = PROTOCOLS.iter().filter(|entry| entry.name == protocol);
+    let mut configurations = entries.flat_map(|entry| (entry.configurations)(Scope::Quick));
+    configurations.any(|configuration| {
+        let bounds = configuration.limits();
+        wanted.iter().all(|(name, least)| {
+            let mut bounds = bounds.iter();
+            bounds.any(|bound| bound.name == *name && bound.limit >= *least)
+        })
+    })
+}
+
+#[test]
+fn the_default_scope_has_three_nodes_a_request_two_terms_and_a_crash() {
+    for (protocol, terms) in [
+        ("raft", "terms"),
+        ("paxos", "rounds"),
+        ("multi-paxos", "ballots"),
+        ("zab", "new epochs"),
+    ] {
+        let plain = [("nodes", 3), ("operations", 1), (terms, 2), ("crashes", 1)];
+        assert!(searches_by_default(protocol, &plain), "{protocol}");
+    }
+}
+
+#[test]
+fn the_default_scope_has_a_request_under_the_options_of_production() {
+    let options = [("pre-vote", 1), ("check-quorum", 1)];
+    let wanted = [[("nodes", 3), ("operations", 1)], options].concat();
+    assert!(searches_by_default("raft", &wanted));
+}
+
+#[test]
+fn linearizability_is_declared_only_where_clients_make_requests() {
+    let logs = ["raft", "multi-paxos", "zab"];
+    for entry in PROTOCOLS.iter().filter(|entry| logs.contains(&entry.name)) {
+        for configuration in (entry.configurations)(Scope::Ci) {
+            let mut bounds = configuration.limits().into_iter();
+            let has_requests = bounds.any(|bound| bound.name == "operations" && bound.limit > 0);
+            let mut declared = configuration.declared().safety.into_iter();
+            let is_declared = declared.any(|name| name.contains("linearizable"));
+            assert_eq!(is_declared, has_requests, "{}", configuration.title());
+        }
+    }
+}
+
+#[test]
 fn earlier_names_keep_working() {
+    let raft = checks(Scope::Deep).remove(0);
+    let present = raft.present_title("Figure 8 with a crash and a command");
+    assert!(raft.tasks().iter().any(|task| task.part() == present));
     let all = checks(Scope::Quick);
     assert!(all.iter().any(|checks| checks.is_called("specimens")));
 }
