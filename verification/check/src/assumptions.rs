@@ -22,14 +22,21 @@ const FAULTS: [(&str, &str); 2] = [
 /// An example is `assumed for liveness: no message is lost; scheduling is fair; more in some configurations (--tables)`.
 pub fn assumptions(runs: &[Run]) -> String {
     let lines = [Engine::Safety, Engine::Liveness].map(|engine| line(runs, engine));
-    lines.into_iter().chain([unencoded(runs)]).flatten().collect()
+    lines
+        .into_iter()
+        .chain([unencoded(runs)])
+        .flatten()
+        .collect()
 }
 
 /// The line for the simulations that have not encoded their messages and records.
 fn unencoded(runs: &[Run]) -> Option<String> {
     let runs = runs.iter().filter(|run| run.engine == Engine::Simulation);
     let runs = Vec::from_iter(runs.filter(|run| run.has_claim()));
-    let plain = runs.iter().filter(|run| run.assumed.iter().any(|note| note == NOT_ENCODED)).count();
+    let plain = runs
+        .iter()
+        .filter(|run| run.assumed.iter().any(|note| note == NOT_ENCODED))
+        .count();
     let share = match runs.len() {
         all if all == plain => String::new(),
         all => format!(" in {plain} of {all} simulations"),
