@@ -1,5 +1,7 @@
 //! Every engine on small machines, and what is told of it.
 
+mod driver;
+mod adapter;
 mod findings;
 mod link;
 mod models;

@@ -1,0 +1,178 @@
+//! The search and the simulator on a log with a fixed primary.
+
+use quorate_check::adapter::{Adapter, ByDebug, Core, Input, Io, Log, LogProperties};
+use quorate_check::{Checks, Run, Settings, SimulatedModel, Table, passed};
+use quorate_machine::{Event, NodeId};
+use quorate_model::{Bounds, Scenario, Verdict};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+const PRIMARY: NodeId = NodeId(1);
+const BACKUP: NodeId = NodeId(2);
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Bug {
+    /// The primary sends its log before that is durable.
+    SendsEarly,
+    /// A restart resets the number of committed entries.
+    ForgetsCommit,
+    /// The primary's heartbeat has a number from a global counter.
+    ReadsGlobal,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stored {
+    log: Vec<u8>,
+    committed: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Message {
+    Replicate(Stored),
+    Accepted(usize),
+}
+
+/// Has none of the traits of a machine. The `Rc` keeps it from being `Send`.
+pub(super) struct Replica {
+    config: Rc<(NodeId, Option<Bug>)>,
+    stored: Stored,
+}
+
+impl Core for Replica {
+    type Config = (NodeId, Option<Bug>);
+    type Command = u8;
+    type Message = Message;
+    type Timer = ();
+    type Disk = ByDebug<Stored>;
+    type Output = Log<u8>;
+    type View = usize;
+
+    fn start(&(me, bug): &Self::Config, disk: &Self::Disk, io: &mut Io<Self>) -> Self {
+        let mut stored = disk.0.clone();
+        if bug == Some(Bug::ForgetsCommit) {
+            stored.committed = 0;
+        }
+        if me == PRIMARY {
+            io.arm((), 100..=200);
+        }
+        let config = Rc::new((me, bug));
+        Replica { config, stored }
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        static GLOBAL: AtomicUsize = AtomicUsize::new(0);
+        let ((me, bug), stored) = (*self.config, &mut self.stored);
+        let answer = match input {
+            Event::Command(_) if me != PRIMARY => return,
+            Event::Command(command) => {
+                stored.log.push(command);
+                Some((BACKUP, Message::Replicate(stored.clone())))
+            }
+            Event::Timeout(()) => {
+                io.arm((), 100..=200);
+                let mut copy = stored.clone();
+                if bug == Some(Bug::ReadsGlobal) {
+                    copy.committed = GLOBAL.fetch_add(1, Ordering::Relaxed);
+                }
+                Some((BACKUP, Message::Replicate(copy)))
+            }
+            Event::Receive { message, .. } => match message.0 {
+                Message::Replicate(primary) => {
+                    let new = primary.log.iter().skip(stored.log.len());
+                    stored.log.extend(new);
+                    stored.committed = stored.committed.max(primary.committed);
+                    Some((PRIMARY, Message::Accepted(primary.log.len())))
+                }
+                Message::Accepted(length) => {
+                    stored.committed = stored.committed.max(length);
+                    None
+                }
+            },
+        };
+        io.persist(&ByDebug(stored.clone()));
+        match (answer, bug) {
+            (Some((to, message)), Some(Bug::SendsEarly)) => io.send_before_sync(to, message),
+            (Some((to, message)), _) => io.send(to, message),
+            (None, _) => {}
+        }
+        let decided = stored.log.iter().copied().take(stored.committed);
+        io.output_if_changed(Log::new(decided).leading((me == PRIMARY).then_some(1)));
+    }
+
+    fn view(&self) -> usize {
+        self.stored.committed
+    }
+}
+
+pub(super) fn two_nodes(bug: Option<Bug>) -> Scenario<Adapter<Replica>> {
+    Scenario::new("two nodes", 2, |me, _| (me, bug))
+        .replicated_log()
+        .one_leader_per_term()
+}
+
+fn run(checks: Checks, runs: u64) -> Vec<Run> {
+    let settings = Settings {
+        threads: 1,
+        runs,
+        ..Settings::for_tests()
+    };
+    checks.run(&settings).unwrap()
+}
+
+fn search(bug: Option<Bug>) -> Vec<Run> {
+    let bounds = Bounds {
+        in_flight: 1,
+        unsynced: 1,
+        ..Bounds::default()
+    };
+    let scenario = two_nodes(bug).bounds(bounds).client([7]);
+    let scenario = scenario.at_most("timeouts", 1, Adapter::timeouts);
+    run(Checks::new("log").safety(scenario), 0)
+}
+
+fn simulate(bug: Option<Bug>, runs: u64) -> Vec<Run> {
+    let make = move || SimulatedModel::new(two_nodes(bug).client(1..=200));
+    run(Checks::new("log").simulation("load", move |_| make()), runs)
+}
+
+/// The first violated property and its reason.
+#[track_caller]
+fn violation(runs: &[Run]) -> (&str, &str) {
+    let mut findings = runs.iter().flat_map(|run| &run.findings);
+    let finding = findings.find(|finding| finding.verdict == Verdict::Violated);
+    let finding = finding.unwrap_or_else(|| panic!("no violation:\n{}", Table(runs)));
+    (&finding.property, finding.reason().unwrap())
+}
+
+#[test]
+fn correct_core_passes_a_search_with_a_crash() {
+    let runs = search(None);
+    assert!(passed(&runs), "{}", Table(&runs));
+}
+
+#[test]
+fn correct_core_passes_simulations() {
+    let runs = simulate(None, 2);
+    assert!(passed(&runs), "{}", Table(&runs));
+}
+
+#[test]
+fn search_finds_a_decision_that_a_restart_loses() {
+    let runs = search(Some(Bug::ForgetsCommit));
+    let (property, reason) = violation(&runs);
+    assert_eq!(property, "a decided entry never changes or vanishes");
+    assert!(reason.contains("had decided 7 as entry 1, and now has nothing"));
+}
+
+#[test]
+fn simulation_finds_the_harm_of_a_message_that_leaves_before_the_sync() {
+    let runs = simulate(Some(Bug::SendsEarly), 50);
+    assert_eq!(violation(&runs).0, "decided logs agree");
+}
+
+#[test]
+fn search_reports_a_core_that_is_not_deterministic() {
+    let runs = search(Some(Bug::ReadsGlobal));
+    let (_, reason) = violation(&runs);
+    assert!(reason.contains("not deterministic"), "{reason}");
+}

@@ -1,0 +1,132 @@
+//! Copies, identity and effects of an adapter, without an engine.
+
+use quorate_check::adapter::{Adapter, ByDebug, Core, Input, Io};
+use quorate_machine::{Effects, Event, Machine, NodeId, Promise};
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+thread_local! {
+    /// The steps of all cores of a test.
+    static STEPS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// A command that adds the value of [`STEPS`], which differs in a replay.
+const ADD_STEPS: u64 = u64::MAX;
+
+/// Adds up its commands. It sends the sum before it persists it, and outputs it afterwards.
+struct Sum {
+    sum: u64,
+    has_fingerprint: bool,
+}
+
+impl Core for Sum {
+    type Config = bool;
+    type Command = u64;
+    type Message = u64;
+    type Timer = ();
+    type Disk = u64;
+    type Output = u64;
+    type View = u64;
+
+    fn start(&has_fingerprint: &bool, &sum: &u64, _: &mut Io<Self>) -> Self {
+        Sum {
+            sum,
+            has_fingerprint,
+        }
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        STEPS.set(STEPS.get() + 1);
+        match input {
+            Event::Command(ADD_STEPS) => self.sum += STEPS.get(),
+            Event::Command(number) => self.sum += number,
+            Event::Receive { .. } | Event::Timeout(()) => {}
+        }
+        io.send(NodeId(2), self.sum);
+        io.persist(&self.sum);
+        io.output_if_changed(self.sum);
+    }
+
+    fn view(&self) -> u64 {
+        self.sum
+    }
+
+    fn fingerprint(&self) -> Option<u64> {
+        self.has_fingerprint.then_some(self.sum)
+    }
+}
+
+fn after(has_fingerprint: bool, commands: &[u64]) -> Adapter<Sum> {
+    let mut node = Adapter::start(&has_fingerprint, &0, &mut Effects::new());
+    for command in commands {
+        let event = Event::Command(*command);
+        node.step(&has_fingerprint, event, &mut Effects::new());
+    }
+    node
+}
+
+fn add(node: &mut Adapter<Sum>, number: u64) -> Effects<Adapter<Sum>> {
+    let mut fx = Effects::new();
+    node.step(&false, Event::Command(number), &mut fx);
+    fx
+}
+
+#[test]
+fn copies_continue_independently_on_any_thread() {
+    let mut original = after(false, &[1, 2]);
+    let (mut copy, mut sent) = (original.clone(), original.clone());
+    add(&mut original, 10);
+    add(&mut copy, 20);
+    std::thread::scope(|scope| _ = scope.spawn(|| add(&mut sent, 30)));
+    assert_eq!([original, copy, sent].map(|one| *one.view()), [13, 23, 33]);
+}
+
+#[test]
+fn only_a_fingerprint_merges_nodes_with_different_inputs() {
+    assert_eq!(after(false, &[1, 2]), after(false, &[1, 2]));
+    assert_ne!(after(false, &[1, 2]), after(false, &[2, 1]));
+    assert_eq!(after(true, &[1, 2]), after(true, &[2, 1]));
+    assert_ne!(after(true, &[1, 2]), after(true, &[2, 2]));
+}
+
+#[test]
+fn effects_wait_only_for_earlier_writes_and_repeat_no_disk_or_output() {
+    let mut node = after(false, &[]);
+    let (to, message) = (NodeId(2), ByDebug(5));
+    let send = Promise::Send { to, message };
+    let fx = add(&mut node, 5);
+    assert_eq!(fx.records(), [5]);
+    let expected = [(0, &send), (1, &Promise::Output(5))];
+    assert!(fx.promises_after_records().eq(expected), "{fx:?}");
+
+    let fx = add(&mut node, 0);
+    assert!(
+        fx.records().is_empty() && fx.promises().eq([&send]),
+        "{fx:?}"
+    );
+}
+
+#[test]
+fn a_long_run_replays_nothing_and_is_dropped_without_recursion() {
+    let node = after(false, &[1; 30_000]);
+    assert_eq!((*node.view(), STEPS.get()), (30_000, 30_000));
+}
+
+#[test]
+fn a_replay_that_differs_names_the_first_step_and_the_usual_causes() {
+    let node = after(false, &[1, ADD_STEPS, ADD_STEPS]);
+    add(&mut node.clone(), 1);
+    let error = || {
+        let outcome = catch_unwind(AssertUnwindSafe(|| add(&mut node.clone(), 1)));
+        *outcome.unwrap_err().downcast::<String>().unwrap()
+    };
+    let first = error();
+    for part in [
+        "the core is not deterministic",
+        &format!("first differs in step 2 since its start, Command({ADD_STEPS})"),
+        "a random timeout, a clock, and iteration over a HashMap",
+    ] {
+        assert!(first.contains(part), "{first}");
+    }
+    assert_eq!(error(), first, "a failure must recur");
+}
