@@ -1,6 +1,5 @@
 //! Every engine on small machines, and what is told of it.
 
-mod driver;
 mod adapter;
 mod findings;
 mod link;
