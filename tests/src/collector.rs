@@ -285,7 +285,9 @@ impl Collector {
 }
 
 fn new_agent() -> ureq::Agent {
-    let config = ureq::Agent::config_builder().http_status_as_error(false);
+    let config = ureq::Agent::config_builder()
+        .proxy(None)
+        .http_status_as_error(false);
     config
         .timeout_global(Some(Duration::from_secs(20)))
         .build()

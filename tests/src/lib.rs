@@ -20,6 +20,7 @@
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`collector_cluster`]: several of them as a cluster.
 //! - [`operations`]: the test that plays the operator, for any kind of cluster.
+//! - [`http`]: an HTTP client that uses no proxy.
 //! - [`released`]: the program of an earlier release.
 //! - [`manual`]: the code blocks and links of the manual.
 //! - [`wait`]: nothing sleeps and hopes; what is expected is waited for, with a deadline.
@@ -34,6 +35,7 @@ pub mod console;
 pub mod faketime;
 pub mod feed;
 pub mod history;
+pub mod http;
 pub mod linearizability;
 pub mod links;
 pub mod load;

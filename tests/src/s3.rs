@@ -77,7 +77,7 @@ impl S3 {
         let bucket = format!("http://127.0.0.1:{}/buckets/{BUCKET}/", ports[1]);
         process
             .until("the bucket is created", || {
-                ureq::post(&bucket).send_empty().is_ok()
+                crate::http::agent().post(&bucket).send_empty().is_ok()
             })
             .await;
         let s3 = format!("127.0.0.1:{}", ports[0]);

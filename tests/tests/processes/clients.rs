@@ -3,6 +3,7 @@
 
 use quorate_kv::proto::{WatchRequest, kv_client::KvClient};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, until};
 use serde_json::Value;
@@ -295,7 +296,7 @@ async fn a_member_serves_health_and_metrics() {
     cluster.retrying_client().put("a", "1").await.unwrap();
     cluster.caught_up(1, cluster.applied().await).await;
     let get = |path: &str| {
-        let response = ureq::get(format!("http://{address}{path}")).call();
+        let response = http::agent().get(format!("http://{address}{path}")).call();
         let body = response.and_then(|mut response| response.body_mut().read_to_string());
         body.unwrap_or_else(|error| error.to_string())
     };

@@ -2,6 +2,7 @@
 
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::http;
 use quorate_tests::spans::{Span, attribute, failed, hex, request, span};
 use quorate_tests::wait::{eventually, until};
 use quorate_tests::{chance, simulated};
@@ -174,7 +175,9 @@ struct Answer {
 }
 
 fn ask(address: &str, path: &str) -> Answer {
-    let request = ureq::get(format!("http://{address}{path}")).config();
+    let request = http::agent()
+        .get(format!("http://{address}{path}"))
+        .config();
     let request = request.http_status_as_error(false).build();
     let mut response = request.header("accept", "application/json").call().unwrap();
     let warnings = response.headers().get_all("quorate-warning").iter();

@@ -51,6 +51,7 @@ fn send(address: &str, agent: &ureq::Agent, body: &[u8], over: &AtomicBool) -> O
 fn client(number: u64, address: &str, over: &AtomicBool, sent: &Mutex<Vec<Sent>>) {
     let mut dice = SmallRng::seed_from_u64(number);
     let agent: ureq::Agent = ureq::Agent::config_builder()
+        .proxy(None)
         .http_status_as_error(false)
         .timeout_global(Some(Duration::from_secs(2)))
         .build()

@@ -10,6 +10,7 @@ use quorate_kv::{Client, ClientOptions, Credentials, Level};
 use quorate_process::task;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::http;
 use quorate_tests::process::move_data;
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
@@ -170,7 +171,7 @@ async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
     assert_eq!(status_says(&cluster, named).await, 3);
     let metric = "quorate_data_minority{data=\"AP key spaces\",member=\"3\"} 1";
     until(metric, || scrape(&metrics, "*/*").1.contains(metric)).await;
-    let ready = ureq::get(format!("http://{metrics}/readyz")).call();
+    let ready = http::agent().get(format!("http://{metrics}/readyz")).call();
     assert!(matches!(ready, Err(ureq::Error::StatusCode(503))));
     let hasty = client_of(&cluster, &[3], Duration::from_millis(500)).at(Level::Eventual);
     let refuses = || async {

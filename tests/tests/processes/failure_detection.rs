@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::{Value, json};
@@ -24,7 +25,9 @@ fn seen_by(cluster: &Cluster, member: u32) -> Value {
 }
 
 fn metrics(address: &str) -> String {
-    let answer = ureq::get(format!("http://{address}/metrics")).call();
+    let answer = http::agent()
+        .get(format!("http://{address}/metrics"))
+        .call();
     answer.unwrap().body_mut().read_to_string().unwrap()
 }
 

@@ -6,6 +6,7 @@ use crate::lost_writes::{copy_running, put_back};
 use crate::monitoring::scrape;
 use quorate_kv::spaces::{Kind, Settings};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
@@ -77,7 +78,10 @@ impl Watched {
         let (code, said) = self.run("cluster status --all");
         assert!(code == 3 && said.contains(words), "{said}");
         for (id, [address, _]) in (1..).zip(&self.metrics) {
-            let is_ready = ureq::get(format!("http://{address}/readyz")).call().is_ok();
+            let is_ready = http::agent()
+                .get(format!("http://{address}/readyz"))
+                .call()
+                .is_ok();
             assert_eq!(is_ready, id != unready, "member {id}: {said}");
             assert_eq!(
                 self.metric(id, "quorate_member_ready "),

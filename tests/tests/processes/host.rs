@@ -4,6 +4,7 @@
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
+use quorate_tests::http;
 use quorate_tests::namespaces::Namespaces;
 use rustix::process::Signal;
 use std::io::{Read, Write};
@@ -54,7 +55,8 @@ fn survives_abandoned_calls(address: &str, signal: impl Fn(Signal)) -> bool {
 
 /// Calls `start` with a command that runs a server as systemd would, and waits until that server says that it is ready.
 fn start_as_service(start: impl FnOnce(&[&str])) {
-    let dir = tempfile::tempdir().unwrap();
+    // The path of a socket is limited to about 100 bytes, which `TMPDIR` may exceed.
+    let dir = tempfile::tempdir_in("/tmp").unwrap();
     let path = dir.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
@@ -66,7 +68,8 @@ fn start_as_service(start: impl FnOnce(&[&str])) {
 }
 
 fn assert_has_raised_its_limit(metrics: &str) {
-    let mut answer = ureq::get(format!("http://{metrics}/metrics"))
+    let mut answer = http::agent()
+        .get(format!("http://{metrics}/metrics"))
         .call()
         .unwrap();
     let text = answer.body_mut().read_to_string().unwrap();

@@ -2,6 +2,7 @@
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::eventually;
@@ -37,7 +38,7 @@ pub(crate) async fn servers() -> (Cluster, Collector, [String; 2]) {
 
 /// The content type and the body.
 pub(super) fn scrape(address: &str, accept: &str) -> (String, String) {
-    let request = ureq::get(format!("http://{address}/metrics"));
+    let request = http::agent().get(format!("http://{address}/metrics"));
     let mut answer = request.header("accept", accept).call().unwrap();
     let content_type = answer.headers()["content-type"].to_str().unwrap();
     (

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_tests::collector_cluster::CollectorCluster;
+use quorate_tests::http;
 use quorate_tests::process::Process;
 use quorate_tests::simulated;
 use quorate_tests::spans::{hex, request, span};
@@ -31,7 +32,13 @@ fn read(name: &str) -> String {
 }
 
 fn get(url: &str) -> Option<String> {
-    ureq::get(url).call().ok()?.body_mut().read_to_string().ok()
+    http::agent()
+        .get(url)
+        .call()
+        .ok()?
+        .body_mut()
+        .read_to_string()
+        .ok()
 }
 
 /// The pods of a manifest's StatefulSet.
@@ -220,7 +227,8 @@ async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_
     let spans = request("shop", (1..21).map(|trace| span(trace, 1, 0)).collect());
     let url = set.url(0, "otlp-http", "/v1/traces");
     let send = || {
-        ureq::post(&url)
+        http::agent()
+            .post(&url)
             .content_type("application/x-protobuf")
             .send(&spans[..])
     };

@@ -3,6 +3,7 @@
 use quorate_certificates::{Authority, Issued};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::until;
@@ -67,7 +68,9 @@ async fn a_flood_on_one_port_of_a_collector_leaves_its_other_work_alone() {
     let _idle = [flood(&collector.grpc), flood(&collector.http)];
     // This client uses the connection that it already has.
     assert_eq!(send(2).unwrap(), 200);
-    let page = ureq::get(format!("http://{}/", collector.query)).call();
+    let page = http::agent()
+        .get(format!("http://{}/", collector.query))
+        .call();
     assert_eq!(page.unwrap().status(), 200);
     collector.sealed(&spans::hex(2)).await;
 }

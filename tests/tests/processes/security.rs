@@ -6,6 +6,7 @@ use quorate_certificates::{Authority, Purpose};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
 use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Ended, Setup};
+use quorate_tests::http;
 use quorate_tests::load::{Load, all_there};
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
@@ -147,7 +148,9 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
     assert_eq!(code, Some(2), "{said}");
     assert!(said.contains("--tls-ca"), "{said}");
 
-    let metrics = ureq::get(format!("http://{metrics}/metrics")).call();
+    let metrics = http::agent()
+        .get(format!("http://{metrics}/metrics"))
+        .call();
     let metrics = metrics.unwrap().body_mut().read_to_string().unwrap();
     let expiry = "quorate_certificate_expiry_timestamp_seconds{port=\"peers\",file=";
     assert!(metrics.contains(expiry), "{metrics}");

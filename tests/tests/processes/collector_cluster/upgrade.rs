@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_tests::collector_cluster::CollectorCluster;
+use quorate_tests::http;
 use quorate_tests::released;
 use quorate_tests::spans::TraceNumber;
 use quorate_tests::wait::until;
@@ -41,7 +42,9 @@ impl Load {
                 let Some(next) = weak.upgrade() else { return };
                 let first = next.load(Ordering::SeqCst);
                 let request = spans(first.into()..(first + TRACES_PER_REQUEST).into(), 1);
-                let post = ureq::post(url).content_type("application/x-protobuf");
+                let post = http::agent()
+                    .post(url)
+                    .content_type("application/x-protobuf");
                 if post.send(&request[..]).is_ok() {
                     next.fetch_add(TRACES_PER_REQUEST, Ordering::SeqCst);
                 }

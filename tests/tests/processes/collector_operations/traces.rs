@@ -95,7 +95,9 @@ fn start_load(machines: &Machines, pause: Duration) -> Arc<Mutex<Vec<Acknowledge
     let targets = Vec::from_iter((0..MACHINES).map(target));
     let weak = Arc::downgrade(&acknowledged);
     std::thread::spawn(move || {
-        let config = ureq::Agent::config_builder().timeout_global(Some(LOAD_TIMEOUT));
+        let config = ureq::Agent::config_builder()
+            .proxy(None)
+            .timeout_global(Some(LOAD_TIMEOUT));
         let agent: ureq::Agent = config.build().into();
         for (trace, (node, url, is_ap)) in (LOAD_FIRST..).zip(targets.iter().cycle()) {
             std::thread::sleep(pause);

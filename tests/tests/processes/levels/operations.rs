@@ -4,6 +4,7 @@ use super::{client_at, define};
 use quorate_kv::spaces::{Conflicts, Kind, Quorum, Settings};
 use quorate_kv::{ClientError, Context, Level, VALUE_BYTES_MAX};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use rustix::process::Signal;
@@ -186,7 +187,9 @@ async fn the_maximum_lag_and_the_limits_refuse_writes_and_show_in_metrics() {
     }
     let reports = async |line: &str| {
         eventually(line, || async {
-            let answer = ureq::get(format!("http://{metrics}/metrics")).call();
+            let answer = http::agent()
+                .get(format!("http://{metrics}/metrics"))
+                .call();
             let text = answer.unwrap().body_mut().read_to_string().unwrap();
             text.lines().any(|it| it == line).then_some(())
         })

@@ -13,6 +13,7 @@ use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::SHORT_WINDOWS;
+use quorate_tests::http;
 use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::{DEADLINE, eventually, until};
@@ -98,7 +99,7 @@ fn run_as(name: &str, line: &str, variables: &[(&str, &str)]) -> (bool, String) 
 
 /// The status, the header `www-authenticate` and the body of the answer to a GET.
 fn get(address: &str, path: &str, authorization: Option<&str>) -> (u16, bool, String) {
-    let mut request = ureq::get(format!("http://{address}{path}"));
+    let mut request = http::agent().get(format!("http://{address}{path}"));
     if let Some(value) = authorization {
         request = request.header("authorization", value);
     }

@@ -29,7 +29,8 @@ async fn ask(url: &str, method: &str) -> Result<pb::AuthStatusResponse, Status> 
 
 #[tokio::test]
 async fn a_member_tells_systemd_raises_its_limit_and_says_that_it_has_no_users() {
-    let dir = tempfile::tempdir().unwrap();
+    // The path of a socket is limited to about 100 bytes, which `TMPDIR` may exceed.
+    let dir = tempfile::tempdir_in("/tmp").unwrap();
     let manager = UnixDatagram::bind(dir.path().join("notify")).unwrap();
     manager
         .set_read_timeout(Some(Duration::from_secs(120)))

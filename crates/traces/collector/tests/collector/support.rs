@@ -20,6 +20,7 @@ pub(crate) async fn start(data: &Path, sections: &str) -> Running {
     let mut settings = Settings::read(file.path()).unwrap();
     settings.config.data.dir = data.to_owned();
     let agent = ureq::Agent::config_builder()
+        .proxy(None)
         .http_status_as_error(false)
         .timeout_global(Some(Duration::from_secs(60)))
         .build();
