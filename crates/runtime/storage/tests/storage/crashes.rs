@@ -12,7 +12,7 @@ fn survivors(log: &quorate_storage::RecordLog, batches: &[Batch], acknowledged: 
 }
 
 #[test]
-fn the_last_write_torn_at_every_byte() {
+fn a_torn_last_write_is_kept_whole_or_dropped() {
     let temp = tempfile::tempdir().unwrap();
     let mut batches: Vec<Batch> = (0..5).map(|n| batch(n % 3, "acknowledged")).collect();
     let mut probe = Probe::open(temp.path());

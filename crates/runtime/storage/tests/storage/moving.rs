@@ -59,7 +59,7 @@ fn a_group_that_was_read_or_appended_to_stays_until_its_owner_stops() {
 }
 
 #[test]
-fn a_move_torn_at_every_byte_leaves_each_record_once() {
+fn a_torn_move_leaves_each_record_once() {
     let temp = tempfile::tempdir().unwrap();
     let kept = prepare(temp.path());
     let probe = Probe::open(temp.path());
