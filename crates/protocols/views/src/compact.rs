@@ -19,25 +19,24 @@ pub(crate) fn view_records<M: Machine>(
 }
 
 impl<M: Machine> Views<M> {
-    /// See [`Machine::compact`].
+    /// See [`Machine::compact`]. The view shares its batch with the part's first records, because the part may rely on
+    /// no step coming before those: a broadcast's later record would make its earlier messages look obsolete.
     pub(crate) fn compacted_after(&self, last: Option<&Record<M>>) -> Vec<Record<M>> {
-        let inner = match last {
+        let (mut records, inner) = match last {
             None => {
                 let changed = (self.view.number > 0).then_some(&self.view);
-                let first = view_records(changed, self.next.as_ref(), self.part.is_some());
-                if !first.is_empty() {
-                    return first;
-                }
-                None
+                let view = view_records(changed, self.next.as_ref(), self.part.is_some());
+                (view, None)
             }
-            Some(Record::Part(record)) => Some(record),
-            Some(Record::Next(_) | Record::Entered(_) | Record::Left(_)) => None,
+            Some(Record::Part(record)) => (Vec::new(), Some(record)),
+            // The part had no records when the compaction began, so all that it has written since then are kept.
+            Some(Record::Next(_) | Record::Entered(_) | Record::Left(_)) => return Vec::new(),
         };
-        let Some(part) = &self.part else {
-            return Vec::new();
-        };
-        let records = part.machine.compact(&part.config, inner);
-        records.into_iter().map(Record::Part).collect()
+        if let Some(part) = &self.part {
+            let own = part.machine.compact(&part.config, inner);
+            records.extend(own.into_iter().map(Record::Part));
+        }
+        records
     }
 }
 
