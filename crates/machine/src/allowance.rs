@@ -9,8 +9,8 @@
 //! answers so far leave before the next turn, so many slow calls cause no election. This also covers the replay of the log
 //! after a start.
 //!
-//! The model checker and the simulator grant every call, and `Raft.tla` applies an entry when it is committed. Postponed calls
-//! are therefore covered only by tests, and `quorate conform` skips the check against the specification for a run that has any.
+//! The simulator grants only a few calls for each turn in some of its runs. A search grants every call, and `Raft.tla` applies an
+//! entry when it is committed, so `quorate conform` skips the check against the specification for a run with postponed calls.
 
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
@@ -25,7 +25,8 @@ pub enum Work {
     Query,
 }
 
-/// Decides the answers to [`Effects::has_time_for`](crate::Effects::has_time_for). For the driver and its replay.
+/// Decides the answers to [`Effects::has_time_for`](crate::Effects::has_time_for). For the driver, its replay and
+/// the simulator.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Allowance {
@@ -45,6 +46,12 @@ enum Source {
         slices: [Slice; 2],
     },
     Recorded(Vec<u32>),
+    Simulated {
+        calls: u32,
+        /// The questions of this turn, for each kind of [`Work`].
+        asked: [u32; 2],
+        feigns_panics: bool,
+    },
 }
 
 /// The time for one kind of work in one turn. It begins with the first question, which is always granted.
@@ -85,6 +92,16 @@ impl Allowance {
         Self::new(Source::Recorded(denied))
     }
 
+    /// Grants `calls` of each kind of work in each turn. With `feigns_panics`, the results of
+    /// [`Effects::catch_panic`](crate::Effects::catch_panic) are discarded, as if each call had panicked at its end.
+    pub fn simulated(calls: u32, feigns_panics: bool) -> Self {
+        Self::new(Source::Simulated {
+            calls,
+            asked: [0; 2],
+            feigns_panics,
+        })
+    }
+
     fn new(source: Source) -> Self {
         Allowance {
             source,
@@ -95,11 +112,23 @@ impl Allowance {
 
     /// Renews the time.
     pub(crate) fn begin_turn(&mut self) {
-        if let Source::Clock { slices, .. } = &mut self.source {
-            *slices = slices.map(|last| Slice {
-                has_overrun: last.is_used_up,
-                ..Slice::default()
-            });
+        match &mut self.source {
+            Source::Clock { slices, .. } => {
+                *slices = slices.map(|last| Slice {
+                    has_overrun: last.is_used_up,
+                    ..Slice::default()
+                });
+            }
+            Source::Simulated { asked, .. } => *asked = [0; 2],
+            Source::Recorded(_) => {}
+        }
+    }
+
+    /// Whether the simulator feigns panics; `None` under a driver, which catches real ones.
+    pub(crate) fn feigns_panics(&self) -> Option<bool> {
+        match self.source {
+            Source::Simulated { feigns_panics, .. } => Some(feigns_panics),
+            Source::Clock { .. } | Source::Recorded(_) => None,
         }
     }
 
@@ -118,6 +147,7 @@ impl Allowance {
     pub(crate) fn is_used_up(&self) -> bool {
         match &self.source {
             Source::Clock { slices, .. } => slices.iter().any(|slice| slice.is_used_up),
+            Source::Simulated { calls, asked, .. } => asked.iter().any(|asked| asked > calls),
             Source::Recorded(_) => false,
         }
     }
@@ -130,6 +160,10 @@ impl Allowance {
                 slices,
             } => slices[work as usize].grants(now(), *length),
             Source::Recorded(denied) => !denied.contains(&self.asked),
+            Source::Simulated { calls, asked, .. } => {
+                asked[work as usize] = asked[work as usize].saturating_add(1);
+                asked[work as usize] <= *calls
+            }
         };
         if !is_granted {
             self.denied.push(self.asked);

@@ -114,7 +114,7 @@ impl<M: Machine> Effects<M> {
 
     /// Whether this step may call the application once more. If not, the machine postpones the call and arms a timer of
     /// zero ticks, so that its heartbeats and answers leave first. A driver grants at least one call of each kind in
-    /// each turn, and a checker grants all.
+    /// each turn. The simulator denies calls too, and a search grants all.
     #[inline]
     pub fn has_time_for(&mut self, work: Work) -> bool {
         let allowance = self.allowance.0.as_mut();
@@ -122,11 +122,13 @@ impl<M: Machine> Effects<M> {
     }
 
     /// Calls a function of the application that changes nothing, such as a query. Under a driver the result is `None`
-    /// if the function panics. Under a checker the panic continues, and is reported.
+    /// if the function panics. Under a checker the panic continues, and is reported. The simulator sometimes returns `None`
+    /// after a call that has not panicked, to test the machine's reaction.
     pub fn catch_panic<T>(&self, call: impl FnOnce() -> T) -> Option<T> {
-        match self.allowance.0 {
-            Some(_) => catch_unwind(AssertUnwindSafe(call)).ok(),
-            None => Some(call()),
+        let allowance = self.allowance.0.as_deref();
+        match allowance.map_or(Some(false), Allowance::feigns_panics) {
+            Some(feigns_panics) => Some(call()).filter(|_| !feigns_panics),
+            None => catch_unwind(AssertUnwindSafe(call)).ok(),
         }
     }
 

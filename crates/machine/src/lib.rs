@@ -231,13 +231,14 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 
     /// Splits `message` into two that, in this order, are equivalent to it. The driver calls this for a message that is
-    /// too long for the network. `None` by default.
+    /// too long for the network, and the simulator for any message. `None` if it cannot be split, and by default.
     fn split(_message: &Self::Message) -> Option<[Self::Message; 2]> {
         None
     }
 
     /// Splits `record` into two that, in this order, [apply](Machine::apply) like it. The driver calls this for a record
-    /// that is too long for the log, and writes both together. `None` by default.
+    /// that is too long for the log, and writes both together. The simulator calls it for any record. `None` if it cannot
+    /// be split, and by default.
     fn split_record(_record: &Self::Record) -> Option<[Self::Record; 2]> {
         None
     }

@@ -5,14 +5,17 @@ use crate::liveness::LivenessTask;
 use crate::pace::Pace;
 use crate::plan::{Assignments, Plan};
 use crate::safety::SafetyTask;
-use crate::simulation::SimulationTask;
-use crate::{CheckError, Engine, LinkedSimulation, Run, Shard};
+use crate::simulation::{Searched, SimulationTask};
+use crate::{CheckError, Engine, Run, Shard};
+use quorate_machine::Machine;
 use quorate_model::{
     Bound, Configuration, Counterexample, Declared, Explorable, LivenessCheck, Protocol, Replay,
-    ReplayMismatch, Search, default_memory_limit,
+    ReplayMismatch, Search, Trace, default_memory_limit,
 };
 use quorate_proof::Rules;
-use quorate_simulator::{Random, Runner, Subject};
+use quorate_simulator::{Encoding, Random, Runner, Subject};
+use quorate_wire::Wire;
+use std::any::Any;
 use std::convert::Infallible;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -90,6 +93,30 @@ pub trait Task {
 
     /// The simulation, if this is one: any seed of it can be run alone.
     fn simulation(&self) -> Option<Simulation<'_>> {
+        None
+    }
+
+    /// Makes a simulation use `encoding`, if that is the `Encoding` of its machine.
+    #[doc(hidden)]
+    fn encode(&mut self, _encoding: &dyn Any) {}
+
+    /// Notifies a simulation of the protocol's searches, before it runs.
+    #[doc(hidden)]
+    fn set_searched(&mut self, _searched: &Searched) {}
+
+    /// A short counterexample for the violation of `property` in the simulated run of `plan`, if its model has one.
+    #[doc(hidden)]
+    fn shorten(
+        &self,
+        _plan: &quorate_simulator::Plan,
+        _property: &str,
+    ) -> Option<(Counterexample, Trace)> {
+        None
+    }
+
+    /// The model of a simulated run for the explorer: that which a counterexample calls `title`, or else of seed 0.
+    #[doc(hidden)]
+    fn run_explorable(&self, _title: Option<&str>) -> Option<Explorable> {
         None
     }
 
@@ -189,6 +216,10 @@ pub struct Checks {
     tour: Option<String>,
     is_optional: bool,
     tasks: Vec<Box<dyn Task>>,
+    /// An [`Encoding`] for each call of [`Checks::encoded`].
+    encodings: Vec<Box<dyn Any>>,
+    /// Options that select tasks do not change this record.
+    searched: Searched,
     pub(crate) assignments: Assignments,
     pub(crate) rules: Vec<LinkedRules>,
 }
@@ -204,6 +235,8 @@ impl Checks {
             tour: None,
             is_optional: false,
             tasks: Vec::new(),
+            encodings: Vec::new(),
+            searched: Searched::default(),
             assignments: Assignments::default(),
             rules: Vec::new(),
         }
@@ -256,7 +289,23 @@ impl Checks {
         self.task(LivenessTask::new(Box::new(configuration)))
     }
 
-    /// Adds a simulation: seeded runs of the subject that `make` draws.
+    /// Makes all simulations of the machine `M` pass its messages and records through their [`Wire`] encoding, as a real
+    /// node does. Each must come out equal. Without this call, the verdict lists that as an assumption.
+    #[must_use]
+    pub fn encoded<M: Machine<Message: Wire, Record: Wire>>(mut self) -> Self {
+        let encoding = Encoding::<M>::default();
+        for task in &mut self.tasks {
+            task.encode(&encoding);
+        }
+        self.encodings.push(Box::new(encoding));
+        self
+    }
+
+    /// Adds a simulation: seeded runs of the subject that `make` draws. Only simulations call the methods of a machine
+    /// that the driver needs [occasionally](quorate_simulator#the-driver), such as `compact`.
+    ///
+    /// Unless a search has a property of the same name, some run must reach each `sometimes` property and the premise of
+    /// each other one.
     pub fn simulation<S: Subject>(
         self,
         part: impl Into<String>,
@@ -298,15 +347,6 @@ impl Checks {
         self
     }
 
-    /// Adds a simulation whose steps are compared with rules.
-    #[doc(hidden)]
-    pub fn linked(mut self, simulation: LinkedSimulation) -> Self {
-        if let Some(rules) = self.rules.last_mut() {
-            rules.has_link = true;
-        }
-        self.task(SimulationTask::linked(simulation))
-    }
-
     /// Whether the protocol has [rules](Checks::rules).
     #[doc(hidden)]
     pub fn has_rules(&self) -> bool {
@@ -315,9 +355,17 @@ impl Checks {
 
     /// Adds a task of any kind.
     pub fn task(mut self, task: impl Task + 'static) -> Self {
-        self.assignments.add(&task);
-        self.tasks.push(Box::new(task));
+        self.add(Box::new(task));
         self
+    }
+
+    fn add(&mut self, mut task: Box<dyn Task>) {
+        self.assignments.add(&*task);
+        self.searched.add(&*task);
+        for encoding in &self.encodings {
+            task.encode(&**encoding);
+        }
+        self.tasks.push(task);
     }
 
     /// Keeps only the tasks for which `wanted` is true.
@@ -440,7 +488,8 @@ impl Checks {
         recover: fn(&Plan, CheckError) -> Result<Run, E>,
     ) -> Result<Vec<Run>, E> {
         let mut runs = Vec::new();
-        for task in std::mem::take(&mut self.tasks) {
+        for mut task in std::mem::take(&mut self.tasks) {
+            task.set_searched(&self.searched);
             if let Some(begins) = settings
                 .begins
                 .as_ref()

@@ -95,14 +95,16 @@ pub use covered::covered;
 pub use entry::Entry;
 pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;
-#[doc(hidden)]
-pub use link::LinkedSimulation;
 pub use markdown::Markdown;
 pub use quorate_model::CheckError;
 pub use replay::replay;
 pub use run::{Count, Engine, Evidence, Finding, Run, passed};
 pub use shard::{InvalidShard, Shard};
 pub use simulated_model::{IDLE, REQUESTS, RunEvent, SimulatedModel};
+#[doc(hidden)]
+pub use simulation::Searched;
 pub use table::Table;
 pub use undecided::undecided;
+#[doc(hidden)]
+pub use write::stem as file_stem;
 pub use write::{write_counterexamples, write_diagrams, write_report};

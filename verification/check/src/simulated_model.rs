@@ -4,14 +4,21 @@
 //! is evaluated after every event that can change it, and what must happen in the end must have happened once faults are over.
 
 mod tracked;
+mod vacuity;
 
 use self::tracked::{Call, Tracked};
+use self::vacuity::Deadlocks;
 use crate::link::{Feed, Notify};
 use quorate_machine::{Host, Machine, NodeId, Promise};
 use quorate_model::liveness::Followed;
-use quorate_model::{Envelope, Expectation, Liveness, Node, Property, Protocol, Request, State};
+use quorate_model::{
+    Envelope, Expectation, Liveness, Node, Property, Protocol, Request, RunModel, State,
+};
 use quorate_simulator::fault::Kind;
-use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake};
+use quorate_simulator::{
+    Counts, Goal, Happened, Plan, Random, Subject, Time, View, Violation, Wake,
+};
+use std::sync::Arc;
 
 /// Longest time between two requests once faults are over.
 const THINK_CALM: Time = Time::millis(20);
@@ -30,6 +37,8 @@ const TOGETHER: Time = Time::millis(2);
 /// An `Eq` may omit a field that a property reads. So a node that seems unchanged is still copied into the state after
 /// its first such events, and then after one in this many.
 const REFRESH: u64 = 16;
+/// The name of the bound that `Scenario::losing_disks` sets.
+const LOST_DISKS: &str = "lost disks";
 /// Name of the [coverage](Subject::coverage) counter for the requests of a run.
 pub const REQUESTS: &str = "requests";
 /// Name of the [coverage](Subject::coverage) counter for the virtual seconds, under faults, in which no client had a
@@ -100,8 +109,10 @@ pub struct SimulatedModel<P: Protocol> {
     /// One for each node if the protocol has a monitor, and otherwise none.
     feeds: Vec<Feed<P::Machine>>,
     properties: Vec<Property<P>>,
-    /// For each `sometimes` property, whether it was true of a state.
+    /// For each property, whether some state has satisfied it if it is a `sometimes` property, and else its premise.
     reached: Vec<bool>,
+    deadlocks: Deadlocks<P>,
+    tries_repairs: bool,
     promises: Followed<P>,
     /// The latest evaluation of each property, and of the promises.
     evaluated: (Vec<Call>, Call),
@@ -136,8 +147,13 @@ impl<P: Protocol> SimulatedModel<P> {
     pub fn new(protocol: P) -> Self {
         let nodes = protocol.nodes().iter();
         let nodes = nodes.map(|id| Node::seen(None, Vec::new(), &protocol.disk(*id)));
-        let mut properties = protocol.properties();
-        properties.retain(|property| !property.needs_network());
+        let (deadlocks, properties): (_, Vec<_>) = protocol
+            .properties()
+            .into_iter()
+            .partition(Property::needs_network);
+        // A model that names the bound and sets it to 0 has excluded lost disks on purpose.
+        let excludes_losses =
+            protocol.bounds().own.contains(&(LOST_DISKS, 0)) && protocol.lost_disks() == 0;
         SimulatedModel {
             state: Tracked::new(State::seen(nodes.collect(), protocol.clients())),
             sent: Vec::new(),
@@ -150,6 +166,8 @@ impl<P: Protocol> SimulatedModel<P> {
                 false => Vec::new(),
             },
             reached: vec![false; properties.len()],
+            deadlocks: Deadlocks::new(deadlocks),
+            tries_repairs: !excludes_losses,
             promises: Followed::new(&protocol.liveness()),
             evaluated: (vec![Call::NEVER; properties.len()], Call::NEVER),
             offered: (Vec::new(), Call::NEVER),
@@ -253,6 +271,16 @@ impl<P: Protocol> SimulatedModel<P> {
     pub fn without_faults(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         self.left_out.extend(kinds);
         self
+    }
+
+    /// Damages records only if the protocol [asks for it](Protocol::damaged_records). By default some runs do whenever the
+    /// machine implements [`Machine::restore`] or [`Machine::repair`]; see [`Subject::tries_repairs`].
+    #[must_use]
+    pub fn without_repairs(self) -> Self {
+        SimulatedModel {
+            tries_repairs: false,
+            ..self
+        }
     }
 
     /// A mutant: a starting node reads the result of `recovered` instead of its real durable state.
@@ -364,10 +392,14 @@ impl<P: Protocol> SimulatedModel<P> {
     fn evaluate(&mut self, place: usize) -> Result<(), Violation> {
         let properties = self.properties.iter().zip(&mut self.evaluated.0);
         for ((property, latest), reached) in properties.zip(&mut self.reached) {
-            if *reached {
+            let is_invariant = property.expectation() == Expectation::Always;
+            if *reached && !is_invariant {
                 continue;
             }
-            let is_true = |state: &State<P>| property.is_true(state, &self.protocol);
+            let is_true = |state: &State<P>| {
+                *reached = *reached || (is_invariant && property.applies(state, &self.protocol));
+                property.is_true(state, &self.protocol)
+            };
             let Some(holds) = self.state.call(latest, is_true) else {
                 continue;
             };
@@ -511,6 +543,7 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
             (Happened::Crashed, _) => feed.crashed(),
             _ => {}
         });
+        self.deadlocks.has_disk_fault |= what == Happened::LostDisk || view.is_damaged(node);
         self.has_disk[node] &= what == Happened::Stepped;
         match (what, view.host(node)) {
             (Happened::Stepped, Some(host)) => {
@@ -665,6 +698,27 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
 
     fn damages_records(&self) -> bool {
         self.protocol.damaged_records() > 0
+    }
+
+    fn tries_repairs(&self) -> bool {
+        self.tries_repairs
+    }
+
+    /// A monitor maps the steps that a search has, and would not know the records of a compaction.
+    fn varies_driver(&self) -> bool {
+        self.feeds.is_empty()
+    }
+
+    fn at_rest(&mut self, counts: &Counts) -> Result<(), Violation> {
+        self.deadlocks.evaluate(&self.state, &self.protocol, counts)
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        vacuity::goals(self)
+    }
+
+    fn model(make: Arc<dyn Fn() -> Self + Send + Sync>, _: &Plan) -> Option<RunModel> {
+        Some(RunModel::new(make().protocol))
     }
 
     fn repairs_from_intact_peers(&self) -> bool {

@@ -1,28 +1,32 @@
 //! Seeded runs in virtual time, by `quorate-simulator`.
 
-use crate::link::SimulatedLink;
+mod failure;
+mod source;
+mod vacuity;
+
+pub(crate) use self::failure::counterexample;
+pub use self::vacuity::Searched;
+
+use self::failure::SEED;
+use self::source::{Drawn, Source};
+use crate::link::{FOLLOWS_RULES, SimulatedLink};
 use crate::{
-    CheckError, Count, Engine, Evidence, Finding, LinkedSimulation, Progress, Run, Settings, Shard,
-    Simulation, Task,
+    CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Shard, Simulation, Task,
 };
 use quorate_model::{
-    Abandoned, Bound, Category, Counterexample, Coverage, Effect, Replay, ReplayMismatch, Stop,
-    Trace, TraceStep, Verdict, Watchdog, What,
+    Abandoned, Bound, Category, Counterexample, Coverage, Explorable, Replay, ReplayMismatch, Stop,
+    Trace, Verdict, Watchdog,
 };
 use quorate_simulator::{
-    Campaign, Cause, Consequence, Limits, LoggedEvent, Plan, Random, RunReport, Simulated, Subject,
-    campaign, minimise, run,
+    Campaign, ENCODED, Goal, Limits, Plan, Random, RunReport, Simulated, Subject, campaign,
 };
+use std::any::Any;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long faults are injected in each run, in virtual seconds.
 pub(crate) const SECONDS: u64 = 20;
-/// Runs that may be spent on making a failure small.
-const MINIMISE_RUNS: usize = 200;
-/// How many of the events before a failure are told.
-const EVENTS: usize = 40;
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -30,10 +34,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 /// The name under which a run records the seed that has failed.
 const FAILED_SEED: &str = "failed seed";
-/// The end of a configuration's name in the counterexample of a simulation, and the beginning of its only step.
-const SIMULATED: &str = " (simulated)";
-const SEED: &str = "seed ";
 const HOLDS: &str = "every invariant after every step; progress once healed";
+/// The assumption of runs without [`Checks::encoded`](crate::Checks::encoded).
+pub(crate) const NOT_ENCODED: &str = "messages and records are not encoded (no `Checks::encoded`)";
 const MUTANT_IS_FOUND: &str = "the mutant is found";
 
 type Runner = Arc<dyn Fn(&Plan) -> RunReport + Send + Sync>;
@@ -46,6 +49,9 @@ pub(crate) struct SimulationTask {
     /// Whether it is broken on purpose, and must be refuted.
     is_mutant: bool,
     runner: Runner,
+    /// The origin of `runner`, unless that is a plain function.
+    source: Option<Arc<dyn Source>>,
+    searched: Searched,
     shard: Shard,
     link: Option<SimulatedLink>,
 }
@@ -55,11 +61,17 @@ impl SimulationTask {
         part: impl Into<String>,
         make: impl Fn(&mut Random) -> S + Send + Sync + 'static,
     ) -> Self {
+        Self::of(part.into(), Arc::new(Drawn::<_, S::Machine>::new(make)))
+    }
+
+    fn of(part: String, source: Arc<dyn Source>) -> Self {
         SimulationTask {
             name: None,
-            part: part.into(),
+            part,
+            source: Some(Arc::clone(&source)),
+            searched: Searched::default(),
             is_mutant: false,
-            runner: Arc::new(move |plan| run(plan, &make)),
+            runner: Arc::new(move |plan| source.run(plan)),
             link: None,
             shard: Shard::default(),
         }
@@ -71,18 +83,9 @@ impl SimulationTask {
             part: protocol.about.to_owned(),
             is_mutant: protocol.is_mutant,
             runner: Arc::new(protocol.run),
+            source: None,
+            searched: Searched::default(),
             link: None,
-            shard: Shard::default(),
-        }
-    }
-
-    pub(crate) fn linked(link: LinkedSimulation) -> Self {
-        SimulationTask {
-            name: Some(link.name),
-            part: link.about.to_owned(),
-            is_mutant: false,
-            runner: Arc::new(link.run),
-            link: Some(link.link()),
             shard: Shard::default(),
         }
     }
@@ -103,19 +106,34 @@ impl SimulationTask {
                 let name = failure.map(|failure| failure.violation.property.as_str());
                 (name.unwrap_or_default(), Verdict::Violated)
             }
-            (None, false) => (
-                self.link.as_ref().map_or(HOLDS, |link| link.property),
-                Verdict::Holds,
-            ),
+            (None, false) if self.link.is_some() => (FOLLOWS_RULES, Verdict::Holds),
+            (None, false) => (HOLDS, Verdict::Holds),
         };
-        Finding {
+        let mut finding = Finding {
             property: property.to_owned(),
             verdict,
             length: None,
-            evidence: failed
-                .filter(|_| verdict == Verdict::Violated)
-                .map(|report| Evidence::Trace(self.told(report))),
+            evidence: None,
+        };
+        if let Some(report) = failed.filter(|_| verdict == Verdict::Violated) {
+            let (trace, is_shortened) = self.trace(&Plan::new(report.seed, SECONDS), report);
+            finding.length = is_shortened.then_some(trace.steps.len());
+            finding.evidence = Some(Evidence::Trace(trace));
         }
+        let is_idle = campaign.runs > 0 && campaign.steps == 0;
+        if verdict == Verdict::Holds && is_idle && !self.searched.has_configuration(&self.part) {
+            finding.verdict = Verdict::Undecided;
+            finding.evidence = Some(Evidence::Text(vacuity::NO_STEPS.to_owned()));
+        }
+        finding
+    }
+
+    /// The goals of the runs so far that no search decides. A link has rules of its own for them.
+    fn goals(&self) -> Vec<Goal> {
+        let source = self.source.as_ref().filter(|_| self.link.is_none());
+        let mut goals = source.map(|source| source.goals()).unwrap_or_default();
+        goals.retain(|goal| !self.searched.decides(goal));
+        goals
     }
 
     /// Runs the seeds, until one fails or a limit is reached.
@@ -157,84 +175,36 @@ impl SimulationTask {
         }))
     }
 
-    /// A failure, made small.
-    fn told(&self, report: &RunReport) -> Trace {
-        let plan = Plan::new(report.seed, SECONDS);
-        let small = minimise(&*self.runner, &plan, MINIMISE_RUNS, EVENTS);
-        trace(small.as_ref().map_or(report, |small| &small.report))
+    /// The trace of the failure in `report`, and whether it is a path of the run's model.
+    fn trace(&self, plan: &Plan, report: &RunReport) -> (Trace, bool) {
+        let failure = report.failure.as_ref();
+        match failure.and_then(|failure| self.shorten(plan, &failure.violation.property)) {
+            Some((_, trace)) => (trace, true),
+            None => (failure::minimised(&*self.runner, plan, report), false),
+        }
     }
-}
 
-/// The file for a violation that a simulation has found. The seed determines the whole run.
-pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexample> {
-    let seed = run.within.iter().find(|bound| bound.name == FAILED_SEED)?;
-    Some(Counterexample {
-        configuration: format!("{}{SIMULATED}", run.part),
-        violates: finding.property.clone(),
-        steps: vec![format!("{SEED}{}", seed.limit)],
-    })
-}
-
-/// The end of a run, in the form of the model's counterexamples.
-fn trace(report: &RunReport) -> Trace {
-    // Every run begins with the start of each node.
-    let first = |event: &&LoggedEvent| event.number <= report.nodes as u64;
-    let events: Vec<&LoggedEvent> = report.events.iter().skip_while(first).collect();
-    let row = |number: u64| {
-        let row = events.iter().position(|event| event.number == number);
-        row.map_or(0, |row| row + 1)
-    };
-    let mut reason = report.outcome();
-    for fault in &report.faults {
-        reason += &format!("\nfault {fault}");
-    }
-    Trace {
-        nodes: report.ids.iter().map(ToString::to_string).collect(),
-        reason: Some(reason),
-        steps: events.iter().map(|event| step(event, &row)).collect(),
-        in_flight: Vec::new(),
-        cycle: None,
-    }
-}
-
-fn step(event: &LoggedEvent, row: &dyn Fn(u64) -> usize) -> TraceStep {
-    let effects = event.effects.iter().cloned().map(|effect| match effect {
-        Consequence::Persisted(record) => Effect::Persisted(record),
-        Consequence::Durable(record) => Effect::Durable(record),
-        Consequence::Output(output) => Effect::Told(output),
-        Consequence::Sent { to, message } => Effect::Sent {
-            to: to.to_string(),
-            message,
-        },
-    });
-    TraceStep {
-        at: Some(event.at.to_string()),
-        node: event.node.to_string(),
-        what: match event.cause.clone() {
-            Cause::Start => What::Recover,
-            Cause::Command { client, command } => What::Request {
-                client: u8::try_from(client).unwrap_or(u8::MAX),
-                label: command,
+    /// Runs one seed again, with the test for determinism.
+    fn repeat(&self, plan: &Plan) -> Replay {
+        let limits = Limits {
+            seed: plan.seed,
+            runs: 1,
+            seconds: plan.seconds,
+            wall: None,
+            threads: 1,
+            go_on: false,
+            stop: &AtomicBool::new(false),
+        };
+        let campaign = campaign(&*self.runner, limits, &|_| {});
+        let steps = usize::try_from(campaign.steps).unwrap_or(usize::MAX);
+        match campaign.failures.first() {
+            Some(report) => Replay::Violated(self.trace(plan, report).0),
+            None => Replay::Passed {
+                taken: steps,
+                prevented: None,
+                states: steps,
             },
-            Cause::Receive {
-                from,
-                message,
-                sent_in,
-            } => What::Deliver {
-                from: from.to_string(),
-                message,
-                sent_in: row(sent_in),
-                stays: false,
-            },
-            Cause::Timeout(timer) => What::Timeout { timer },
-            Cause::Sync => What::Sync,
-            Cause::Crash => What::Crash { lost: Vec::new() },
-            Cause::LoseDisk => What::LoseDisk,
-        },
-        effects: effects.collect(),
-        notices: Vec::new(),
-        now: None,
-        application: None,
+        }
     }
 }
 
@@ -280,7 +250,14 @@ impl Task for SimulationTask {
         self: Box<Self>,
         counterexample: &Counterexample,
     ) -> Option<Result<Replay, ReplayMismatch>> {
-        if counterexample.configuration.strip_suffix(SIMULATED) != Some(&self.part) {
+        if let Some(plan) = failure::plan_of(&self.part, &counterexample.configuration) {
+            // If the steps pass, the protocol has changed, and the seed may still find the violation in another way.
+            let trace = self.source.as_ref()?.model(&plan)?.replay(counterexample);
+            return Some(Ok(
+                trace.map_or_else(|| self.repeat(&plan), Replay::Violated)
+            ));
+        }
+        if !failure::is_of_seed(&self.part, &counterexample.configuration) {
             return None;
         }
         let step = counterexample.steps.first().cloned().unwrap_or_default();
@@ -291,19 +268,35 @@ impl Task for SimulationTask {
                 states: 0,
             }));
         };
-        let report = (self.runner)(&Plan::new(seed, SECONDS));
-        let steps = usize::try_from(report.steps).unwrap_or(usize::MAX);
-        Some(Ok(match report.failure {
-            Some(_) => Replay::Violated(self.told(&report)),
-            None => Replay::Passed {
-                taken: steps,
-                prevented: None,
-                states: steps,
-            },
-        }))
+        Some(Ok(self.repeat(&Plan::new(seed, SECONDS))))
     }
 
-    fn run(self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {
+    fn encode(&mut self, encoding: &dyn Any) {
+        if let Some(source) = &self.source {
+            source.encode(encoding);
+        }
+    }
+
+    fn set_searched(&mut self, searched: &Searched) {
+        self.searched.clone_from(searched);
+    }
+
+    fn shorten(&self, plan: &Plan, property: &str) -> Option<(Counterexample, Trace)> {
+        let trace = failure::shortened(self.source.as_ref()?, plan, property)?;
+        let title = failure::title(&self.part, plan);
+        Some((Counterexample::new(&title, property, &trace), trace))
+    }
+
+    fn run_explorable(&self, title: Option<&str>) -> Option<Explorable> {
+        let plan = match title {
+            Some(title) => failure::plan_of(&self.part, title)?,
+            None => Plan::new(0, SECONDS),
+        };
+        let model = self.source.as_ref()?.model(&plan)?;
+        Some(model.explorable(&failure::title(&self.part, &plan)))
+    }
+
+    fn run(mut self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {
         if settings.threads == 0 {
             return Err(CheckError::NoThreads);
         }
@@ -317,6 +310,16 @@ impl Task for SimulationTask {
             Err(Abandoned::Panicked(text)) => return Err(CheckError::Worker(text)),
             Err(Abandoned::Stuck(_, reason)) => (Campaign::default(), reason),
         };
+        let has_passed = campaign.failures.is_empty() && campaign.runs == runs;
+        let goals = if has_passed { self.goals() } else { Vec::new() };
+        if runs < settings.runs
+            && self.shard != Shard::default()
+            && goals.iter().any(|goal| !goal.is_reached)
+        {
+            // Only all seeds together can show that no run reaches a goal.
+            self.shard = Shard::default();
+            return self.run(settings);
+        }
         let mut finding = self.finding(&campaign);
         finding.evidence = finding.evidence.or(stuck.map(Evidence::Text));
         if campaign.runs == 0 {
@@ -342,13 +345,16 @@ impl Task for SimulationTask {
         }
         let mut findings = vec![finding];
         findings.extend(self.link.iter().flat_map(|link| (link.findings)(&campaign)));
+        findings.extend(goals.into_iter().filter_map(vacuity::finding));
+        let is_encoded = campaign.coverage.contains_key(ENCODED);
+        let lacks_encoding = !is_encoded && !self.is_mutant && self.link.is_none();
         let counts = &campaign.counts;
         let run = Run {
             protocol: String::new(),
             engine: Engine::Simulation,
             part: self.part.clone(),
             within,
-            assumed: Vec::new(),
+            assumed: Vec::from_iter(lacks_encoding.then(|| NOT_ENCODED.to_owned())),
             counts: vec![
                 Count::new("runs", campaign.runs),
                 Count::new("virtual seconds", campaign.lasted.as_seconds() as u64),

@@ -140,7 +140,7 @@ fn file_stem(run: &Run, property: &str) -> String {
 }
 
 /// The beginning of a file's name, within the limit on its length.
-pub(crate) fn stem(names: &[&str]) -> String {
+pub fn stem(names: &[&str]) -> String {
     let mut stem = Vec::from_iter(names.iter().map(|name| slug(name))).join("--");
     while stem.len() > STEM_BYTES_MAX {
         stem.pop();

@@ -13,7 +13,7 @@ use clap::Args;
 
 use quorate_check::{Checks, Engine};
 use quorate_model::actors::explore_in_stateright_as;
-use quorate_model::{Configuration, Explorable, Scope, explore_all};
+use quorate_model::{Configuration, Explorable, Scope, explore_with_runs};
 
 use crate::bounds::BoundArgs;
 use crate::check::actors::NetworkName;
@@ -88,7 +88,12 @@ impl ExploreArgs {
             let network = self.network.unwrap_or_default().into();
             explore_in_stateright_as(&name, &configurations[0], network, self.address, tell)
         } else {
-            explore_all(&name, configurations, self.address, tell)
+            let checks = self.protocol(protocols(self.scope.into()))?;
+            let run = |title: &str| {
+                let mut tasks = checks.tasks().iter();
+                tasks.find_map(|task| task.run_explorable(Some(title)))
+            };
+            explore_with_runs(&name, configurations, &run, self.address, tell)
         };
         served.map_err(Failure::local(attempt))?;
         Ok(Outcome::Holds)
@@ -107,6 +112,9 @@ impl ExploreArgs {
             Err(failure) => failure,
         };
         let protocol = protocol()?;
+        // A model that is only simulated needs a page too, on which its counterexamples can be opened.
+        let tasks = protocol.tasks().iter();
+        others.extend(tasks.filter_map(|task| task.run_explorable(None)));
         let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
         let first = others.iter().position(|one| is_named(one.title()));
         others[..=first.ok_or(failure)?].rotate_right(1);

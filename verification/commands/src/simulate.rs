@@ -1,7 +1,8 @@
 //! `simulate`: protocols in virtual time, under seeded random faults.
 //!
 //! Progress goes to standard error; the result goes to standard output, as text or as JSON. A failure is reported with
-//! its seed, the fewest faults that still show it, the end of its log, and the command that runs it again.
+//! its seed, the fewest faults that still show it, the end of its log, and the command that runs it again. If the run has
+//! a model, the fewest steps that show the failure follow.
 
 #[cfg(test)]
 mod tests;
@@ -9,16 +10,18 @@ mod tests;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use clap::{Args, Command};
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_check::{Checks, IDLE, REQUESTS, Shard};
-use quorate_model::Watchdog;
+use quorate_check::{Checks, IDLE, REQUESTS, Shard, Task, file_stem};
+use quorate_model::{Counterexample, Trace, Watchdog};
 use quorate_simulator::{
-    Campaign, Keep, Limits, Minimal, Plan, RunReport, Runner, Time, campaign, minimise,
+    Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, RunReport, Runner, Time, campaign,
+    minimise,
 };
 use serde_json::{Value, json};
 
@@ -94,6 +97,10 @@ pub struct SimulateArgs {
     #[arg(long)]
     log: bool,
 
+    /// Write the sequence diagram of a shortened failure, and its file for `check --replay` and the explorer, to this directory.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["only", "until", "log"])]
+    diagrams: Option<PathBuf>,
+
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -136,6 +143,7 @@ struct Simulated<'a> {
     protocol: &'a Checks,
     about: &'a str,
     run: &'a Runner,
+    task: &'a dyn Task,
     /// Whether it is left out unless it is named: it must fail, or its protocol is optional.
     is_optional: bool,
     /// The beginning of a command that runs it again.
@@ -182,6 +190,10 @@ impl SimulateArgs {
             results.iter().map(|found| self.to_text(found)).collect()
         };
         print(&text)?;
+        if let Some(directory) = &self.diagrams {
+            let attempt = format!("writing a counterexample to {}", directory.display());
+            write_files(&results, directory).map_err(Failure::local(attempt))?;
+        }
         if is_interrupted {
             eprintln!("interrupted: this is what is known so far");
             return Ok(Outcome::Interrupted);
@@ -206,6 +218,7 @@ impl SimulateArgs {
                     protocol,
                     about: task.part(),
                     run: simulation.run,
+                    task: &**task,
                     is_optional: simulation.is_mutant || protocol.is_optional(),
                     again: String::new(),
                 })
@@ -317,14 +330,19 @@ impl SimulateArgs {
         bar.finish_and_clear();
         let first = found.failures.first();
         let first = first.filter(|_| !stop.load(Ordering::Relaxed));
-        let small = first.and_then(|report| {
-            let plan = Plan::new(report.seed, self.seconds);
-            minimise(simulated.run, &plan, MINIMISE_RUNS, self.events)
+        let first = first.and_then(|report| {
+            let property = &report.failure.as_ref()?.violation.property;
+            (property != DETERMINISTIC).then(|| (Plan::new(report.seed, self.seconds), property))
         });
+        let first = first.as_ref();
+        let small =
+            first.and_then(|(plan, _)| minimise(simulated.run, plan, MINIMISE_RUNS, self.events));
+        let short = first.and_then(|(plan, property)| simulated.task.shorten(plan, property));
         Found {
             simulated,
             planned: runs,
             campaign: found,
+            short,
             small,
         }
     }
@@ -335,12 +353,16 @@ impl SimulateArgs {
             planned,
             campaign,
             small,
+            short,
         } = found;
         let mut text = format!("{}: {}\n\n", simulated.name, simulated.about);
         for (name, value) in rows(campaign) {
             text += &format!("  {name:<28} {value}\n");
         }
         text += &idle(campaign, self.seconds);
+        if campaign.runs > 0 && campaign.steps == 0 {
+            text += "\nNo machine has taken a step, so these runs show nothing. Add a client, or arm a timer in `start`.\n";
+        }
         text += "\n";
         if campaign.failures.is_empty() && campaign.runs < *planned {
             text += &format!(
@@ -357,6 +379,9 @@ impl SimulateArgs {
             text += &format!("\nThe first failure, minimised in {} runs:\n\n", small.runs);
             text += &run_text(simulated, &small.plan, &small.report);
         }
+        if let Some((_, trace)) = short {
+            text += &format!("\nThe steps that it needs:\n\n{trace}");
+        }
         text
     }
 
@@ -366,6 +391,7 @@ impl SimulateArgs {
             planned,
             campaign,
             small,
+            short,
         } = found;
         let failures = campaign.failures.iter();
         let failures = failures
@@ -383,6 +409,7 @@ impl SimulateArgs {
             "coverage": campaign.coverage,
             "longest_recovery_seconds": campaign.counts.settled.as_seconds(),
             "failures": failures.collect::<Vec<_>>(),
+            "counterexample": short.as_ref().map(|(file, _)| file.to_string()),
             "minimal": small.as_ref().map(|small| run_json(simulated, &small.plan, &small.report)),
         })
     }
@@ -395,6 +422,7 @@ struct Found<'a> {
     planned: u64,
     campaign: Campaign,
     small: Option<Minimal>,
+    short: Option<(Counterexample, Trace)>,
 }
 
 /// Runs a campaign, and ends the process if a run does not return after the time limit or an interrupt.
@@ -426,6 +454,26 @@ fn watched(
         }
     });
     campaign(simulated.run, limits, progress)
+}
+
+/// Writes the diagram and the file of each shortened failure. The names go to standard error, because the output may be JSON.
+fn write_files(results: &[Found<'_>], directory: &Path) -> io::Result<()> {
+    for found in results {
+        let Some((file, trace)) = &found.short else {
+            continue;
+        };
+        let stem = file_stem(&[found.simulated.name, &file.configuration, &file.violates]);
+        std::fs::create_dir_all(directory)?;
+        for (kind, extension, text) in [
+            ("diagram", "svg", trace.to_svg()),
+            ("counterexample", "txt", file.to_string()),
+        ] {
+            let path = directory.join(format!("{stem}.{extension}"));
+            std::fs::write(&path, text)?;
+            eprintln!("{kind}: {}", path.display());
+        }
+    }
+    Ok(())
 }
 
 fn list(all: &[Simulated<'_>]) -> String {

@@ -21,7 +21,8 @@ impl<P: Protocol> Property<P> {
     /// request to make. Messages in flight do not count, because the network may lose them all: a node that waits for an
     /// answer needs a timer. They do count on [links that lose nothing](Protocol::loses_messages).
     ///
-    /// A step that only a bound prevents counts as possible. Only searches decide this property; simulations skip it.
+    /// A step that only a bound prevents counts as possible. A simulation evaluates this property after its last fault, if
+    /// the run has had no more crashes and duplicates than the bounds allow.
     pub fn no_deadlock(is_final: impl Fn(&State<P>, &P) -> bool + Send + Sync + 'static) -> Self {
         let loses = |protocol: &P| !protocol.is_ordered() || protocol.loses_messages();
         Self::deadlock(NO_DEADLOCK, loses, is_final)

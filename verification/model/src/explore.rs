@@ -72,12 +72,28 @@ pub fn explore_all(
     address: SocketAddr,
     ready: impl FnOnce(SocketAddr),
 ) -> io::Result<()> {
+    explore_with_runs(name, configurations, &|_| None, address, ready)
+}
+
+/// [`explore_all`] that also opens the counterexamples of simulations. `run` returns the configuration for the title of
+/// one, because each seed has its own.
+///
+/// # Errors
+///
+/// As [`explore_all`].
+pub fn explore_with_runs(
+    name: &str,
+    configurations: Vec<Explorable>,
+    run: &dyn Fn(&str) -> Option<Explorable>,
+    address: SocketAddr,
+    ready: impl FnOnce(SocketAddr),
+) -> io::Result<()> {
     if configurations.is_empty() {
         return Err(io::Error::other("no configuration to explore"));
     }
     let listener = TcpListener::bind(address)?;
     ready(listener.local_addr()?);
-    server::serve(name, configurations, listener)
+    server::serve(name, configurations, run, listener)
 }
 
 /// A configuration for [`explore_all`], without the types of its protocol.
@@ -235,6 +251,13 @@ impl Explorable {
     /// Replaces the description.
     pub(crate) fn described(mut self, about: &str) -> Self {
         about.clone_into(&mut self.heading.about);
+        self
+    }
+
+    /// Marks the configuration as the model of a simulated run with this title.
+    pub(crate) fn simulated(mut self, title: &str) -> Self {
+        title.clone_into(&mut self.title);
+        self.group = Group::Named("Simulated runs".to_owned());
         self
     }
 

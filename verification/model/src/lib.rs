@@ -97,6 +97,7 @@ pub mod reads;
 mod recent;
 mod replay;
 mod report;
+mod run_model;
 mod scenario;
 mod scope;
 mod shorten;
@@ -130,7 +131,7 @@ pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
 pub use deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
 pub use declared::Declared;
 #[doc(hidden)]
-pub use explore::RecordedRun;
+pub use explore::{RecordedRun, explore_with_runs};
 pub use explore::{Explorable, explore, explore_all};
 #[doc(hidden)]
 pub use identity::INCOMPLETE_HASH;
@@ -151,6 +152,8 @@ pub use protocol::{Bound, Bounds, Expectation, Property, Protocol, Request, ensu
 pub use quorate_fair::Fairness;
 pub use replay::{Replay, ReplayMismatch, replay};
 pub use report::{PropertyReport, Report, Stop, Verdict};
+#[doc(hidden)]
+pub use run_model::{NO_PANIC, RunModel};
 pub use scenario::{ClientView, History, Scenario, Seen};
 pub use scope::Scope;
 pub use state::{Envelope, Node, Spent, State, Up};

@@ -538,7 +538,8 @@ impl<P: Protocol> Property<P> {
     }
 
     /// Whether the property has no premise, or one that is true of the state.
-    pub(crate) fn applies(&self, state: &State<P>, protocol: &P) -> bool {
+    #[doc(hidden)]
+    pub fn applies(&self, state: &State<P>, protocol: &P) -> bool {
         let premise = self.premise.as_ref();
         premise.is_none_or(|premise| premise(state, protocol))
     }

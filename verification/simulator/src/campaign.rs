@@ -2,6 +2,7 @@
 
 use crate::Plan;
 use crate::Time;
+use crate::determinism::verified;
 use crate::report::{Counts, RunReport};
 use crate::run::Runner;
 use std::collections::BTreeMap;
@@ -47,6 +48,8 @@ pub struct Limits<'a> {
 }
 
 /// Runs consecutive seeds. After each run, calls `progress` with the number of finished runs.
+///
+/// Some seeds are run again, and fail if the two runs differ.
 pub fn campaign(runner: &Runner, limits: Limits<'_>, progress: &(dyn Fn(u64) + Sync)) -> Campaign {
     let begun = Instant::now();
     let next = AtomicU64::new(0);
@@ -65,7 +68,11 @@ pub fn campaign(runner: &Runner, limits: Limits<'_>, progress: &(dyn Fn(u64) + S
                 break;
             }
             let seed = limits.seed.wrapping_add(number);
-            let report = runner(&Plan::new(seed, limits.seconds));
+            let plan = Plan::new(seed, limits.seconds);
+            let mut report = runner(&plan);
+            if !limits.stop.load(Ordering::Relaxed) {
+                report = verified(runner, &plan, number, report);
+            }
             failed.fetch_or(report.failure.is_some(), Ordering::Relaxed);
             part.count(report);
             progress(finished.fetch_add(1, Ordering::Relaxed) + 1);

@@ -11,14 +11,17 @@ pub enum Keep {
     /// Nothing is written: the fastest.
     #[default]
     Nothing,
-    /// At most this many of the latest lines.
+    /// At most this many of the latest lines, and as many events.
     Last(usize),
-    /// Everything.
+    /// All lines, and the latest thousand events.
     All,
 }
 
-/// Events that are kept, at most: a diagram of more is not read.
+/// The events that [`Keep::All`] keeps.
 const EVENTS_MAX: usize = 1_000;
+
+/// The text of the [timeout](Cause::Timeout) by which the driver has a machine compact its log.
+pub const COMPACTION: &str = "(the driver compacts the log)";
 
 /// An event of a node, with its effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +59,7 @@ pub enum Cause {
         /// The number of the event in which it was sent.
         sent_in: u64,
     },
-    /// Timer that fires.
+    /// Timer that fires, or [`COMPACTION`].
     Timeout(String),
     /// End of a sync.
     Sync,
@@ -123,7 +126,12 @@ impl Journal {
     }
 
     fn add_event(&mut self, most: usize, at: Time, node: NodeId, cause: Cause) {
-        if self.events.len() >= most.min(EVENTS_MAX) {
+        let most = if self.keep == Keep::All {
+            EVENTS_MAX
+        } else {
+            most
+        };
+        if self.events.len() >= most {
             self.events.pop_front();
         }
         self.number += 1;

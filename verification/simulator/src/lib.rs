@@ -19,6 +19,22 @@
 //! Faults are a list drawn from the seed before the run begins, so that a failing run can be minimised: [`minimise()`]
 //! leaves out faults while it still fails, and [`Plan::only`] runs what is left.
 //!
+//! # The driver
+//!
+//! The production driver calls some methods of a machine only if its log is large, a value is long, or something is slow.
+//! Here each of the first four rows applies to half of the runs, whatever the sizes are.
+//!
+//! | method | the simulator | must hold |
+//! |---|---|---|
+//! | `compact` | asks for a few records at a time, between steps, and restarts from the records that remain | These give the same durable state as all records, and the compaction ends. |
+//! | `split`, `split_record` | splits everything that can be split, once or three times | The halves of a message are backed, and those of a record give the same durable state. |
+//! | `hash_retransmitted` | drops copies as if every message were large | the subject's properties |
+//! | `has_time_for`, `catch_panic` | grants one to five calls in a turn, and sometimes answers as if a call had panicked | the subject's properties |
+//! | `checkpoint` | releases the records before a complete checkpoint | The others give the same durable state. |
+//! | `waits_for` | pauses timers while a disk is slow | the subject's properties |
+//! | `restore`, `outline`, `repair` | damages records; see [`Subject::tries_repairs`] | the subject's properties |
+//! | `Wire` | encodes and decodes messages and records in [`run_encoded`] | The result equals the original. |
+//!
 //! # A machine of your own
 //!
 //! Implement [`Subject`]: which nodes run the machine, what clients do, what must hold, when everything is done.
@@ -76,16 +92,20 @@
 //! # What it does not do
 //!
 //! Machines have no clock to read, so clocks show in timers alone. A torn write is a lost one: the record log finds it
-//! by its checksum, and so it is for corrupted messages. A disk that is wiped or damaged in the middle is refused by
-//! the record log, and its node does not restart from it.
+//! by its checksum, and so it is for corrupted messages.
 
 mod campaign;
 mod compat;
+mod determinism;
+mod disk;
+mod driver;
+mod encoding;
 pub mod fault;
 mod journal;
 mod minimise;
 mod node;
 mod queue;
+mod quiet;
 mod random;
 mod report;
 mod run;
@@ -96,12 +116,24 @@ mod time;
 mod world;
 
 pub use campaign::{Campaign, Limits, campaign};
-pub use journal::{Cause, Consequence, Keep, LoggedEvent};
+pub use determinism::DETERMINISTIC;
+#[doc(hidden)]
+pub use driver::DRIVER_COUNTERS;
+#[doc(hidden)]
+pub use encoding::{ENCODED, Encoding};
+pub use journal::{COMPACTION, Cause, Consequence, Keep, LoggedEvent};
 pub use minimise::{Minimal, minimise};
+#[doc(hidden)]
+pub use quiet::quietly;
 pub use random::Random;
 pub use report::{Counts, Failure, RunReport};
-pub use run::{Plan, Runner, run};
+#[doc(hidden)]
+pub use run::run_subject;
+pub use run::{Plan, Runner, run, run_encoded};
 pub use scenario::Scenario;
 pub use simulated::Simulated;
+#[doc(hidden)]
+pub use subject::{Goal, GoalKind};
 pub use subject::{Happened, Subject, View, Violation, Wake};
 pub use time::Time;
+pub use world::PROGRESS;

@@ -8,6 +8,7 @@
 use crate::Time;
 use crate::fault::Kind;
 use crate::journal::Keep;
+use crate::quiet::quietly;
 use crate::report::RunReport;
 use crate::run::{Plan, Runner};
 
@@ -25,6 +26,10 @@ pub struct Minimal {
 /// Runs `found` again and again with fewer faults, at most `budget` times; the log of the result has at most `lines`
 /// lines. `None` if the plan does not fail.
 pub fn minimise(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Option<Minimal> {
+    quietly(|| smallest(runner, found, budget, lines)).flatten()
+}
+
+fn smallest(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Option<Minimal> {
     let plan = Plan {
         keep: Keep::Nothing,
         ..found.clone()

@@ -1,11 +1,16 @@
-//! One node: machine, gate, timers, inbox, and the disk that a crash leaves.
+//! One node: its machine, gate, timers and inbox.
 
+use crate::disk::Disk;
+use crate::driver::{Deed, Driver, TurnTime};
 use crate::journal::{Consequence, Journal};
+use crate::time::Moment;
 use crate::{Random, Time};
 use quorate_machine::{
-    Environment, Event, Host, Machine, NodeId, Outline, Retransmissions, StepLog, Ticks, Timers,
+    Delays, Effects, Environment, Event, Host, Machine, NodeId, Retransmissions, StepLog, Ticks,
+    Timers,
 };
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// Events that a node may have before it; what comes beyond is lost.
 pub(crate) const INBOX_MAX: usize = 1024;
@@ -31,6 +36,39 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) down: u32,
     /// Speed of the node's clock: its ticks take `rate` thousandths of their length.
     pub(crate) rate: u64,
+    /// The number of its turns in the run.
+    pub(crate) turns: u64,
+    /// The turn in which its next compaction begins.
+    pub(crate) compacts_in: u64,
+}
+
+impl<M: Machine> Node<M> {
+    /// A node that has not started yet.
+    pub(crate) fn new(id: NodeId) -> Self {
+        Node {
+            id,
+            life: 0,
+            disk: Disk::new(false),
+            disks: 0,
+            returning: None,
+            repairing: None,
+            up: None,
+            paused: None,
+            down: 0,
+            rate: 1000,
+            turns: 0,
+            compacts_in: 0,
+        }
+    }
+}
+
+/// The progress of a compaction.
+pub(crate) struct Compaction<M: Machine> {
+    /// The final record of the latest batch.
+    pub(crate) last: M::Record,
+    pub(crate) batches: u64,
+    /// The number of records, from the oldest unsynced one, that must become durable before the next batch.
+    pub(crate) awaited: u64,
 }
 
 /// How far a node is that has lost its disk. It asks all others twice: first to hear nothing more of its earlier life,
@@ -79,11 +117,16 @@ pub(crate) struct Up<M: Machine> {
     pub(crate) turn: Collected<M>,
     /// The large messages that it has sent on links with limited bandwidth.
     pub(crate) retransmissions: Retransmissions,
+    pub(crate) time: TurnTime<M>,
+    pub(crate) compaction: Option<Compaction<M>>,
+    pub(crate) delays: Delays<Moment>,
+    /// The peers that have reported a slow disk, each with the end of the notice's validity.
+    pub(crate) notices: Vec<(NodeId, Moment)>,
 }
 
 /// What leaves at the end of a turn. And the timers, which fire in later ones.
 pub(crate) struct Collected<M: Machine> {
-    pub(crate) timers: Timers<M::Timer, Time>,
+    pub(crate) timers: Timers<M::Timer, Moment>,
     pub(crate) sent: Vec<(NodeId, M::Message)>,
     /// Of the first of those that were sent, the numbers of the events that did it.
     pub(crate) sent_in: Vec<u64>,
@@ -112,16 +155,26 @@ pub(crate) struct NodeEnvironment<'a, M: Machine> {
     pub(crate) journal: &'a mut Journal,
     pub(crate) disk: &'a mut Disk<M>,
     pub(crate) turn: &'a mut Collected<M>,
+    pub(crate) driver: &'a mut Driver<M>,
 }
 
 impl<M: Machine> Environment<M> for NodeEnvironment<'_, M> {
+    fn effects(&mut self, effects: &Effects<M>) {
+        if !effects.denied().is_empty() {
+            let id = self.id;
+            self.driver.count(Deed::Denial);
+            self.journal
+                .note(self.now, || format!("{id} is denied time for a call"));
+        }
+    }
+
     fn arm(&mut self, timer: M::Timer, ticks: Ticks) {
         let (least, most) = (*ticks.start(), *ticks.end());
         let drawn = self
             .random
             .within(u64::from(least)..=u64::from(most.max(least)));
         let length = drawn.saturating_mul(self.tick.0).saturating_mul(self.rate) / 1000;
-        let due = (drawn > 0).then(|| self.now + Time(length));
+        let due = (drawn > 0).then(|| Moment(self.now + Time(length)));
         self.turn.timers.arm(timer, due);
     }
 
@@ -151,8 +204,18 @@ impl<M: Machine> Environment<M> for NodeEnvironment<'_, M> {
 }
 
 impl<M: Machine> Up<M> {
-    pub(crate) fn new(host: Host<M>, turn: Collected<M>) -> Self {
+    pub(crate) fn new(
+        host: Host<M>,
+        turn: Collected<M>,
+        fx: Effects<M>,
+        now: Time,
+        tick: Time,
+    ) -> Self {
         Up {
+            time: TurnTime::new(fx),
+            compaction: None,
+            delays: Delays::new(Moment(now), Duration::from_micros(tick.0)),
+            notices: Vec::new(),
             host,
             inbox: VecDeque::new(),
             synced: 0,
@@ -171,112 +234,5 @@ impl<M: Machine> Up<M> {
     /// Whether something waits to be stepped.
     pub(crate) fn has_work(&self) -> bool {
         !self.inbox.is_empty() || self.is_restless()
-    }
-}
-
-/// A log of records: the fold of those that are durable, and those that are not yet.
-pub(crate) struct Disk<M: Machine> {
-    pub(crate) durable: M::Durable,
-    /// The records of one step each, which become durable together or not at all.
-    unsynced: VecDeque<Vec<M::Record>>,
-    /// How many of them, from the first, the sync under way covers.
-    pub(crate) syncing: usize,
-    /// How many of them, from the first, the node was told are durable although they are not.
-    pub(crate) promised: usize,
-    /// Earlier durable states with their times, oldest first, if the disk can be rolled back.
-    copies: VecDeque<(Time, M::Durable)>,
-    /// The durable records by step, only if they can be damaged.
-    pub(crate) log: Option<StepLog<M::Record>>,
-    /// The outline after each unsynced step, if there is a `log`.
-    outlines: VecDeque<Option<Outline>>,
-}
-
-impl<M: Machine> Disk<M> {
-    pub(crate) fn new(keeps_log: bool) -> Self {
-        Disk {
-            log: keeps_log.then(StepLog::default),
-            outlines: VecDeque::new(),
-            durable: M::Durable::default(),
-            unsynced: VecDeque::new(),
-            syncing: 0,
-            promised: 0,
-            copies: VecDeque::new(),
-        }
-    }
-
-    /// Remembers the durable state, and forgets the copies that a rollback by `age` cannot need any more.
-    pub(crate) fn keep_copy(&mut self, now: Time, age: Time) {
-        self.copies.push_back((now, self.durable.clone()));
-        while self.copies.get(1).is_some_and(|(at, _)| *at <= now - age) {
-            self.copies.pop_front();
-        }
-    }
-
-    /// Returns to the durable state at the time `to`.
-    pub(crate) fn roll_back(&mut self, to: Time) {
-        self.copies.retain(|(at, _)| *at <= to);
-        let latest = self.copies.back().map(|(_, durable)| durable.clone());
-        self.durable = latest.unwrap_or_default();
-    }
-
-    pub(crate) fn write(&mut self, records: Vec<M::Record>) {
-        self.unsynced.push_back(records);
-    }
-
-    /// Notes the outline of `machine` for the step that it has just written, if any.
-    pub(crate) fn outline(&mut self, machine: &M) {
-        if self.log.is_some() {
-            self.outlines
-                .resize_with(self.unsynced.len(), || machine.outline());
-        }
-    }
-
-    /// Steps that are not durable.
-    pub(crate) fn waiting(&self) -> usize {
-        self.unsynced.len()
-    }
-
-    pub(crate) fn unsynced(&self) -> impl Iterator<Item = &M::Record> {
-        self.unsynced.iter().flatten()
-    }
-
-    /// The records of each of the oldest `steps`.
-    pub(crate) fn oldest(&self, steps: usize) -> impl Iterator<Item = &Vec<M::Record>> {
-        self.unsynced.iter().take(steps)
-    }
-
-    /// The oldest `steps` become durable; how many records that is.
-    pub(crate) fn sync(&mut self, steps: usize) -> u64 {
-        let mut records = 0;
-        for written in self.unsynced.drain(..steps) {
-            for record in &written {
-                M::apply(&mut self.durable, record);
-            }
-            if let Some(log) = &mut self.log {
-                log.push(&written, self.outlines.pop_front().flatten());
-            }
-            records += written.len() as u64;
-        }
-        records
-    }
-
-    /// The node is told of everything that it has not been told yet; how many records that is.
-    pub(crate) fn promise(&mut self) -> u64 {
-        let told = self.unsynced.iter().skip(self.promised);
-        let records = told.map(|written| written.len() as u64).sum();
-        self.promised = self.unsynced.len();
-        records
-    }
-
-    /// A crash: the oldest `kept` of what was unsynced are there all the same, the others are gone.
-    /// How many steps were lost.
-    pub(crate) fn crash(&mut self, kept: usize) -> usize {
-        self.sync(kept);
-        let lost = self.unsynced.len();
-        self.unsynced.clear();
-        self.outlines.clear();
-        self.syncing = 0;
-        self.promised = 0;
-        lost
     }
 }

@@ -73,6 +73,12 @@ impl<M: Machine> Queue<M> {
             .push(Reverse(u128::from(at.0) << u64::BITS | u128::from(low)));
     }
 
+    /// Whether a message or a command is on its way.
+    pub(crate) fn has_traffic(&self) -> bool {
+        let mut events = self.slots.iter().flatten();
+        events.any(|what| matches!(what, What::Deliver(_) | What::Command(..)))
+    }
+
     /// The time of the next event.
     pub(crate) fn next_at(&self) -> Option<Time> {
         self.order.peek().map(|Reverse(key)| time_of(*key))

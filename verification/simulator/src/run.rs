@@ -1,14 +1,23 @@
 //! One run of a protocol.
 
+use crate::driver::Driver;
+use crate::encoding::Encoding;
 use crate::fault::{self, Fault, Injected, Kind};
 use crate::journal::{Journal, Keep};
 use crate::report::{Failure, RunReport};
 use crate::subject::{Subject, Violation};
 use crate::world::{Streams, World};
 use crate::{Random, Time};
+use quorate_machine::Machine;
+use quorate_model::NO_PANIC;
+use quorate_wire::Wire;
 use std::any::Any;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// The end of the reason of a failure that follows damage for which the subject has not asked.
+const AFTER_REPAIR: &str = "; earlier, damaged records were replaced by the result of `Machine::repair` or `Machine::restore`, \
+                            which a scenario's `losing_disks(0)` or `without_repairs()` turns off";
 
 /// The parameters of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +52,12 @@ impl Plan {
         self.until.map_or(end, |until| until.min(end))
     }
 
+    /// The random numbers from which the subject of the run is drawn.
+    #[doc(hidden)]
+    pub fn subject_stream(&self) -> Random {
+        Random::new(self.seed, 1)
+    }
+
     /// The faults, as far as the plan has them.
     fn faults(
         &self,
@@ -75,10 +90,24 @@ pub type Runner = dyn Fn(&Plan) -> RunReport + Sync;
 
 /// Runs the protocol that `make` draws from the seed.
 pub fn run<S: Subject>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunReport {
-    run_subject(plan, make(&mut Random::new(plan.seed, 1)))
+    run_subject(plan, make(&mut plan.subject_stream()), None).0
 }
 
-fn run_subject<S: Subject>(plan: &Plan, subject: S) -> RunReport {
+/// [`run`] in which messages and records pass through their [`Wire`] encoding, and must come out equal.
+pub fn run_encoded<S>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunReport
+where
+    S: Subject<Machine: Machine<Message: Wire, Record: Wire>>,
+{
+    let subject = make(&mut plan.subject_stream());
+    run_subject(plan, subject, Some(Encoding::default())).0
+}
+
+/// Runs a subject that was drawn from [`Plan::subject_stream`], and returns it as it is at the end.
+pub fn run_subject<S: Subject>(
+    plan: &Plan,
+    subject: S,
+    encoding: Option<Encoding<S::Machine>>,
+) -> (RunReport, S) {
     let stream = |number| Random::new(plan.seed, number);
     let ids = subject.nodes().to_vec();
     let nodes = ids.len();
@@ -93,20 +122,26 @@ fn run_subject<S: Subject>(plan: &Plan, subject: S) -> RunReport {
         clients: stream(7),
         core: stream(8),
     };
-    let mut world = World::new(subject, faults.clone(), streams, Journal::new(plan.keep));
+    let driver = Driver::draw(stream(9), subject.varies_driver(), encoding);
+    let journal = Journal::new(plan.keep);
+    let mut world = World::new(subject, faults.clone(), streams, journal, driver);
     let end = plan.end();
     // A machine that panics has a failure like any other.
     let outcome = catch_unwind(AssertUnwindSafe(|| world.run(end)));
-    let violation = match outcome {
+    let mut violation = match outcome {
         Ok(outcome) => outcome.err(),
-        Err(payload) => Some(Violation::new("no step panics", panic_text(&*payload))),
+        Err(payload) => Some(Violation::new(NO_PANIC, panic_text(&*payload))),
     };
+    if let Some(violation) = violation.as_mut().filter(|_| world.has_tried_repair()) {
+        violation.reason += AFTER_REPAIR;
+    }
     let (log, events, digest) = world.journal.finish();
     let mut coverage = world.subject.coverage();
     if world.subject.damages_records() {
         coverage.extend(world.repairs.coverage());
     }
-    RunReport {
+    coverage.extend(world.driver.coverage());
+    let report = RunReport {
         seed: plan.seed,
         nodes,
         ids,
@@ -123,7 +158,8 @@ fn run_subject<S: Subject>(plan: &Plan, subject: S) -> RunReport {
             step: world.steps,
             at: world.now,
         }),
-    }
+    };
+    (report, world.subject)
 }
 
 fn panic_text(payload: &(dyn Any + Send)) -> String {

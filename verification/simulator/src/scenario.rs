@@ -1,8 +1,12 @@
 //! A builder for a [`Subject`]: nodes, client commands and properties.
 
+mod model;
+
 use crate::subject::{Happened, Subject, View, Violation, Wake};
-use crate::{Random, Time};
+use crate::{Plan, Random, Time};
 use quorate_machine::{Machine, NodeId};
+use quorate_model::{Request, RunModel};
+use std::sync::Arc;
 
 type Condition<M> = Box<dyn Fn(View<'_, M>, &[(usize, <M as Machine>::Output)]) -> bool>;
 /// Fails with the reason, if the condition gives one.
@@ -27,6 +31,9 @@ pub struct Scenario<M: Machine> {
     has_news: bool,
     asked: u64,
     calm: bool,
+    tries_repairs: bool,
+    /// The requests so far, if a model of the run needs them.
+    requests: Option<Vec<Request<M>>>,
 }
 
 impl<M: Machine> Scenario<M> {
@@ -45,6 +52,8 @@ impl<M: Machine> Scenario<M> {
             has_news: false,
             asked: 0,
             calm: false,
+            tries_repairs: true,
+            requests: None,
         }
     }
 
@@ -73,6 +82,13 @@ impl<M: Machine> Scenario<M> {
     /// The time after the last fault within which all conditions of [`Scenario::eventually`] must hold.
     pub fn liveness_timeout(mut self, time: Time) -> Self {
         self.liveness_timeout = time;
+        self
+    }
+
+    /// Never damages records. By default some runs do if the machine implements [`Machine::restore`] or
+    /// [`Machine::repair`]; see [`Subject::tries_repairs`].
+    pub fn without_repairs(mut self) -> Self {
+        self.tries_repairs = false;
         self
     }
 
@@ -147,8 +163,16 @@ impl<M: Machine> Subject for Scenario<M> {
         }
         let node = random.below(self.ids.len() as u64) as usize;
         self.asked += 1;
+        let command = (self.clients[client])(random);
+        if let Some(requests) = &mut self.requests {
+            requests.push(Request {
+                client: u8::try_from(client).unwrap_or(u8::MAX),
+                node: self.ids[node],
+                command: command.clone(),
+            });
+        }
         Wake {
-            ask: Some((node, (self.clients[client])(random))),
+            ask: Some((node, command)),
             again: Some(Time(1 + random.below(2 * self.think.0))),
         }
     }
@@ -189,6 +213,14 @@ impl<M: Machine> Subject for Scenario<M> {
             .iter()
             .find(|(_, holds)| !holds(view, &self.told));
         missing.map_or(Ok(()), |(name, _)| Err((*name).to_owned()))
+    }
+
+    fn tries_repairs(&self) -> bool {
+        self.tries_repairs
+    }
+
+    fn model(make: Arc<dyn Fn() -> Self + Send + Sync>, plan: &Plan) -> Option<RunModel> {
+        Some(RunModel::new(model::Modelled::new(make, plan)))
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {

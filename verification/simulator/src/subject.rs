@@ -2,10 +2,12 @@
 
 use crate::fault::{Fault, Kind};
 use crate::node::Node;
-use crate::{Random, Time};
+use crate::{Counts, Plan, Random, Time};
 use quorate_machine::{Host, Machine, NodeId};
+use quorate_model::RunModel;
 use std::num::NonZeroU64;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// A protocol in one run: its machine, its nodes, what its clients do, and what must hold.
 ///
@@ -140,6 +142,20 @@ pub trait Subject {
         false
     }
 
+    /// Whether some runs damage records although [`Subject::damages_records`] is false, if the machine implements
+    /// [`Machine::restore`] or [`Machine::repair`]. False by default.
+    ///
+    /// One node is damaged at a time. Its repair may report a loss, and a run with a repair need not settle. A subject
+    /// that [loses disks](Subject::loses_disks) sees the damage as [`Happened::LostDisk`], and any other as a crash.
+    fn tries_repairs(&self) -> bool {
+        false
+    }
+
+    /// Whether runs include the [occasional actions of the driver](crate#the-driver). True by default.
+    fn varies_driver(&self) -> bool {
+        true
+    }
+
     /// Whether a run fails if a repair reports a loss although no peer is damaged. True by default.
     fn repairs_from_intact_peers(&self) -> bool {
         true
@@ -219,6 +235,51 @@ pub trait Subject {
     fn message_bytes(&self, message: &<Self::Machine as Machine>::Message) -> usize {
         size_of_val(message)
     }
+
+    /// Called after the last fault while nothing is in flight, if every request of the run has reached its machine.
+    #[doc(hidden)]
+    fn at_rest(&mut self, _counts: &Counts) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    /// The properties that mean nothing unless some run reaches a certain state.
+    #[doc(hidden)]
+    fn goals(&self) -> Vec<Goal> {
+        Vec::new()
+    }
+
+    /// The model of the run of `plan`, whose subject `make` returns, if there is one.
+    #[doc(hidden)]
+    fn model(_make: Arc<dyn Fn() -> Self + Send + Sync>, _plan: &Plan) -> Option<RunModel>
+    where
+        Self: Sized,
+    {
+        None
+    }
+}
+
+/// A state that some run must reach, so that a property is not true by default.
+#[derive(Clone, Debug)]
+pub struct Goal {
+    /// The property.
+    pub property: String,
+    /// The part of the property that describes the state.
+    pub kind: GoalKind,
+    /// Whether such a state was reached.
+    pub is_reached: bool,
+}
+
+/// The part of a property that describes the state of a [`Goal`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GoalKind {
+    /// The condition of a `sometimes` property.
+    Example,
+    /// The premise of an invariant.
+    Premise,
+    /// The cause of a *leads to* property.
+    Cause,
+    /// A state in which a property about deadlocks can be evaluated.
+    Rest,
 }
 
 /// The action of a client that wakes up.

@@ -6,22 +6,30 @@
 //! [`Gate`](quorate_machine::Gate). What a step releases is judged with the step, before the next event.
 
 mod damage;
+mod faults;
+mod housekeeping;
 mod network;
 
+use self::damage::Damage;
 use self::network::LinkTimes;
+use crate::disk::Disk;
+use crate::driver::Driver;
 use crate::fault::{Fault, Injected};
 use crate::journal::{Cause, Consequence, Journal};
-use crate::node::{Collected, Disk, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
+use crate::node::{Collected, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
 use crate::queue::{Delivery, Queue, What};
 use crate::report::Counts;
 use crate::subject::{Happened, Subject, View, Violation};
+use crate::time::Moment;
 use crate::{Random, Time};
-use quorate_machine::{Effects, Event, Host, Machine, Turn};
+use quorate_machine::{Effects, Event, Host, Machine, NodeId, Turn};
+use quorate_model::BACKED;
 
 /// Steps of a run, at most: a machine that talks to itself for ever is stopped here.
 const STEPS_MAX: u64 = 20_000_000;
-/// How often it is asked whether everything is done, once faults are over.
-const PROBE: Time = Time::millis(50);
+
+/// The name of the property that a run settles after its last fault.
+pub const PROGRESS: &str = "progress resumes after the last fault";
 
 /// One stream of random numbers for each that draws.
 pub(crate) struct Streams {
@@ -54,7 +62,10 @@ pub(crate) struct World<S: Subject> {
     pub(crate) counts: Counts,
     pub(crate) repairs: damage::Repairs,
     pub(crate) journal: Journal,
-    fx: Effects<S::Machine>,
+    pub(crate) driver: Driver<S::Machine>,
+    damages: Damage,
+    /// The requests that clients have made and no machine has stepped.
+    requests_missing: u64,
     /// Since when there are no faults any more.
     calm: Option<Time>,
     done: bool,
@@ -62,10 +73,17 @@ pub(crate) struct World<S: Subject> {
 
 type Step = Result<(), Violation>;
 
-/// Outside of [`World`], the sort is compiled only once.
-fn sorted(mut nodes: Vec<usize>) -> Vec<usize> {
-    nodes.sort_unstable();
-    nodes
+fn check_backing<S: Subject>(
+    subject: &S,
+    from: NodeId,
+    to: NodeId,
+    message: &<S::Machine as Machine>::Message,
+    disk: &<S::Machine as Machine>::Durable,
+) -> Step {
+    let is_backed = !subject.checks_backing() || S::Machine::backed(to, message, disk);
+    Violation::unless(is_backed, BACKED, || {
+        format!("{from} → {to}: {message:?} is sent, but the disk of {from} has {disk:?}")
+    })
 }
 
 impl<S: Subject> World<S> {
@@ -74,21 +92,10 @@ impl<S: Subject> World<S> {
         faults: Vec<Injected>,
         random: Streams,
         journal: Journal,
+        driver: Driver<S::Machine>,
     ) -> Self {
-        let nodes = subject.nodes().iter().map(|id| Node {
-            id: *id,
-            life: 0,
-            disk: Disk::new(subject.damages_records()),
-            disks: 0,
-            returning: None,
-            repairing: None,
-            up: None,
-            paused: None,
-            down: 0,
-            rate: 1000,
-        });
         World {
-            nodes: nodes.collect(),
+            nodes: subject.nodes().iter().copied().map(Node::new).collect(),
             queue: Queue::new(),
             now: Time(0),
             steps: 0,
@@ -102,7 +109,9 @@ impl<S: Subject> World<S> {
             counts: Counts::default(),
             repairs: damage::Repairs::default(),
             journal,
-            fx: Effects::new(),
+            driver,
+            damages: Damage::None,
+            requests_missing: 0,
             calm: None,
             done: false,
             subject,
@@ -111,6 +120,7 @@ impl<S: Subject> World<S> {
 
     /// Faults until `end`, then calm until everything is done.
     pub(crate) fn run(&mut self, end: Time) -> Step {
+        self.choose_damage();
         for fault in 0..self.faults.len() {
             self.queue.push(self.faults[fault].from, What::Begin(fault));
             self.queue.push(self.faults[fault].until, What::End(fault));
@@ -166,7 +176,7 @@ impl<S: Subject> World<S> {
             What::Begin(fault) if self.calm.is_none() => return self.begin(fault),
             What::End(fault) => return self.end(fault),
             What::Begin(_) => {}
-            What::Learn(node) if self.subject.damages_records() => return self.repair(node),
+            What::Learn(node) if self.damages != Damage::None => return self.repair(node),
             What::Learn(node) => return self.learn(node),
             What::Probe => return self.probe(),
         }
@@ -206,10 +216,12 @@ impl<S: Subject> World<S> {
             journal: &mut self.journal,
             disk: &mut state.disk,
             turn: &mut turn,
+            driver: &mut self.driver,
         };
         let host = Host::start(id, self.subject.config(node), &durable, &mut env);
         state.disk.outline(&host.machine);
-        state.up = Some(Up::new(host, turn));
+        let fx = self.driver.effects(false);
+        state.up = Some(Up::new(host, turn, fx, self.now, self.subject.tick()));
         self.schedule_turn(node);
         self.check(node, Happened::Started)?;
         self.release(node)
@@ -223,11 +235,11 @@ impl<S: Subject> World<S> {
         }
         let waiting = state.disk.waiting() as u64;
         let kept = (waiting * kept / 100) as usize;
-        for records in state.disk.oldest(kept) {
-            self.subject.synced(node, records);
-        }
-        let lost = state.disk.crash(kept);
         let id = state.id;
+        self.journal.event(self.now, id, || Cause::Crash);
+        self.report_durable(node, kept);
+        let state = &mut self.nodes[node];
+        let lost = state.disk.crash(kept, &mut self.driver)?;
         if let Some(age) = self.subject.rollback(node) {
             state.disk.roll_back(self.now - age);
             self.journal.note(self.now, || {
@@ -239,7 +251,6 @@ impl<S: Subject> World<S> {
         self.journal.note(self.now, || {
             format!("{id} crashes: of {waiting} unsynced steps {lost} are lost")
         });
-        self.journal.event(self.now, id, || Cause::Crash);
         self.check(node, Happened::Crashed)
     }
 
@@ -268,7 +279,7 @@ impl<S: Subject> World<S> {
         };
         for from in (0..self.nodes.len()).filter(|from| *from != node) {
             if self.is_idle(from) && returning.add(from) {
-                self.answer(node, from, returning.learns);
+                self.answer(node, from, returning.learns)?;
             }
         }
         if returning.answered.len() + 1 == self.nodes.len() {
@@ -293,13 +304,13 @@ impl<S: Subject> World<S> {
         self.nodes[node].disk.waiting() == 0 && !self.nodes[node].up.as_ref().is_some_and(busy)
     }
 
-    fn answer(&mut self, node: usize, from: usize, learns: bool) {
+    fn answer(&mut self, node: usize, from: usize, learns: bool) -> Step {
         let (id, other) = (self.nodes[node].id, self.nodes[from].id);
         if !learns {
             self.journal.note(self.now, || {
                 format!("{other} drops messages of {id}'s previous incarnation")
             });
-            return;
+            return Ok(());
         }
         let config = self.subject.config(node);
         let (disk, peer) = (
@@ -310,10 +321,8 @@ impl<S: Subject> World<S> {
         self.journal.note(self.now, || {
             format!("{id} restores from {other}: {records:?}")
         });
-        let disk = &mut self.nodes[node].disk.durable;
-        records
-            .iter()
-            .for_each(|record| S::Machine::apply(disk, record));
+        let disk = &mut self.nodes[node].disk;
+        disk.learn(&records, &mut self.driver).map(drop)
     }
 
     /// Whether a message was sent by or to a node that has lost its disk since. One that it sent arrives until the
@@ -354,7 +363,7 @@ impl<S: Subject> World<S> {
     fn wake(&mut self, node: usize) {
         if let Some(up) = &mut self.nodes[node].up {
             up.wake_at = None;
-            if up.turn.timers.earliest().is_some_and(|at| at <= self.now) {
+            if up.turn.timers.earliest().is_some_and(|at| at.0 <= self.now) {
                 self.schedule_turn(node);
             } else {
                 self.schedule_wake(node);
@@ -367,7 +376,7 @@ impl<S: Subject> World<S> {
         let Some(up) = &mut self.nodes[node].up else {
             return;
         };
-        let Some(at) = up.turn.timers.earliest() else {
+        let Some(Moment(at)) = up.turn.timers.earliest() else {
             return;
         };
         // A deadline that moved away costs one look that finds nothing.
@@ -389,6 +398,7 @@ impl<S: Subject> World<S> {
             return Ok(());
         }
         let synced = std::mem::take(&mut up.synced);
+        self.begin_turn(node, synced);
         if synced > 0 {
             self.with(node, |host, _, _, env| host.synced(synced, env));
             self.release(node)?;
@@ -406,10 +416,11 @@ impl<S: Subject> World<S> {
         let Some(up) = &self.nodes[node].up else {
             return Ok(());
         };
-        let mut turn = Turn::new(self.now, &up.turn.timers);
+        let mut turn = Turn::new(Moment(self.now), &up.turn.timers);
         while let Some(event) = self.take(node, |up| turn.next(&mut up.host, &mut up.turn.timers)) {
             self.step(node, event, 0)?;
         }
+        self.compact(node)?;
         self.leave(node)
     }
 
@@ -437,6 +448,7 @@ impl<S: Subject> World<S> {
             return Ok(());
         }
         self.steps += 1;
+        self.requests_missing -= u64::from(matches!(event, Event::Command(_)));
         self.journal.note(self.now, || match &event {
             Event::Command(command) => format!("{id} receives the command {command:?}"),
             Event::Receive { from, message } => format!("{id} receives from {from}: {message:?}"),
@@ -454,6 +466,9 @@ impl<S: Subject> World<S> {
             },
             Event::Timeout(timer) => Cause::Timeout(format!("{timer:?}")),
         });
+        if let Some(up) = &mut self.nodes[node].up {
+            self.driver.begin_step(&mut up.time);
+        }
         self.with(node, |host, config, fx, env| {
             host.step(config, event, fx, env);
         });
@@ -477,12 +492,7 @@ impl<S: Subject> World<S> {
                 to: *to,
                 message: format!("{message:?}"),
             });
-            let backed = !self.subject.checks_backing() || S::Machine::backed(*to, message, disk);
-            Violation::unless(
-                backed,
-                "a released message is backed by its sender's disk",
-                || format!("{id} → {to}: {message:?} is sent, but the disk of {id} has {disk:?}"),
-            )?;
+            check_backing(&self.subject, id, *to, message, disk)?;
             self.subject.sent(node, *to, message);
         }
         turn.sent_in.resize(turn.sent.len(), number);
@@ -520,9 +530,10 @@ impl<S: Subject> World<S> {
             journal: &mut self.journal,
             disk: &mut state.disk,
             turn: &mut up.turn,
+            driver: &mut self.driver,
         };
         let config = self.subject.config(node);
-        act(&mut up.host, config, &mut self.fx, &mut env);
+        act(&mut up.host, config, &mut up.time.fx, &mut env);
         state.disk.outline(&up.host.machine);
     }
 
@@ -535,8 +546,9 @@ impl<S: Subject> World<S> {
         let mut sent = std::mem::take(&mut up.turn.sent);
         let mut sent_in = std::mem::take(&mut up.turn.sent_in);
         let more = up.is_restless();
+        let mut previous = None;
         for ((to, message), sent_in) in sent.drain(..).zip(sent_in.drain(..)) {
-            self.send(node, to, message, sent_in);
+            self.send(node, to, message, sent_in, &mut previous)?;
         }
         if let Some(up) = &mut self.nodes[node].up {
             // The next turn uses the same buffers.
@@ -610,14 +622,9 @@ impl<S: Subject> World<S> {
         let id = state.id;
         let steps = std::mem::take(&mut state.disk.syncing);
         self.journal.event(self.now, id, || Cause::Sync);
-        for records in state.disk.oldest(steps) {
-            self.subject.synced(node, records);
-            for record in records {
-                self.journal
-                    .effect(id, || Consequence::Durable(format!("{record:?}")));
-            }
-        }
-        let records = state.disk.sync(steps);
+        self.report_durable(node, steps);
+        let state = &mut self.nodes[node];
+        let records = state.disk.sync(steps, &mut self.driver)?;
         if let Some(age) = self.subject.rollback(node) {
             state.disk.keep_copy(self.now, age);
         }
@@ -633,10 +640,23 @@ impl<S: Subject> World<S> {
         self.check(node, Happened::Synced)
     }
 
+    /// Passes the oldest unsynced `steps`, which are about to become durable, to the subject and the journal.
+    fn report_durable(&mut self, node: usize, steps: usize) {
+        let state = &self.nodes[node];
+        for records in state.disk.oldest(steps) {
+            self.subject.synced(node, records);
+            for record in records {
+                self.journal
+                    .effect(state.id, || Consequence::Durable(format!("{record:?}")));
+            }
+        }
+    }
+
     fn client(&mut self, client: usize) {
         let random = &mut self.random.clients;
         let wake = self.subject.wake(client, self.now, random);
         if let Some((node, command)) = wake.ask {
+            self.requests_missing += 1;
             let takes = Time(random.within(50..=500));
             let lossy = |fault: &usize| match self.faults[*fault].fault {
                 Fault::Loss(percent) => random.percent(percent),
@@ -651,126 +671,6 @@ impl<S: Subject> World<S> {
         }
         if let Some(again) = wake.again {
             self.queue.push(self.now + again, What::Client(client));
-        }
-    }
-
-    // Faults.
-
-    fn begin(&mut self, fault: usize) -> Step {
-        let injected = &self.faults[fault];
-        self.journal
-            .note(self.now, || format!("--- begins {injected}"));
-        self.counts.add_fault(injected.fault.kind());
-        self.active.push(fault);
-        match injected.fault {
-            Fault::Crash(node, kept) => {
-                self.nodes[node].down += 1;
-                return self.crash(node, kept);
-            }
-            Fault::LostDisk(node) => {
-                self.nodes[node].down += 1;
-                return match self.subject.damages_records() {
-                    true => self.damage(node),
-                    false => self.lose_disk(node),
-                };
-            }
-            Fault::Pause(node) => self.nodes[node].paused = Some(fault),
-            Fault::Drift(node, rate) => self.nodes[node].rate = rate,
-            Fault::Jump(node, by) if self.subject.clocks_jump() => {
-                if let Some(up) = &mut self.nodes[node].up {
-                    up.turn.timers.shift(|due| match by {
-                        0.. => due - Time(by.unsigned_abs()),
-                        _ => due + Time(by.unsigned_abs()),
-                    });
-                    self.schedule_wake(node);
-                }
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn end(&mut self, fault: usize) -> Step {
-        let Some(place) = self.active.iter().position(|active| *active == fault) else {
-            return Ok(());
-        };
-        self.active.remove(place);
-        let injected = &self.faults[fault];
-        self.journal
-            .note(self.now, || format!("--- ends #{}", injected.number));
-        match injected.fault {
-            Fault::Crash(node, _) | Fault::LostDisk(node) => self.rise(node)?,
-            Fault::SyncError(node) if self.failed[fault] => self.rise(node)?,
-            Fault::Pause(node) if self.nodes[node].paused == Some(fault) => {
-                self.nodes[node].paused = None;
-                self.schedule_turn(node);
-            }
-            Fault::Drift(node, _) => self.nodes[node].rate = 1000,
-            Fault::Replay => {
-                for delivery in std::mem::take(&mut self.kept) {
-                    self.counts.replayed += 1;
-                    self.queue.push(self.now + Time(1), What::Deliver(delivery));
-                }
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// One reason less to be down.
-    fn rise(&mut self, node: usize) -> Step {
-        let state = &mut self.nodes[node];
-        state.down = state.down.saturating_sub(1);
-        if state.down == 0 && state.up.is_none() && self.calm.is_none() {
-            return self.start(node);
-        }
-        Ok(())
-    }
-
-    /// Faults are over. A core of nodes is up from now on; the others stay down for ever.
-    fn heal(&mut self) -> Step {
-        self.calm = Some(self.now);
-        let core = sorted(self.subject.core(&mut self.random.core));
-        let names: Vec<_> = core.iter().map(|node| self.nodes[*node].id).collect();
-        self.journal
-            .note(self.now, || format!("--- calm, with {names:?}"));
-        for fault in std::mem::take(&mut self.active) {
-            self.active = vec![fault];
-            self.end(fault)?;
-        }
-        self.active.clear();
-        for node in 0..self.nodes.len() {
-            let (inside, up) = (core.contains(&node), self.nodes[node].up.is_some());
-            match (inside, up) {
-                (true, false) => self.start(node)?,
-                (false, true) => self.crash(node, 50)?,
-                _ => {}
-            }
-        }
-        self.subject.calm(self.now);
-        self.queue.push(self.now + PROBE, What::Probe);
-        Ok(())
-    }
-
-    fn probe(&mut self) -> Step {
-        let since = self.now - self.calm.unwrap_or_default();
-        match self.subject.settled(View(&self.nodes)) {
-            Ok(()) => {
-                self.done = true;
-                self.counts.settled = since;
-                Ok(())
-            }
-            Err(missing) if since > self.subject.liveness_timeout() => {
-                let reason = format!("{since:?} after the last fault: {missing}");
-                Err(Violation::new(
-                    "progress resumes after the last fault",
-                    reason,
-                ))
-            }
-            Err(_) => {
-                self.queue.push(self.now + PROBE, What::Probe);
-                Ok(())
-            }
         }
     }
 }

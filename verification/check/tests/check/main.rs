@@ -1,6 +1,7 @@
 //! Every engine on small machines, and what is told of it.
 
 mod adapter;
+mod driver;
 mod findings;
 mod link;
 mod models;

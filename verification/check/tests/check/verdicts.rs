@@ -11,6 +11,7 @@ mod files;
 mod identity;
 mod linearizable;
 mod random;
+mod simulated;
 mod skipped;
 mod toy;
 mod unchecked;

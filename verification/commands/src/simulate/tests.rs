@@ -137,3 +137,27 @@ fn a_failure_is_told_small() {
     let stopped = args.many(&chosen[0], &Arc::new(AtomicBool::new(true)));
     assert_eq!(stopped.campaign.runs, 0);
 }
+
+#[test]
+fn a_shortened_failure_is_written_replayed_and_known_to_the_explorer() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut args = parse("simulate once --runs 1 --seed 3 --seconds 5");
+    args.diagrams = Some(directory.path().to_owned());
+    let all = protocols(Scope::Quick);
+    let chosen = args.chosen(args.simulations(&all)).unwrap();
+    let found = args.many(&chosen[0], &Arc::default());
+    write_files(&[found], directory.path()).unwrap();
+
+    let stem = directory
+        .path()
+        .join("once--one-seed-3-5-s-simulated--a-word-is-said-once");
+    assert!(stem.with_extension("svg").is_file());
+    let text = std::fs::read_to_string(stem.with_extension("txt")).unwrap();
+    let file: Counterexample = text.parse().unwrap();
+    assert_eq!(file.steps, ["client 0 asks n1: 7"; 2]);
+
+    let explorable = chosen[0].task.run_explorable(Some(&file.configuration));
+    assert_eq!(explorable.unwrap().title(), file.configuration);
+    let replayed = quorate_check::replay(protocols(Scope::Quick).remove(1), &file);
+    assert!(!replayed.unwrap().unwrap().passed());
+}

@@ -46,6 +46,7 @@ pub(crate) type Answer = Response<Cursor<Vec<u8>>>;
 pub(super) fn serve(
     name: &str,
     mut configurations: Vec<Explorable>,
+    run: &dyn Fn(&str) -> Option<Explorable>,
     listener: TcpListener,
 ) -> io::Result<()> {
     // A title identifies a configuration in links, and safety and liveness may use the same one.
@@ -65,6 +66,7 @@ pub(super) fn serve(
         titles: configurations.iter().map(|one| one.title.clone()).collect(),
         groups: sections(&configurations),
         configurations,
+        run,
     };
     for mut request in server.incoming_requests() {
         // A panic in the user's model fails one request, and the other states can still be explored.
@@ -97,6 +99,7 @@ struct Explorer<'a> {
     titles: Vec<String>,
     groups: Vec<Section>,
     configurations: Vec<Explorable>,
+    run: &'a dyn Fn(&str) -> Option<Explorable>,
 }
 
 /// Everything that the page shows of a state.
@@ -151,8 +154,17 @@ impl Explorer<'_> {
         self.titles.iter().position(|one| line(one) == line(title))
     }
 
+    /// Adds the simulated run with this title to the configurations, and returns its position.
+    fn add_run(&mut self, title: &str) -> Option<usize> {
+        let run = (self.run)(title)?;
+        self.titles.push(run.title.clone());
+        self.configurations.push(run);
+        self.groups = sections(&self.configurations);
+        Some(self.titles.len() - 1)
+    }
+
     /// The state after the steps of a [`Counterexample`], as far as they are possible; without one, the first state.
-    fn open(&self, text: &str, settle: Option<Settle>) -> Place<'_> {
+    fn open(&mut self, text: &str, settle: Option<Settle>) -> Place<'_> {
         if text.is_empty() {
             return self.place(
                 0,
@@ -167,7 +179,7 @@ impl Explorer<'_> {
             Err(error) => return self.refusal(error.to_string()),
         };
         let title = &counterexample.configuration;
-        let Some(configuration) = self.position(title) else {
+        let Some(configuration) = self.position(title).or_else(|| self.add_run(title)) else {
             return self.refusal(format!("There is no configuration “{title}” here."));
         };
         let route = Route {

@@ -1,4 +1,5 @@
-//! Damaged records and their [repair](Machine::repair), for a subject that [has them](Subject::damages_records).
+//! Damaged records and their [repair](Machine::repair), for a subject that [has them](Subject::damages_records) or
+//! [allows them](Subject::tries_repairs).
 //!
 //! A damaged node first tries a repair with some of its peers. Otherwise it asks all of them twice, as after a lost disk.
 //! Each peer answers at another time, and may be damaged or repaired in between.
@@ -7,11 +8,12 @@
 //! reported loss, the simulator undoes the damage and continues.
 
 use super::{Step, World};
+use crate::fault::Kind;
 use crate::node::{Answer, Repairing, Returning};
 use crate::queue::What;
 use crate::subject::{Happened, Subject, Violation};
 use crate::{Random, Time};
-use quorate_machine::{Machine, NodeId, Remains, Repair, StepLog};
+use quorate_machine::{Machine, NodeId, Piece, Remains, Repair, StepLog};
 use std::ops::Range;
 
 /// The property that a repair completes unless a peer is damaged too.
@@ -21,6 +23,16 @@ const REPAIRABLE: &str = "a damaged node can be repaired";
 const OUTLINE_LAG_STEPS: u64 = 4;
 
 type Record<S> = <<S as Subject>::Machine as Machine>::Record;
+
+/// The reason why a run damages records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Damage {
+    None,
+    /// The subject [asks for it](Subject::damages_records).
+    Asked,
+    /// The subject [allows it](Subject::tries_repairs), and its machine has a repair.
+    Tried,
+}
 
 /// The outcomes of the repairs in one run.
 #[derive(Default)]
@@ -71,16 +83,52 @@ fn draw(random: &mut Random, steps: u64) -> (Range<usize>, usize) {
 }
 
 impl<S: Subject> World<S> {
-    /// Damages `first`, and often other nodes with it.
+    /// Decides before the first step whether the run damages records.
+    pub(super) fn choose_damage(&mut self) {
+        let mut kinds = self.faults.iter().map(|injected| injected.fault.kind());
+        let is_allowed = self.driver.tries_repairs
+            && self.subject.tries_repairs()
+            && self.subject.tolerates(Kind::Crash)
+            && kinds.any(|kind| kind == Kind::LostDisk);
+        self.damages = match self.subject.damages_records() {
+            true => Damage::Asked,
+            false if is_allowed && self.has_repair() => Damage::Tried,
+            false => return,
+        };
+        for node in &mut self.nodes {
+            node.disk.log = Some(StepLog::default());
+        }
+    }
+
+    /// Whether the machine can take back a node that has lost all records, while its peers have none yet.
+    fn has_repair(&self) -> bool {
+        let Some((first, others)) = self.nodes.split_first() else {
+            return false;
+        };
+        let own = Remains::of(first.id, vec![Piece::Gap]);
+        let peers = others.iter().map(|peer| Remains::of(peer.id, Vec::new()));
+        let repair = S::Machine::repair(self.subject.config(0), own, peers.collect());
+        !matches!(repair, Repair::Unsupported)
+    }
+
+    /// Whether a node was repaired although the subject has not asked for damage.
+    pub(crate) fn has_tried_repair(&self) -> bool {
+        self.damages == Damage::Tried && self.repairs.complete > 0
+    }
+
+    /// Damages `first`. If the subject has asked for damage, other nodes are often damaged with it.
     pub(super) fn damage(&mut self, first: usize) -> Step {
-        let others = self.random.disks.pick(&[0, 30, 100]).unwrap_or(0);
+        let others = match self.damages {
+            Damage::Asked => self.random.disks.pick(&[0, 30, 100]).unwrap_or(0),
+            _ if self.nodes.iter().any(|node| node.repairing.is_some()) => return Ok(()),
+            _ => 0,
+        };
         for node in 0..self.nodes.len() {
-            if let Some(log) = &mut self.nodes[node].disk.log
-                && !log.is_damaged()
-            {
+            let disk = &mut self.nodes[node].disk;
+            if disk.log.as_ref().is_some_and(|log| !log.is_damaged()) {
                 // The storage deletes released records by the file, so some may be left.
-                let released = log.released::<S::Machine>() as u64;
-                log.delete(self.random.disks.within(0..=2 * released).min(released) as usize);
+                let released = disk.released() as u64;
+                disk.delete(self.random.disks.within(0..=2 * released).min(released) as usize);
             }
             if node == first || self.random.disks.percent(others) {
                 self.damage_node(node)?;
@@ -115,7 +163,11 @@ impl<S: Subject> World<S> {
             let delay = Time(self.random.disks.within(0..=500_000));
             self.queue.push(self.now + delay, What::Learn(node));
         }
-        self.check(node, Happened::Crashed)
+        // A subject that loses disks knows how its clients forget what a repair may not bring back.
+        match self.damages == Damage::Tried && self.subject.loses_disks() {
+            true => self.check(node, Happened::LostDisk),
+            false => self.check(node, Happened::Crashed),
+        }
     }
 
     /// Continues the repair of `node` with the peers that have nothing to write at the moment.
@@ -191,7 +243,9 @@ impl<S: Subject> World<S> {
                 return Err(Violation::new(REPAIRABLE, reason));
             }
             Repair::Lost { what, .. } => {
-                let is_due = are_peers_intact && self.subject.repairs_from_intact_peers();
+                let is_due = are_peers_intact
+                    && self.damages == Damage::Asked
+                    && self.subject.repairs_from_intact_peers();
                 Violation::unless(!is_due, REPAIRABLE, || {
                     format!("{id} reports the loss of {what}")
                 })?;
@@ -222,13 +276,7 @@ impl<S: Subject> World<S> {
         self.journal.note(self.now, || {
             format!("{id} is repaired from {peers:?}: {records:?}")
         });
-        let disk = &mut self.nodes[node].disk;
-        disk.durable = Default::default();
-        records
-            .iter()
-            .for_each(|record| S::Machine::apply(&mut disk.durable, record));
-        // The outline follows with the node's next write.
-        disk.log = Some(StepLog::repaired(records, None));
+        self.nodes[node].disk.replace(records, &mut self.driver)?;
         self.resume(node)
     }
 

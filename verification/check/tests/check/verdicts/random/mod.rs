@@ -363,13 +363,15 @@ fn simulation_reports_the_violations_that_it_meets() {
             toy::checks().simulation("toy", simulation)
         };
         let runs = run(checks());
-        let is_reported = runs[0].finding(INVARIANT).is_some();
+        let is_reported = runs[0].findings[0].property == INVARIANT;
         assert_eq!(
             is_reported,
             has_met.load(Ordering::Relaxed),
             "{runs:?}\n{case:?}"
         );
-        assert_eq!(runs[0].passed(), !is_reported, "{runs:?}\n{case:?}");
+        // The first finding is that of the invariants. An example that no run reaches fails too.
+        let holds = runs[0].findings[0].verdict == Verdict::Holds;
+        assert_eq!(holds, !is_reported, "{runs:?}\n{case:?}");
         case.replay(&runs, checks);
         violated += usize::from(is_reported);
         held += usize::from(!is_reported);

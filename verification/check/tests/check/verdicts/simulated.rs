@@ -1,0 +1,174 @@
+//! A simulation passes nothing vacuously, notices a machine that is not deterministic, and shortens its failures.
+
+use super::toy::{self, Config, Input, Message, Model, TICKS, Timer, Toy};
+use super::toy::{checks, counters, expect, expect_because, highest_count, model};
+use quorate_check::{Checks, Evidence, Run, Settings, SimulatedModel, Table, passed};
+use quorate_machine::{Effects, Event, Work};
+use quorate_model::Verdict::{Found, Holds, NotFound, Undecided, Violated};
+use quorate_model::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES, Replay};
+use quorate_simulator::DETERMINISTIC;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+const HOLDS: &str = "every invariant after every step; progress once healed";
+
+fn simulated(make: impl Fn() -> Model + Send + Sync + 'static) -> Checks {
+    checks().simulation("toy", move |_| SimulatedModel::new(make()))
+}
+
+fn run(checks: Checks) -> Vec<Run> {
+    checks.run_all(&Settings {
+        runs: 10,
+        ..toy::settings()
+    })
+}
+
+#[test]
+fn some_run_must_reach_each_example_and_premise() {
+    for (count, verdicts) in [(3, [Found, Holds]), (4, [NotFound, Undecided])] {
+        let is_reached = move |state: &_| highest_count(state) == count;
+        let example = simulated(move || counters(1).sometimes("goal", is_reached));
+        expect(&run(example), "goal", verdicts[0]);
+        let name = if verdicts[1] == Holds { HOLDS } else { "goal" };
+        let premise = simulated(move || counters(1).whenever("goal", is_reached, |_| true));
+        expect(&run(premise), name, verdicts[1]);
+        let cause = simulated(move || counters(1).leads_to("goal", is_reached, |_| true));
+        expect(&run(cause), name, verdicts[1]);
+    }
+}
+
+#[test]
+fn an_example_that_a_search_finds_is_not_demanded_of_the_runs() {
+    let model = |requests: usize| {
+        let model = counters(1).client(vec![0; requests]);
+        model.sometimes("goal", |state| highest_count(state) == 4)
+    };
+    let runs = run(simulated(move || model(0)).safety(model(1)));
+    assert!(passed(&runs), "{}", Table(&runs));
+}
+
+#[test]
+fn a_deadlock_is_found_without_a_search() {
+    for (count, verdict) in [(3, Holds), (4, Violated)] {
+        let is_final = move |state: &_| highest_count(state) == count;
+        let lossy = simulated(move || counters(1).no_deadlock(is_final));
+        expect(&run(lossy), NO_DEADLOCK, verdict);
+        let reliable = simulated(move || counters(1).no_deadlock_without_losses(is_final));
+        expect(&run(reliable), NO_DEADLOCK_WITHOUT_LOSSES, verdict);
+    }
+}
+
+#[test]
+fn runs_without_a_step_decide_nothing() {
+    let idle = simulated(|| model(2, |_, _, _, _| {}).always("true", |_| true));
+    expect_because(&run(idle), HOLDS, Undecided, "no machine has taken a step");
+}
+
+#[test]
+fn a_machine_that_is_not_deterministic_fails_with_the_first_difference() {
+    // The first output has no effect on the schedule, so only a comparison of logs shows it.
+    static GLOBAL: AtomicU8 = AtomicU8::new(0);
+    for changes_schedule in [false, true] {
+        let step = move |_: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
+            if let Some(Event::Command(_)) = input {
+                let value = GLOBAL.fetch_add(1, Ordering::Relaxed);
+                match changes_schedule {
+                    true => fx.arm(Timer::Tick, value.into()..=value.into()),
+                    false => fx.output(value),
+                }
+            }
+        };
+        let line = if changes_schedule {
+            "n1: timer Tick"
+        } else {
+            "n1 outputs"
+        };
+        let make = move || simulated(move || model(1, step).client([7, 7, 7]));
+        toy::expect_violation(make, DETERMINISTIC, "a HashMap");
+        expect_because(&run(make()), DETERMINISTIC, Violated, line);
+    }
+}
+
+#[test]
+fn a_command_that_is_skipped_for_lack_of_time_is_found() {
+    // The outputs have a gap only if some time is granted again after the denial.
+    let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
+        while input.is_some() && toy.count < 4 {
+            toy.count += 1;
+            if !fx.has_time_for(Work::Command) {
+                return fx.arm(Timer::Retry, 0..=0);
+            }
+            fx.output(toy.count);
+        }
+    };
+    let make = move || {
+        model(1, step).client([0]).always("no gap", |state| {
+            let mut outputs = state.clients().outputs().zip(1..);
+            outputs.all(|(output, expected)| *output == expected)
+        })
+    };
+    let settings = Settings {
+        runs: 100,
+        ..toy::settings()
+    };
+    let runs = simulated(make).run_all(&settings);
+    expect_because(&runs, "no gap", Violated, "steps that were denied time");
+}
+
+/// Nodes that ping each other for ever. With the `flaw`, one that has restarted after two requests counts an answer.
+fn busy(has_flaw: bool) -> Model {
+    let step =
+        move |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+            None => {
+                toy.count = u8::from(has_flaw && toy.phase >= 2);
+                fx.arm(Timer::Tick, TICKS);
+            }
+            Some(Event::Timeout(_)) => {
+                config
+                    .peers
+                    .iter()
+                    .for_each(|peer| fx.send(*peer, Message::Ask));
+                fx.arm(Timer::Tick, TICKS);
+            }
+            Some(Event::Command(_)) => {
+                toy.phase = toy.phase.saturating_add(1);
+                fx.persist(toy.phase);
+            }
+            Some(Event::Receive {
+                from,
+                message: Message::Ask,
+            }) => fx.send(from, Message::Answer),
+            Some(Event::Receive { .. }) => toy.count *= 2,
+        };
+    let model = model(3, step).client([0; 20]).forget(Vec::clear);
+    model.always("no count", |state| highest_count(state) < 2)
+}
+
+#[test]
+fn a_failure_is_shortened_to_the_steps_that_it_needs_and_replayed() {
+    for is_ordered in [false, true] {
+        let make = |has_flaw| {
+            simulated(move || {
+                if is_ordered {
+                    busy(has_flaw).ordered()
+                } else {
+                    busy(has_flaw)
+                }
+            })
+        };
+        let runs = run(make(true));
+        let finding = expect(&runs, "no count", Violated);
+        let Some(Evidence::Trace(trace)) = &finding.evidence else {
+            panic!("{finding:?}");
+        };
+        // Two requests, a crash, a restart, and a ping with its timer and its answer.
+        assert_eq!(finding.listed_steps(), Some(7), "{trace}");
+        assert!(trace.to_svg().contains("Answer"));
+
+        let file = &toy::counterexamples(&runs)[0];
+        let Replay::Violated(again) = toy::replay(make(true), file) else {
+            panic!("{file}");
+        };
+        assert_eq!(again.steps, trace.steps);
+        assert!(toy::replay(make(false), file).passed());
+    }
+}

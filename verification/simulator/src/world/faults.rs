@@ -1,0 +1,151 @@
+//! The beginning and the end of each fault, and the calm after the last one.
+
+use super::damage::Damage;
+use super::{PROGRESS, Step, World};
+use crate::Time;
+use crate::fault::Fault;
+use crate::node::Up;
+use crate::queue::What;
+use crate::subject::{Subject, View, Violation};
+use crate::time::Moment;
+
+/// The interval at which the subject is asked whether the run has settled, once faults are over.
+const PROBE: Time = Time::millis(50);
+
+/// Outside of [`World`], the sort is compiled only once.
+fn sorted(mut nodes: Vec<usize>) -> Vec<usize> {
+    nodes.sort_unstable();
+    nodes
+}
+
+impl<S: Subject> World<S> {
+    pub(super) fn begin(&mut self, fault: usize) -> Step {
+        let injected = &self.faults[fault];
+        self.journal
+            .note(self.now, || format!("--- begins {injected}"));
+        self.counts.add_fault(injected.fault.kind());
+        self.active.push(fault);
+        match injected.fault {
+            Fault::Crash(node, kept) => {
+                self.nodes[node].down += 1;
+                return self.crash(node, kept);
+            }
+            Fault::LostDisk(node) => {
+                self.nodes[node].down += 1;
+                return match self.damages {
+                    Damage::None => self.lose_disk(node),
+                    Damage::Asked | Damage::Tried => self.damage(node),
+                };
+            }
+            Fault::Pause(node) => self.nodes[node].paused = Some(fault),
+            Fault::Drift(node, rate) => self.nodes[node].rate = rate,
+            Fault::Jump(node, by) if self.subject.clocks_jump() => {
+                if let Some(up) = &mut self.nodes[node].up {
+                    up.turn.timers.shift(|Moment(due)| match by {
+                        0.. => Moment(due - Time(by.unsigned_abs())),
+                        _ => Moment(due + Time(by.unsigned_abs())),
+                    });
+                    self.schedule_wake(node);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn end(&mut self, fault: usize) -> Step {
+        let Some(place) = self.active.iter().position(|active| *active == fault) else {
+            return Ok(());
+        };
+        self.active.remove(place);
+        let injected = &self.faults[fault];
+        self.journal
+            .note(self.now, || format!("--- ends #{}", injected.number));
+        match injected.fault {
+            Fault::Crash(node, _) | Fault::LostDisk(node) => self.rise(node)?,
+            Fault::SyncError(node) if self.failed[fault] => self.rise(node)?,
+            Fault::Pause(node) if self.nodes[node].paused == Some(fault) => {
+                self.nodes[node].paused = None;
+                self.schedule_turn(node);
+            }
+            Fault::Drift(node, _) => self.nodes[node].rate = 1000,
+            Fault::Replay => {
+                for delivery in std::mem::take(&mut self.kept) {
+                    self.counts.replayed += 1;
+                    self.queue.push(self.now + Time(1), What::Deliver(delivery));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// One reason less to be down.
+    fn rise(&mut self, node: usize) -> Step {
+        let state = &mut self.nodes[node];
+        state.down = state.down.saturating_sub(1);
+        if state.down == 0 && state.up.is_none() && self.calm.is_none() {
+            return self.start(node);
+        }
+        Ok(())
+    }
+
+    /// Faults are over. A core of nodes is up from now on; the others stay down for ever.
+    pub(super) fn heal(&mut self) -> Step {
+        self.calm = Some(self.now);
+        let core = sorted(self.subject.core(&mut self.random.core));
+        let names: Vec<_> = core.iter().map(|node| self.nodes[*node].id).collect();
+        self.journal
+            .note(self.now, || format!("--- calm, with {names:?}"));
+        for fault in std::mem::take(&mut self.active) {
+            self.active = vec![fault];
+            self.end(fault)?;
+        }
+        self.active.clear();
+        for node in 0..self.nodes.len() {
+            let (inside, up) = (core.contains(&node), self.nodes[node].up.is_some());
+            match (inside, up) {
+                (true, false) => self.start(node)?,
+                (false, true) => self.crash(node, 50)?,
+                _ => {}
+            }
+        }
+        self.subject.calm(self.now);
+        self.queue.push(self.now + PROBE, What::Probe);
+        Ok(())
+    }
+
+    /// Whether every request has reached its machine, and nothing but a timer or a sync can cause another step.
+    fn is_at_rest(&self) -> bool {
+        let is_due = |up: &Up<S::Machine>| up.turn_at.is_some() || up.has_work();
+        let mut running = self.nodes.iter().filter_map(|node| node.up.as_ref());
+        self.requests_missing == 0 && !running.any(is_due) && !self.queue.has_traffic()
+    }
+
+    pub(super) fn probe(&mut self) -> Step {
+        let since = self.now - self.calm.unwrap_or_default();
+        if self.is_at_rest() {
+            self.subject.at_rest(&self.counts)?;
+        }
+        match self.subject.settled(View(&self.nodes)) {
+            Ok(()) => {
+                self.done = true;
+                self.counts.settled = since;
+                Ok(())
+            }
+            // A repair may lose what only this node had, and the subject has promised no progress for that case.
+            Err(_) if self.has_tried_repair() && since > self.subject.liveness_timeout() => {
+                self.done = true;
+                Ok(())
+            }
+            Err(missing) if since > self.subject.liveness_timeout() => {
+                let reason = format!("{since:?} after the last fault: {missing}");
+                Err(Violation::new(PROGRESS, reason))
+            }
+            Err(_) => {
+                self.queue.push(self.now + PROBE, What::Probe);
+                Ok(())
+            }
+        }
+    }
+}
