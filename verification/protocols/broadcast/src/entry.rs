@@ -4,7 +4,7 @@ use crate::{liveness, simulation};
 use quorate_broadcast::Ledger;
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
@@ -18,14 +18,14 @@ pub static ENTRY: Entry = Entry {
             name: "broadcast",
             about: "two to five members of a causal broadcast, and applications that answer each other",
             is_mutant: false,
-            run: |plan| run(plan, simulation::drawn),
+            run: |plan| run_encoded(plan, simulation::drawn),
         },
         Simulated {
             name: "broadcast-amnesia",
             about: "mutant: a member of a causal broadcast restarts with an empty disk",
             is_mutant: true,
             run: |plan| {
-                run(plan, |random| {
+                run_encoded(plan, |random| {
                     simulation::drawn(random).recovered(|_| Ledger::default())
                 })
             },

@@ -3,7 +3,7 @@
 use crate::{liveness, simulation};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
@@ -17,14 +17,14 @@ pub static ENTRY: Entry = Entry {
             name: "commit",
             about: "two to five nodes that commit transactions, their resources and callers",
             is_mutant: false,
-            run: |plan| run(plan, simulation::drawn),
+            run: |plan| run_encoded(plan, simulation::drawn),
         },
         Simulated {
             name: "commit-amnesia",
             about: "mutant: a coordinator loses its commit decisions at a restart",
             is_mutant: true,
             run: |plan| {
-                run(plan, |random| {
+                run_encoded(plan, |random| {
                     simulation::drawn(random).recovered(|mut durable| {
                         durable.committed.clear();
                         durable

@@ -3,7 +3,7 @@
 use crate::simulation;
 use quorate_check::Entry;
 use quorate_model::boxed;
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
@@ -16,7 +16,7 @@ pub static ENTRY: Entry = Entry {
         name: "gossip",
         about: "two to four replicas with causal sessions, skewed clocks, changing members and lost disks",
         is_mutant: false,
-        run: |plan| run(plan, simulation::drawn),
+        run: |plan| run_encoded(plan, simulation::drawn),
     }],
     #[cfg(feature = "refinement")]
     refinement: Some(&crate::refinement::COMPARED),

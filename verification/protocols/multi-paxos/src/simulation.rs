@@ -7,12 +7,12 @@ use crate::properties::{AGREEMENT, ONE_VALUE, has_hole};
 use quorate_machine::NodeId;
 use quorate_multi_paxos::{Ballot, Consensus, Durable, MultiPaxos, Role, invariants};
 use quorate_replicated::{Config, Index};
-use quorate_simulator::{Happened, Plan, Random, RunReport, View, Violation, run};
+use quorate_simulator::{Happened, Plan, Random, RunReport, View, Violation, run_encoded};
 use quorate_verify_consensus::simulation::{Group, Ledger, Mutant, Setup, Simulate};
 
 /// Executes one run.
 pub fn simulate(plan: &Plan, mutant: Mutant) -> RunReport {
-    run(plan, |random| {
+    run_encoded(plan, |random| {
         Group::<Run>::drawn_with_damage(random, mutant)
     })
 }

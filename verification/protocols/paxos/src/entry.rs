@@ -4,7 +4,7 @@ use crate::{Key, liveness, simulation};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
 use quorate_paxos::{Durable, Instance};
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 
 /// Of what a disk has only the decisions.
 fn forgets(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
@@ -25,13 +25,13 @@ pub static ENTRY: Entry = Entry {
             name: "paxos",
             about: "three or five nodes that make decisions, and clients that propose and read",
             is_mutant: false,
-            run: |plan| run(plan, simulation::drawn),
+            run: |plan| run_encoded(plan, simulation::drawn),
         },
         Simulated {
             name: "paxos-amnesia",
             about: "mutant: a node loses its promises and accepted values at a restart",
             is_mutant: true,
-            run: |plan| run(plan, |random| simulation::drawn(random).recovered(forgets)),
+            run: |plan| run_encoded(plan, |random| simulation::drawn(random).recovered(forgets)),
         },
     ],
     #[cfg(feature = "refinement")]

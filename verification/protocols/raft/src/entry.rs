@@ -3,7 +3,7 @@
 use crate::{liveness, simulation};
 use quorate_check::Entry;
 use quorate_model::{Configuration, LivenessCheck, Typed};
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
@@ -25,7 +25,7 @@ pub static ENTRY: Entry = Entry {
             about: "two to nine nodes and clients of a replicated ledger",
             is_mutant: false,
             run: |plan| {
-                run(plan, |random| {
+                run_encoded(plan, |random| {
                     simulation::RaftGroup::drawn_with_damage(random, simulation::Mutant::None)
                 })
             },
@@ -35,7 +35,7 @@ pub static ENTRY: Entry = Entry {
             about: "mutant: a node loses its vote at a restart",
             is_mutant: true,
             run: |plan| {
-                run(plan, |random| {
+                run_encoded(plan, |random| {
                     simulation::RaftGroup::drawn(random, simulation::Mutant::Amnesia)
                 })
             },
@@ -45,7 +45,7 @@ pub static ENTRY: Entry = Entry {
             about: "mutant: disks acknowledge a sync before the data is durable",
             is_mutant: true,
             run: |plan| {
-                run(plan, |random| {
+                run_encoded(plan, |random| {
                     simulation::RaftGroup::drawn(random, simulation::Mutant::LyingDisks)
                 })
             },

@@ -6,12 +6,14 @@ use crate::events::{
 use crate::images::Download;
 use crate::store::{Number, Store, index_of};
 use quorate_machine::{
-    Effects, Event, Machine, NodeId, Outline, Promise, Remains, Repair, Ticks, TimerEffect,
+    Checkpoint, Effects, Event, Machine, NodeId, Outline, Promise, Remains, Repair, Ticks,
+    TimerEffect,
 };
 use quorate_replicated::{Consensus, Contents, Index, Outcome, Payload, SessionId};
 use quorate_stored::invariants::Mark;
 use quorate_stored::{Applier, Batch, Notes, Ordered, Work};
 use std::collections::VecDeque;
+use std::hash::Hasher;
 
 /// The protocol's id of a read also names the member that runs it.
 const READERS_MAX: u64 = 16;
@@ -138,6 +140,37 @@ impl<M: Ordering> Machine for Member<M> {
             shell.commands.extend(shell.applier.commands());
             shell.set_timers(config, fx);
         }
+    }
+
+    fn checkpoint(record: &M::Record) -> Option<Checkpoint> {
+        M::checkpoint(record)
+    }
+
+    fn compact(&self, config: &Config, last: Option<&M::Record>) -> Vec<M::Record> {
+        let compact = |shell: &Shell<M>| shell.protocol.compact(&config.protocol, last);
+        self.running().map(compact).unwrap_or_default()
+    }
+
+    fn waits_for(&self, config: &Config, timer: Self::Timer, delayed: &[NodeId]) -> bool {
+        let (Some(shell), Layer::Protocol(timer)) = (self.running(), timer) else {
+            return false;
+        };
+        shell.protocol.waits_for(&config.protocol, timer, delayed)
+    }
+
+    fn split(message: &Self::Message) -> Option<[Self::Message; 2]> {
+        match message {
+            Layer::Protocol(message) => Some(M::split(message)?.map(Layer::Protocol)),
+            Layer::Shell(_) => None,
+        }
+    }
+
+    fn split_record(record: &M::Record) -> Option<[M::Record; 2]> {
+        M::split_record(record)
+    }
+
+    fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
+        matches!(message, Layer::Protocol(message) if M::hash_retransmitted(message, hasher))
     }
 
     fn backed(to: NodeId, message: &Self::Message, sender: &M::Durable) -> bool {

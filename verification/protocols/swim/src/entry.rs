@@ -3,7 +3,7 @@
 use crate::simulation;
 use quorate_check::Entry;
 use quorate_model::boxed;
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
@@ -16,7 +16,7 @@ pub static ENTRY: Entry = Entry {
         name: "swim",
         about: "two to five failure detectors, some of which stay down",
         is_mutant: false,
-        run: |plan| run(plan, simulation::drawn),
+        run: |plan| run_encoded(plan, simulation::drawn),
     }],
     #[cfg(feature = "refinement")]
     refinement: Some(&crate::refinement::COMPARED),

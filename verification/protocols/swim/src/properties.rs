@@ -2,7 +2,7 @@
 
 use crate::{Limits, SwimModel};
 use quorate_machine::NodeId;
-use quorate_model::{Node, Property, Protocol, State};
+use quorate_model::{Node, Property, Protocol, State, Up};
 use quorate_swim::{Kind, Peer, Status, Swim, invariants};
 
 pub(crate) const DEATH: &str = "a member is declared dead";
@@ -67,10 +67,21 @@ pub(crate) fn all(limits: &Limits) -> Vec<Property<SwimModel>> {
                 state.clients().has_lost_disk || generations_are_durable(state, model)
             },
         ),
-        Property::always("a start uses a new generation", |state: &Whole, _| {
-            let mut running = state.nodes().filter_map(Node::up);
-            running.all(|up| up.unsynced.is_empty() || up.machine.generation() > *up.durable)
-        }),
+        Property::always(
+            "a start uses a new generation",
+            |state: &Whole, model: &SwimModel| {
+                // In a simulated run, which has timing, a compaction writes the generation on the disk again.
+                let is_repeated = |up: &Up<Swim>| {
+                    model.limits.timing.is_some() && up.machine.generation() == *up.durable
+                };
+                let mut running = state.nodes().filter_map(Node::up);
+                running.all(|up| {
+                    up.unsynced.is_empty()
+                        || up.machine.generation() > *up.durable
+                        || is_repeated(up)
+                })
+            },
+        ),
         Property::always("only the roster adds members", follows_roster),
         Property::always(
             "every suspicion has a timer, and nothing else",

@@ -3,7 +3,7 @@
 use crate::{feed, registers, transactions};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run, run_encoded};
 
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
@@ -17,13 +17,13 @@ pub static ENTRY: Entry = Entry {
             name: "views",
             about: "nodes that decide registers while members change",
             is_mutant: false,
-            run: |plan| run(plan, registers::drawn),
+            run: |plan| run_encoded(plan, registers::drawn),
         },
         Simulated {
             name: "views-feed",
             about: "nodes that broadcast while members change",
             is_mutant: false,
-            run: |plan| run(plan, feed::drawn),
+            run: |plan| run_encoded(plan, feed::drawn),
         },
         Simulated {
             name: "views-transactions",

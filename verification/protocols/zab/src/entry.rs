@@ -4,7 +4,7 @@ use crate::liveness;
 use crate::simulation::ZabRun;
 use quorate_check::Entry;
 use quorate_model::boxed;
-use quorate_simulator::{Simulated, run};
+use quorate_simulator::{Simulated, run_encoded};
 use quorate_verify_consensus::simulation::{Group, Mutant};
 
 type Ensemble = Group<ZabRun>;
@@ -22,7 +22,7 @@ pub static ENTRY: Entry = Entry {
             about: "three to five nodes and clients of a replicated ledger, with snapshots, lost disks and damaged records",
             is_mutant: false,
             run: |plan| {
-                run(plan, |random| {
+                run_encoded(plan, |random| {
                     Ensemble::drawn_with_damage(random, Mutant::None)
                 })
             },
@@ -31,13 +31,13 @@ pub static ENTRY: Entry = Entry {
             name: "zab-amnesia",
             about: "mutant: a node loses its accepted epoch at a restart",
             is_mutant: true,
-            run: |plan| run(plan, |random| Ensemble::drawn(random, Mutant::Amnesia)),
+            run: |plan| run_encoded(plan, |random| Ensemble::drawn(random, Mutant::Amnesia)),
         },
         Simulated {
             name: "zab-lying-disks",
             about: "mutant: disks acknowledge a sync before the data is durable",
             is_mutant: true,
-            run: |plan| run(plan, |random| Ensemble::drawn(random, Mutant::LyingDisks)),
+            run: |plan| run_encoded(plan, |random| Ensemble::drawn(random, Mutant::LyingDisks)),
         },
     ],
     #[cfg(feature = "refinement")]

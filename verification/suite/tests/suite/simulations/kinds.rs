@@ -28,19 +28,9 @@ const GAPS: &[(&[&str], &[&str], &str)] = &[
         "A new member must be silent for many election timeouts while one leader stays in a change of members. These runs are too short for that.",
     ),
     (
-        &["multi-paxos"],
-        &["timer Execute"],
-        "It continues a backlog that is too long for one step, and a run has only some hundred entries.",
-    ),
-    (
         &["gossip"],
         &["timer Purge"],
         "It continues a purge that is too large for one step, and a run has only three keys.",
-    ),
-    (
-        &["gossip"],
-        &["record Header", "record Versions"],
-        "Only the compaction of a record log writes them, which the simulator does not do.",
     ),
     (
         &["ownership"],
