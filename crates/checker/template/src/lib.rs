@@ -3,9 +3,10 @@
 //! [`MaxRegister`] is the protocol: one deterministic state machine, which every node runs. [`checks`] says what
 //! clients ask and what must hold, whatever crashes, is lost or comes late. Change both until they are yours.
 
-use quorate::NodeId;
 use quorate::checking::{Bounds, Checks, Scenario, Scope, State};
 use quorate::protocol::{Effects, Event, Machine};
+use quorate::{NodeId, wire_by_serde};
+use serde::{Deserialize, Serialize};
 
 /// The memory of a node. A crash erases it; what has been persisted is still there afterwards.
 ///
@@ -21,13 +22,16 @@ pub struct MaxRegister {
 }
 
 /// A message from one node to the other. It may be lost, and it may arrive late or twice.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// A request to keep this number.
     Copy(u8),
     /// The answer: this number is on the sender's disk.
     Copied(u8),
 }
+
+// The bytes that a real node sends. A `u8`, which is the record, has an encoding already.
+wire_by_serde!(Message);
 
 /// The timer after which an unconfirmed number is sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -122,7 +126,10 @@ pub fn checks(scope: Scope) -> Checks {
         Scope::Ci => 2,
         Scope::Deep => 3,
     };
-    Checks::new("my-protocol").protocol(move || two_nodes(crashes))
+    Checks::new("my-protocol")
+        .protocol(move || two_nodes(crashes))
+        // Simulated nodes encode and decode their messages and records, as real ones do.
+        .encoded::<MaxRegister>()
 }
 
 /// Two nodes and two clients, each of which gives a number to either node, at any moment.

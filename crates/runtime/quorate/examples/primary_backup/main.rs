@@ -67,6 +67,7 @@ fn checks(copies: usize) -> Checks {
         .simulation("three nodes, in virtual time", move |_| {
             model::simulation(copies)
         })
+        .encoded::<Register>()
 }
 
 #[tokio::main]
