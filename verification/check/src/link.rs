@@ -55,13 +55,10 @@
 //!   no action can give a sort one.
 //! - Quorums are found among at most 12 nodes. For more nodes, list them with [`Mapping::values`].
 
-mod built_in;
 mod feed;
 mod follower;
 mod mapping;
 
-#[doc(hidden)]
-pub use built_in::LinkedSimulation;
 pub(crate) use feed::{Feed, Notify};
 pub use mapping::{Any, Argument, Arguments, Link, Mapping};
 pub use quorate_proof::concrete::Value;
@@ -73,7 +70,7 @@ use crate::{Checks, Evidence, Finding, Run, Task};
 use quorate_model::monitor::Monitored;
 use quorate_model::{Declared, Protocol, Verdict};
 use quorate_proof::Rules;
-use quorate_simulator::Campaign;
+use quorate_simulator::{Campaign, Simulated};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -88,11 +85,9 @@ const TAKES_A_STEP: &str = "the machine takes a step of the rules";
 
 /// The part of a simulation that tests a link.
 pub(crate) struct SimulatedLink {
-    /// The property that holds if no run fails.
-    pub(crate) property: &'static str,
     /// The number of runs, from that of other simulations.
     pub(crate) runs: fn(u64) -> u64,
-    /// The results beside `property`.
+    /// The results beside [`FOLLOWS_RULES`].
     pub(crate) findings: Findings,
 }
 
@@ -197,10 +192,24 @@ impl Checks {
             pace.run(monitored, random)
         });
         self.task(task.of_link(SimulatedLink {
-            property: FOLLOWS_RULES,
             runs: |runs| runs,
-            findings: Box::new(move |campaign| findings(campaign, &goals, &rules.searched())),
+            findings: Box::new(move |campaign| {
+                findings(campaign, &goals, &rules.searched(), &|at| goals[at].1)
+            }),
         }))
+    }
+
+    /// Links the latest rules by a simulation that evaluates them itself, and counts the steps of each action under the
+    /// action's name. `runs` returns its number of runs from that of other simulations.
+    #[doc(hidden)]
+    pub fn link_runs(mut self, simulation: &'static Simulated, runs: fn(u64) -> u64) -> Self {
+        let rules = self.link_latest_rules();
+        let findings = Box::new(move |campaign: &Campaign| {
+            let actions = Vec::from_iter((rules.make)().actions());
+            let goals = rules.goals(|_| true);
+            findings(campaign, &goals, &rules.searched(), &|at| actions[at])
+        });
+        self.task(SimulationTask::named(simulation).of_link(SimulatedLink { runs, findings }))
     }
 
     /// A name that no other task has, because the explorer and the files of counterexamples know a link only by its name.
@@ -270,15 +279,17 @@ pub(crate) fn explain_missing_actions(run: &mut Run) {
 }
 
 /// The results of a simulation in which no run has failed: the axioms, and the actions that no search has to take.
+/// `counter` returns the name under which the runs count the action at a position.
 fn findings(
     campaign: &Campaign,
     goals: &[(usize, &str)],
     searched: &BTreeSet<usize>,
+    counter: &dyn Fn(usize) -> &'static str,
 ) -> Vec<Finding> {
     if campaign.runs == 0 || !campaign.failures.is_empty() {
         return Vec::new();
     }
-    let is_taken = |goal: &str| campaign.coverage.get(goal).is_some_and(|runs| *runs > 0);
+    let is_taken = |at| campaign.coverage.get(counter(at)).is_some_and(|n| *n > 0);
     let finding = |property: &str, verdict| Finding {
         property: property.to_owned(),
         verdict,
@@ -295,11 +306,11 @@ fn findings(
     };
     let mut findings = vec![finding(AXIOMS_HOLD, Verdict::Holds)];
     let demanded = goals.iter().filter(|(at, _)| !searched.contains(at));
-    findings.extend(demanded.map(|(_, name)| goal(name, is_taken(name))));
+    findings.extend(demanded.map(|(at, name)| goal(name, is_taken(*at))));
     if findings.len() == 1 {
         findings.push(goal(
             TAKES_A_STEP,
-            goals.iter().any(|(_, name)| is_taken(name)),
+            goals.iter().any(|(at, _)| is_taken(*at)),
         ));
     }
     findings

@@ -86,7 +86,7 @@ impl CommitMapping {
 impl Mapping for CommitMapping {
     type Machine = Commit<()>;
 
-    fn new(members: &[NodeId]) -> Self {
+    fn new(members: &[NodeId], _: &[NodeId]) -> Self {
         CommitMapping {
             members: Members::new(members),
             begun: BTreeMap::new(),

@@ -6,10 +6,10 @@
 //!
 //! The comparison uses the production code for sessions, so it does not check that code.
 
-use crate::mapping::Mapped;
+use crate::mapping::{Durable, Mapped, Message, Output, Record};
 use crate::{Departure, Mapping};
 use bytes::BufMut;
-use quorate_machine::{Machine, NodeId};
+use quorate_machine::NodeId;
 use quorate_proof::{Execution, Interpretation};
 use quorate_replicated::{
     Consensus, Index, Replicated, RoleName, SessionId, SnapshotFormat, StateMachine,
@@ -100,24 +100,15 @@ impl<P: Mapping<Machine: Consensus<Digest>>> Mapping for Executed<P> {
 
     const CHANGES_MEMBERS: bool = P::CHANGES_MEMBERS;
 
-    fn new(members: &[NodeId]) -> Self {
-        Self::with_joiners(members, members)
-    }
-
-    fn with_joiners(founders: &[NodeId], nodes: &[NodeId]) -> Self {
+    fn new(founders: &[NodeId], nodes: &[NodeId]) -> Self {
         Executed {
-            mapping: P::with_joiners(founders, nodes),
+            mapping: P::new(founders, nodes),
             states: vec![Rc::new(genesis())],
             leaders: BTreeSet::new(),
         }
     }
 
-    fn synced(
-        &mut self,
-        node: NodeId,
-        records: &[<P::Machine as Machine>::Record],
-        disk: &<P::Machine as Machine>::Durable,
-    ) -> Mapped {
+    fn synced(&mut self, node: NodeId, records: &[Record<P>], disk: &Durable<P>) -> Mapped {
         self.mapping.synced(node, records, disk)
     }
 
@@ -134,11 +125,11 @@ impl<P: Mapping<Machine: Consensus<Digest>>> Mapping for Executed<P> {
         )))
     }
 
-    fn sent(&mut self, node: NodeId, message: &<P::Machine as Machine>::Message) -> Mapped {
+    fn sent(&mut self, node: NodeId, message: &Message<P>) -> Mapped {
         self.mapping.sent(node, message)
     }
 
-    fn output(&mut self, node: NodeId, output: &<P::Machine as Machine>::Output) -> Mapped {
+    fn output(&mut self, node: NodeId, output: &Output<P>) -> Mapped {
         self.mapping.output(node, output)
     }
 

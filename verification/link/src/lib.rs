@@ -33,85 +33,104 @@ mod zab;
 pub use mapping::{Departure, Link, Mapping};
 pub use members::MEMBERS_MAX;
 pub use raft::RaftMapping;
-pub use search::{Bounds, Ending, Searched};
 
 use executed::Digest;
+use multi_paxos::MultiPaxosMapping;
+use quorate_check::Checks;
+use quorate_model::Scope;
 use quorate_proof::Rules;
-use quorate_simulator::{Plan, RunReport};
-use workload::{Registers, Replicated, Transactions};
+use quorate_rules as rules;
+use quorate_simulator::Simulated;
+use search::{Bounds, Search, Start};
+use workload::{Registers, Replicated, Transactions, Workload};
 
-/// The name of the property that the link checks.
-pub const PROPERTY: &str = "every step follows the proved rules";
+/// A simulated run costs more than a plain one, and finds a wrong step without waiting for its consequences. So there is
+/// one for this many plain runs.
+const PLAIN_RUNS: u64 = 20;
+/// The number of runs that is needed to take every action.
+const RUNS_MIN: u64 = 24;
 
-/// A protocol that has rules and a mapping.
-#[non_exhaustive]
-pub struct Linked {
-    /// The protocol's name in the table of protocols.
-    pub protocol: &'static str,
-    /// The name of the simulation on the command line.
-    pub simulation: &'static str,
-    /// Returns the rules.
-    pub rules: fn() -> Rules,
-    /// Executes one simulated run with two to seven nodes. Its coverage counts the steps of each action.
-    pub simulate: fn(&Plan) -> RunReport,
-    /// Visits every state within the bounds, until the second argument returns true.
-    pub search: fn(&Bounds, &dyn Fn() -> bool) -> Searched,
-    /// The bounds of a quick search with two nodes, and of a longer one with three.
-    pub bounds: [Bounds; 2],
-    /// The bounds of a search in large steps, which reaches a second leader; only for a replicated log.
-    pub large_steps: Option<Bounds>,
+/// Adds the rules of the protocol that `checks` names and the checks against them, if it has rules.
+pub fn add(checks: Checks, scope: Scope) -> Checks {
+    let name = format!("{}-rules", checks.name());
+    let Some(linked) = LINKED.iter().find(|one| one.simulation.name == name) else {
+        return checks;
+    };
+    let mut checks = checks.rules(linked.rules);
+    checks = checks.link_runs(&linked.simulation, |plain| RUNS_MIN.max(plain / PLAIN_RUNS));
+    let [quick, longer] = linked.small_steps.map(Bounds::new);
+    let mut searches = vec![("the proved rules, with 2 nodes", quick)];
+    if scope != Scope::Quick {
+        searches.push(("the proved rules, with 3 nodes", longer));
+    }
+    if let Some(mut bounds) = linked.large_steps {
+        bounds.steps += u8::from(scope == Scope::Deep);
+        searches.push(("the proved rules, in large steps", bounds));
+    }
+    for (title, bounds) in searches {
+        checks = checks.task(Search::new(title, linked.start, bounds));
+    }
+    checks
 }
 
-/// All protocols that have rules.
-#[cfg(not(test))]
-pub static LINKED: &[Linked] = ALL;
+/// The rules of one protocol, with their simulation and their searches.
+struct Linked {
+    rules: fn() -> Rules,
+    simulation: Simulated,
+    start: Start,
+    /// The arguments of [`Bounds::new`] for a search with two nodes, and for one with three.
+    small_steps: [[u8; 5]; 2],
+    /// Only a replicated log has a search in large steps.
+    large_steps: Option<Bounds>,
+}
+
+impl Linked {
+    /// `name` is that of the simulation on the command line.
+    const fn new<W: Workload>(
+        name: &'static str,
+        rules: fn() -> Rules,
+        steps: [[u8; 5]; 2],
+    ) -> Self {
+        Linked {
+            rules,
+            simulation: Simulated {
+                name,
+                about: "the proved rules, with 2 to 7 nodes",
+                is_mutant: false,
+                run: simulation::simulate::<W>,
+            },
+            start: |nodes, is_recorded| search::start::<W>(W::config, nodes, is_recorded),
+            small_steps: steps,
+            large_steps: None,
+        }
+    }
+
+    const fn log<W: Workload>(
+        name: &'static str,
+        rules: fn() -> Rules,
+        writes: u8,
+        changes: u8,
+    ) -> Self {
+        Linked {
+            large_steps: Some(Bounds::new([3, writes, 4, 1, 4]).in_large_steps(changes)),
+            ..Linked::new::<W>(name, rules, [[2, 1, 2, 1, 14], [3, 1, 2, 1, 10]])
+        }
+    }
+}
 
 /// A constant is compiled only where it is used, so the unit tests do not compile the simulations and searches again.
-#[cfg_attr(test, allow(dead_code))]
-const ALL: &[Linked] = &[
-    Linked {
-        protocol: "raft",
-        simulation: "raft-rules",
-        rules: quorate_rules::raft,
-        simulate: simulation::simulate::<Replicated<RaftMapping<Digest>>>,
-        search: search::search::<Replicated<RaftMapping<Digest>>>,
-        bounds: [Bounds::new([2, 1, 2, 1, 14]), Bounds::new([3, 1, 2, 1, 10])],
-        large_steps: Some(Bounds::new([3, 1, 4, 1, 4]).in_large_steps(2)),
-    },
-    Linked {
-        protocol: "zab",
-        simulation: "zab-rules",
-        rules: quorate_rules::zab,
-        simulate: simulation::simulate::<Replicated<zab::ZabMapping>>,
-        search: search::search::<Replicated<zab::ZabMapping>>,
-        bounds: [Bounds::new([2, 1, 2, 1, 14]), Bounds::new([3, 1, 2, 1, 10])],
-        large_steps: Some(Bounds::new([3, 2, 4, 1, 4]).in_large_steps(0)),
-    },
-    Linked {
-        protocol: "paxos",
-        simulation: "paxos-rules",
-        rules: quorate_rules::paxos,
-        simulate: simulation::simulate::<Registers>,
-        search: search::search::<Registers>,
-        bounds: [Bounds::new([2, 2, 1, 1, 12]), Bounds::new([3, 2, 0, 1, 11])],
-        large_steps: None,
-    },
-    Linked {
-        protocol: "multi-paxos",
-        simulation: "multi-paxos-rules",
-        rules: quorate_rules::multi_paxos,
-        simulate: simulation::simulate::<Replicated<multi_paxos::MultiPaxosMapping>>,
-        search: search::search::<Replicated<multi_paxos::MultiPaxosMapping>>,
-        bounds: [Bounds::new([2, 1, 2, 1, 14]), Bounds::new([3, 1, 2, 1, 10])],
-        large_steps: Some(Bounds::new([3, 2, 4, 1, 4]).in_large_steps(0)),
-    },
-    Linked {
-        protocol: "commit",
-        simulation: "commit-rules",
-        rules: quorate_rules::commit,
-        simulate: simulation::simulate::<Transactions>,
-        search: search::search::<Transactions>,
-        bounds: [Bounds::new([2, 1, 1, 1, 14]), Bounds::new([3, 2, 1, 0, 8])],
-        large_steps: None,
-    },
+const LINKED: &[Linked] = &[
+    Linked::log::<Replicated<RaftMapping<Digest>>>("raft-rules", rules::raft, 1, 2),
+    Linked::log::<Replicated<zab::ZabMapping>>("zab-rules", rules::zab, 2, 0),
+    Linked::log::<Replicated<MultiPaxosMapping>>("multi-paxos-rules", rules::multi_paxos, 2, 0),
+    Linked::new::<Registers>(
+        "paxos-rules",
+        rules::paxos,
+        [[2, 2, 1, 1, 12], [3, 2, 0, 1, 11]],
+    ),
+    Linked::new::<Transactions>(
+        "commit-rules",
+        rules::commit,
+        [[2, 1, 1, 1, 14], [3, 2, 1, 0, 8]],
+    ),
 ];

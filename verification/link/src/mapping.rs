@@ -21,10 +21,10 @@ pub enum Departure {
 }
 
 pub(crate) type Mapped = Result<(), Departure>;
-
-/// The events that the rules do not describe.
-pub(crate) const LOST_DISK: &str = "a lost disk";
-pub(crate) const UNKNOWN_VOTER: &str = "a new voter whose steps are not known";
+pub(crate) type Record<P> = <<P as Mapping>::Machine as Machine>::Record;
+pub(crate) type Durable<P> = <<P as Mapping>::Machine as Machine>::Durable;
+pub(crate) type Message<P> = <<P as Mapping>::Machine as Machine>::Message;
+pub(crate) type Output<P> = <<P as Mapping>::Machine as Machine>::Output;
 
 /// Translates the events of a protocol's machines into steps of its rules.
 ///
@@ -36,43 +36,25 @@ pub trait Mapping: Clone + Hash {
     /// Whether the rules describe changes of members.
     const CHANGES_MEMBERS: bool = false;
 
-    /// The initial state of a group.
-    fn new(members: &[NodeId]) -> Self;
-
-    /// The initial state of a group of `founders`, which the rest of `nodes` may join. A mapping that
-    /// [changes members](Mapping::CHANGES_MEMBERS) must implement this.
-    fn with_joiners(founders: &[NodeId], _nodes: &[NodeId]) -> Self {
-        Self::new(founders)
-    }
+    /// The initial state of a group of `founders`. The rest of `nodes` may join it if the mapping
+    /// [changes members](Mapping::CHANGES_MEMBERS).
+    fn new(founders: &[NodeId], nodes: &[NodeId]) -> Self;
 
     /// The records of one step have become durable, and `disk` includes them.
-    fn synced(
-        &mut self,
-        node: NodeId,
-        records: &[<Self::Machine as Machine>::Record],
-        disk: &<Self::Machine as Machine>::Durable,
-    ) -> Result<(), Departure>;
+    fn synced(&mut self, node: NodeId, records: &[Record<Self>], disk: &Durable<Self>) -> Mapped;
 
     /// A machine has started, or has handled an event.
-    fn stepped(&mut self, _node: NodeId, _machine: &Self::Machine) -> Result<(), Departure> {
+    fn stepped(&mut self, _node: NodeId, _machine: &Self::Machine) -> Mapped {
         Ok(())
     }
 
     /// A message has left a node.
-    fn sent(
-        &mut self,
-        _node: NodeId,
-        _message: &<Self::Machine as Machine>::Message,
-    ) -> Result<(), Departure> {
+    fn sent(&mut self, _node: NodeId, _message: &Message<Self>) -> Mapped {
         Ok(())
     }
 
     /// An output has left a node.
-    fn output(
-        &mut self,
-        _node: NodeId,
-        _output: &<Self::Machine as Machine>::Output,
-    ) -> Result<(), Departure> {
+    fn output(&mut self, _node: NodeId, _output: &Output<Self>) -> Mapped {
         Ok(())
     }
 
@@ -84,7 +66,7 @@ pub trait Mapping: Clone + Hash {
 #[derive(Clone, Hash)]
 pub struct Link<P: Mapping> {
     mapping: P,
-    disks: BTreeMap<NodeId, <P::Machine as Machine>::Durable>,
+    disks: Vec<(NodeId, Durable<P>)>,
     has_departed: bool,
 }
 
@@ -97,7 +79,7 @@ impl<P: Mapping> Link<P> {
     /// The start of a run in which only the `founders` among the `nodes` are members.
     pub fn with_joiners(founders: &[NodeId], nodes: &[NodeId]) -> Self {
         Link {
-            mapping: P::with_joiners(founders, nodes),
+            mapping: P::new(founders, nodes),
             disks: nodes.iter().map(|id| (*id, Default::default())).collect(),
             has_departed: false,
         }
@@ -108,7 +90,7 @@ impl<P: Mapping> Link<P> {
     /// # Errors
     ///
     /// The departure, if it happens now.
-    pub fn follow(&mut self, event: impl FnOnce(&mut P) -> Mapped) -> Result<(), Departure> {
+    pub fn follow(&mut self, event: impl FnOnce(&mut P) -> Mapped) -> Mapped {
         if self.has_departed {
             return Ok(());
         }
@@ -116,22 +98,21 @@ impl<P: Mapping> Link<P> {
     }
 
     /// The records of one step have become durable. Fails like [`Link::follow`].
-    pub fn synced(
-        &mut self,
-        node: NodeId,
-        records: &[<P::Machine as Machine>::Record],
-    ) -> Result<(), Departure> {
-        let mut disk = self.disks.remove(&node).unwrap_or_default();
+    pub fn synced(&mut self, node: NodeId, records: &[Record<P>]) -> Mapped {
+        let place = self.disks.iter().position(|(id, _)| *id == node);
+        let place =
+            place.ok_or_else(|| Departure::Unmapped(format!("{node} is not in the run")))?;
+        let mut disk = std::mem::take(&mut self.disks[place].1);
         for record in records {
             P::Machine::apply(&mut disk, record);
         }
         let followed = self.follow(|mapping| mapping.synced(node, records, &disk));
-        self.disks.insert(node, disk);
+        self.disks[place].1 = disk;
         followed
     }
 
     /// Evaluates the axioms on the values of the last instance. Fails like [`Link::follow`].
-    pub fn check_axioms(&mut self) -> Result<(), Departure> {
+    pub fn check_axioms(&mut self) -> Mapped {
         self.follow(|mapping| match mapping.instances().last() {
             Some((execution, world)) => Ok(execution.check_axioms(world)?),
             None => Ok(()),
@@ -147,17 +128,13 @@ impl<P: Mapping> Link<P> {
         taken
     }
 
-    pub(crate) fn steps(&self) -> u64 {
-        let taken = self.mapping.instances().flat_map(|(one, _)| one.taken());
-        taken.map(|(_, steps)| steps).sum()
-    }
-
     pub(crate) fn mapping(&self) -> &P {
         &self.mapping
     }
 
-    pub(crate) fn disk(&self, node: NodeId) -> &<P::Machine as Machine>::Durable {
-        &self.disks[&node]
+    /// The disk of the node at this place in the list of nodes.
+    pub(crate) fn disk(&self, place: usize) -> &Durable<P> {
+        &self.disks[place].1
     }
 }
 

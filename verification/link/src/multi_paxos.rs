@@ -51,7 +51,7 @@ impl MultiPaxosMapping {
 impl Mapping for MultiPaxosMapping {
     type Machine = MultiPaxos<Digest>;
 
-    fn new(members: &[NodeId]) -> Self {
+    fn new(members: &[NodeId], _: &[NodeId]) -> Self {
         MultiPaxosMapping {
             synod: Synod::new(&RULES, World::new(&Members::new(members), Ballots::InTurn)),
             payloads: BTreeMap::new(),

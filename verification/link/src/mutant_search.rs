@@ -16,7 +16,9 @@
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
-use quorate_link::{Bounds, Ending, LINKED, Linked, PROPERTY};
+use quorate_check::link::{AXIOMS_HOLD, FOLLOWS_RULES};
+use quorate_check::{Checks, Engine, Settings};
+use quorate_model::{Scope, Verdict};
 use quorate_simulator::Plan;
 use std::process::ExitCode;
 
@@ -26,37 +28,39 @@ const VIRTUAL_SECONDS: u64 = 20;
 fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
     let wanted = match &arguments[..] {
-        [name, runs] => LINKED
-            .iter()
-            .find(|one| one.protocol == name)
+        [name, runs] => Some(quorate_link::add(Checks::new(name), Scope::Quick))
+            .filter(Checks::has_rules)
             .zip(runs.parse().ok()),
         _ => None,
     };
-    let Some((linked, runs)) = wanted else {
+    let Some((checks, runs)) = wanted else {
         eprintln!("usage: hunt-link PROTOCOL RUNS");
         return ExitCode::from(2);
     };
-    let mut searches = [linked.bounds[0]].into_iter().chain(linked.large_steps);
-    let searched = || searches.find_map(|bounds| search(linked, bounds));
-    if let Some(found) = simulate(linked, runs).or_else(searched) {
+    if let Some(found) = simulate(&checks, runs).or_else(|| search(checks)) {
         println!("{found}");
     }
     ExitCode::SUCCESS
 }
 
-fn simulate(linked: &Linked, runs: u64) -> Option<String> {
+fn simulate(checks: &Checks, runs: u64) -> Option<String> {
+    let simulation = checks.tasks().iter().find_map(|task| task.simulation())?;
     (0..runs).find_map(|seed| {
-        let failure = (linked.simulate)(&Plan::new(seed, VIRTUAL_SECONDS)).failure?;
+        let failure = (simulation.run)(&Plan::new(seed, VIRTUAL_SECONDS)).failure?;
         let (property, reason) = (failure.violation.property, failure.violation.reason);
-        (property == PROPERTY).then(|| format!("seed {seed}: {reason}"))
+        (property == FOLLOWS_RULES || property == AXIOMS_HOLD)
+            .then(|| format!("seed {seed}: {reason}"))
     })
 }
 
-fn search(linked: &Linked, bounds: Bounds) -> Option<String> {
-    let search = linked.search;
-    let searched = std::panic::catch_unwind(|| search(&bounds, &|| false));
-    match searched.ok()?.ending {
-        Ending::Departure { reason, .. } => Some(format!("search: {reason}")),
-        _ => None,
-    }
+fn search(checks: Checks) -> Option<String> {
+    let searches = checks.only(|task| task.engine() == Engine::Safety);
+    searches
+        .run_all(&Settings::default())
+        .iter()
+        .find_map(|run| {
+            let finding = run.finding(FOLLOWS_RULES)?;
+            let reason = finding.reason()?;
+            (finding.verdict == Verdict::Violated).then(|| format!("{}: {reason}", run.part))
+        })
 }

@@ -70,7 +70,7 @@ impl PaxosMapping {
 impl Mapping for PaxosMapping {
     type Machine = Paxos<u64, u64>;
 
-    fn new(members: &[NodeId]) -> Self {
+    fn new(members: &[NodeId], _: &[NodeId]) -> Self {
         PaxosMapping {
             members: Members::new(members),
             keys: BTreeMap::new(),

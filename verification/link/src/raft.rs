@@ -2,7 +2,7 @@
 
 use crate::configurations::Configurations;
 use crate::logs::{Applied, EMPTY};
-use crate::mapping::{Mapped, UNKNOWN_VOTER, register};
+use crate::mapping::{Mapped, register};
 use crate::members::value;
 use crate::{Departure, Mapping};
 use quorate_machine::NodeId;
@@ -97,7 +97,7 @@ impl<S: StateMachine> RaftMapping<S> {
         let is_known = |voter: &NodeId| self.world.logs.members.all().contains(&value(*voter));
         match members.voters.iter().chain(&members.outgoing).all(is_known) {
             true => Ok(()),
-            false => Err(Departure::Unproved(UNKNOWN_VOTER)),
+            false => Err(Departure::Unproved("a new voter whose steps are not known")),
         }
     }
 
@@ -147,11 +147,7 @@ impl<S: StateMachine> Mapping for RaftMapping<S> {
 
     const CHANGES_MEMBERS: bool = true;
 
-    fn new(members: &[NodeId]) -> Self {
-        Self::with_joiners(members, members)
-    }
-
-    fn with_joiners(founders: &[NodeId], nodes: &[NodeId]) -> Self {
+    fn new(founders: &[NodeId], nodes: &[NodeId]) -> Self {
         let world = Configurations::new(founders, nodes);
         RaftMapping {
             rules: Execution::new(&RULES, &world),

@@ -1,9 +1,7 @@
 //! A breadth-first search in which every step is followed by a mapping.
 //!
-//! The model checker cannot do this, because the rules' history would be part of each of its states. That history also
-//! multiplies the states here, so the bounds are small.
-//!
-//! A search takes steps of one of two sizes:
+//! The rules' history is part of each state and multiplies the states, so the bounds are small. A search takes steps of
+//! one of two sizes:
 //!
 //! - A small step is one event. Messages arrive in any order, at most once.
 //! - A large step is a timeout, a request or a crash at one node, after which that node and any subset of the others sync
@@ -11,46 +9,38 @@
 //!   one step, so the search reaches later leaders.
 //!
 //! Small steps try every order, but are shallow: Raft needs nine events for its first commit. Large steps try few orders,
-//! and take at most 1 000 events each. With its default bounds, a search in large steps fails unless a second leader
-//! commits after the first one has.
-//!
-//! Timers of zero ticks fire at once, and a crash loses all unsynced records. The replicated logs send one entry in a
-//! message, and take no snapshots. A violation is printed event by event, but has no diagram and no file for `--replay`.
+//! and take at most 1 000 events each. The replicated logs send one entry in a message, and take no snapshots.
 
 mod state;
+mod task;
+
+pub(crate) use state::{Start, start};
+pub(crate) use task::Search;
 
 use crate::mapping::Mapped;
-use crate::workload::Workload;
-use quorate_machine::NodeId;
-use state::{Choice, Group, State};
+use quorate_model::{Stop, Trace};
+use state::{Choice, State};
 use std::collections::{HashSet, VecDeque};
 
 /// The number of states that may wait in the queue. Each takes a few kilobytes.
 const QUEUE_MAX: usize = 300_000;
 
 /// The bounds of a search. All but `nodes` count events in one behaviour.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub struct Bounds {
-    /// The number of nodes.
-    pub nodes: u8,
-    /// Requests of clients.
-    pub requests: u8,
-    /// Timeouts.
-    pub timeouts: u8,
-    /// Crashes.
-    pub crashes: u8,
-    /// Steps of any kind.
-    pub steps: u8,
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Bounds {
+    pub(crate) nodes: u8,
+    pub(crate) requests: u8,
+    pub(crate) timeouts: u8,
+    pub(crate) crashes: u8,
+    pub(crate) steps: u8,
     /// Requests to change the members.
-    pub changes: u8,
-    /// Whether the steps are large.
-    pub has_large_steps: bool,
+    pub(crate) changes: u8,
+    pub(crate) has_large_steps: bool,
 }
 
 impl Bounds {
     /// Bounds for small steps, in the order of their fields.
-    pub const fn new([nodes, requests, timeouts, crashes, steps]: [u8; 5]) -> Self {
+    pub(crate) const fn new([nodes, requests, timeouts, crashes, steps]: [u8; 5]) -> Self {
         Bounds {
             nodes,
             requests,
@@ -67,163 +57,135 @@ impl Bounds {
         (self.changes, self.has_large_steps) = (changes, true);
         self
     }
+
+    /// The events that may still happen after a step that begins with `choice`; `None` if there is no such step.
+    fn after(mut self, choice: Choice) -> Option<Self> {
+        let left = match choice {
+            Choice::Deliver(_) if self.has_large_steps => return None,
+            Choice::Deliver(_) | Choice::Sync => return Some(self),
+            Choice::Timeout(_) => &mut self.timeouts,
+            Choice::Request => &mut self.requests,
+            Choice::Change => &mut self.changes,
+            Choice::Crash => &mut self.crashes,
+        };
+        *left = left.checked_sub(1)?;
+        Some(self)
+    }
 }
 
 /// The result of a search.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Searched {
-    /// The number of transitions.
-    pub transitions: u64,
-    /// The number of distinct states.
-    pub states: u64,
-    /// The largest number of steps of the rules in one behaviour.
-    pub steps: u64,
-    /// The largest number of nodes that have committed an entry as leaders in one behaviour; 0 without a replicated log.
-    pub leaders: usize,
-    /// The reason why the search ended.
-    pub ending: Ending,
+#[derive(Default)]
+struct Searched {
+    transitions: u64,
+    /// The hash of each state, with the events that are left in it.
+    states: HashSet<(u64, Bounds)>,
+    /// Whether some behaviour takes a step of the rules.
+    has_step: bool,
+    /// The first behaviour in which two nodes commit an entry as leaders.
+    second_leader: Option<Trace>,
+    violation: Option<Trace>,
+    stopped: Option<Stop>,
 }
 
-/// The reason why a search ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// Every state within the bounds was visited.
-    Complete,
-    /// The caller stopped the search.
-    Stopped,
-    /// Too many states waited in the queue.
-    Full,
-    /// The last of these events departs from the rules.
-    Departure {
-        /// The departure.
-        reason: String,
-        /// The events from the start.
-        events: Vec<String>,
-    },
+/// A choice at a node, and the nodes that then exchange messages: a bit for each, and none in a small step.
+type Step = (usize, Choice, u8);
+
+/// A state, and the steps that lead to it.
+struct Reached {
+    contents: u64,
+    state: Box<dyn State>,
+    followed: Mapped,
+    left: Bounds,
+    path: Vec<Step>,
 }
 
-/// A choice of the environment at a node.
-#[derive(Clone, Copy)]
-struct Step {
-    at: usize,
-    choice: Choice,
-    /// In a large step, the nodes that then exchange messages, with a bit for each.
-    side: Option<u8>,
-}
-
-/// A state after a step, and whether the rules have followed the step.
-type Successor<W> = (Step, State<W>, Mapped);
-
-fn successors<W: Workload>(group: &Group<W>, state: &State<W>) -> Vec<Successor<W>> {
-    let mut found = Vec::new();
-    for (at, choice) in state.choices(group) {
-        let (mut next, mut step) = (
-            state.clone(),
-            Step {
-                at,
-                choice,
-                side: None,
-            },
-        );
-        let mut followed = next.take(group, at, choice);
-        let alone = 1 << at;
-        if followed.is_ok() && state.left.has_large_steps {
-            step.side = Some(alone);
-            followed = next.exchange(group, alone, &mut |_, _, _| {});
+impl Reached {
+    fn new((state, followed): (Box<dyn State>, Mapped), left: Bounds, path: Vec<Step>) -> Self {
+        Reached {
+            contents: state.contents(),
+            state,
+            followed,
+            left,
+            path,
         }
-        if followed.is_err() || step.side.is_none() {
-            found.push((step, next, followed));
-            continue;
-        }
-        // The other nodes matter only if there are messages for them.
-        let all = if next.is_quiet() {
-            alone
-        } else {
-            (1 << group.members.len()) - 1
-        };
-        for side in (alone..=all).filter(|side| side & alone != 0) {
-            let mut next = next.clone();
-            let followed = next.exchange(group, side, &mut |_, _, _| {});
-            next.lose_messages();
-            // A step without effect only uses up the bounds.
-            if followed.is_err() || next.contents() != state.contents() {
-                let side = Some(side);
-                found.push((Step { side, ..step }, next, followed));
+    }
+
+    fn successors(&self, found: &mut Vec<Reached>) {
+        for (at, choice) in self.state.choices() {
+            let Some(left) = self.left.after(choice) else {
+                continue;
+            };
+            let path = |side| [&self.path[..], &[(at, choice, side)]].concat();
+            let (mut next, alone) = (self.state.copy(), u8::from(left.has_large_steps) << at);
+            let followed = next.take(at, choice).and_then(|()| next.exchange(alone));
+            if followed.is_err() || !left.has_large_steps {
+                found.push(Reached::new((next, followed), left, path(alone)));
+                continue;
+            }
+            // The other nodes matter only if there are messages for them.
+            let all = match next.is_quiet() {
+                true => alone,
+                false => (1 << left.nodes) - 1,
+            };
+            for side in (alone..=all).filter(|side| side & alone != 0) {
+                let mut next = next.copy();
+                let followed = next.exchange(side);
+                next.lose_messages();
+                let next = Reached::new((next, followed), left, path(side));
+                // A step without effect only uses up the bounds.
+                if next.followed.is_err() || next.contents != self.contents {
+                    found.push(next);
+                }
             }
         }
     }
-    found
-}
 
-/// The events of a behaviour as text.
-fn describe<W: Workload>(group: &Group<W>, bounds: Bounds, path: &[Step]) -> Vec<String> {
-    let (mut state, _) = State::start(group, bounds);
-    let mut lines = Vec::new();
-    let mut note = |state: &State<W>, at, choice| lines.push(state.describe(group, at, choice));
-    for &Step { at, choice, side } in path {
-        note(&state, at, choice);
-        // Only the last event departs from the rules.
-        let _ = state.take(group, at, choice).and_then(|()| {
-            let Some(side) = side else { return Ok(()) };
-            state.exchange(group, 1 << at, &mut note)?;
-            state.exchange(group, side, &mut note)?;
-            state.lose_messages();
+    /// Takes the steps to this state again, and records their events.
+    fn trace(&self, start: Start) -> Trace {
+        let (mut state, started) = start(self.left.nodes, true);
+        let mut take = |&(at, choice, side): &Step| {
+            state.take(at, choice)?;
+            if side != 0 {
+                state.exchange(1 << at)?;
+                state.exchange(side)?;
+                state.lose_messages();
+            }
             Ok(())
-        });
-    }
-    lines
-}
-
-pub(crate) fn search<W: Workload>(bounds: &Bounds, should_stop: &dyn Fn() -> bool) -> Searched {
-    let members = Vec::from_iter((1..=bounds.nodes.into()).map(NodeId));
-    let configs = Vec::from_iter(members.iter().map(|id| W::config(*id, &members, None)));
-    let group = Group::<W> { members, configs };
-    let (mut seen, mut transitions, mut steps, mut leaders) = (HashSet::new(), 0, 0, 0);
-    let ending = explore(&group, *bounds, &mut |state| {
-        transitions += 1;
-        leaders = W::leaders(state.link.mapping()).max(leaders);
-        let is_new = seen.insert((state.contents(), state.left));
-        if is_new {
-            steps = state.link.steps().max(steps);
-        }
-        (!should_stop()).then_some(is_new)
-    });
-    Searched {
-        transitions,
-        states: seen.len() as u64,
-        steps,
-        leaders,
-        ending,
-    }
-}
-
-/// `visit` gets each state, and returns whether it is new; or `None` to stop the search.
-fn explore<W: Workload>(
-    group: &Group<W>,
-    bounds: Bounds,
-    visit: &mut dyn FnMut(&State<W>) -> Option<bool>,
-) -> Ending {
-    let mut queue = VecDeque::new();
-    let mut found = vec![(State::start(group, bounds), Vec::new())];
-    loop {
-        for ((state, followed), path) in found.drain(..) {
-            if let Err(departure) = followed {
-                let (reason, events) = (departure.to_string(), describe(group, bounds, &path));
-                return Ending::Departure { reason, events };
-            }
-            match visit(&state) {
-                None => return Ending::Stopped,
-                Some(true) if queue.len() == QUEUE_MAX => return Ending::Full,
-                Some(true) if path.len() < bounds.steps.into() => queue.push_back((state, path)),
-                Some(_) => {}
-            }
-        }
-        let Some((state, path)) = queue.pop_front() else {
-            return Ending::Complete;
         };
-        for (step, next, followed) in successors(group, &state) {
-            found.push(((next, followed), [&path[..], &[step]].concat()));
+        let followed = started.and_then(|()| self.path.iter().try_for_each(&mut take));
+        state.trace(&followed)
+    }
+}
+
+/// Visits every state within `bounds`, unless `stop` returns a reason not to.
+fn search(start: Start, bounds: Bounds, stop: &dyn Fn() -> Option<Stop>) -> Searched {
+    let (mut searched, mut queue) = (Searched::default(), VecDeque::new());
+    let mut found = vec![Reached::new(start(bounds.nodes, false), bounds, Vec::new())];
+    loop {
+        for reached in found.drain(..) {
+            if reached.followed.is_err() {
+                searched.violation = Some(reached.trace(start));
+                searched.stopped = Some(Stop::Violation);
+                return searched;
+            }
+            searched.transitions += 1;
+            searched.has_step = searched.has_step || reached.state.has_step();
+            if searched.second_leader.is_none() && reached.state.leaders() > 1 {
+                searched.second_leader = Some(reached.trace(start));
+            }
+            let is_new = searched.states.insert((reached.contents, reached.left));
+            let is_full = is_new && queue.len() == QUEUE_MAX;
+            searched.stopped = stop().or(is_full.then_some(Stop::States));
+            if searched.stopped.is_some() {
+                return searched;
+            }
+            if is_new && reached.path.len() < bounds.steps.into() {
+                queue.push_back(reached);
+            }
+        }
+        match queue.pop_front() {
+            Some(reached) => reached.successors(&mut found),
+            None => return searched,
         }
     }
 }

@@ -1,9 +1,11 @@
-//! Simulated runs that are followed by a mapping.
+//! Simulated runs that are followed by a mapping. No disk is lost in them, because the rules do not describe that.
 
-use crate::mapping::{LOST_DISK, Mapped};
+use crate::mapping::{Mapped, Message, Record};
 use crate::workload::{CommandOf, ConfigOf, MachineOf, OutputOf, Workload};
-use crate::{Departure, Link, Mapping, PROPERTY};
-use quorate_machine::{Machine, NodeId};
+use crate::{Departure, Link, Mapping};
+use quorate_check::link::{AXIOMS_HOLD, FOLLOWS_RULES};
+use quorate_machine::NodeId;
+use quorate_proof::Refusal;
 use quorate_simulator::{
     Happened, Plan, Random, RunReport, Subject, Time, View, Violation, Wake, run,
 };
@@ -18,8 +20,6 @@ const SIZES: [&str; 6] = [
     "runs of 6 nodes",
     "runs of 7 nodes",
 ];
-/// The share of runs in which disks may be lost. The rules follow such a run only up to the loss.
-const LOSSY_PERCENT: u64 = 10;
 /// The share of runs whose last node is no member at the start, if members can change.
 const JOINING_PERCENT: u64 = 25;
 
@@ -35,7 +35,6 @@ struct Followed<W: Workload> {
     requests: u64,
     /// The commands by which applications are about to answer outputs.
     answers: VecDeque<(usize, CommandOf<W>)>,
-    loses_disks: bool,
     link: Link<W::Mapping>,
     departure: Option<Departure>,
     events: u64,
@@ -55,7 +54,6 @@ impl<W: Workload> Followed<W> {
             workload: W::default(),
             requests: 0,
             answers: VecDeque::new(),
-            loses_disks: random.percent(LOSSY_PERCENT),
             link: Link::with_joiners(founders, &members),
             departure: None,
             events: 0,
@@ -77,8 +75,11 @@ impl<W: Workload> Followed<W> {
 
     fn verdict(&self) -> Result<(), Violation> {
         match &self.departure {
-            None | Some(Departure::Unproved(_)) => Ok(()),
-            Some(departure) => Err(Violation::new(PROPERTY, departure.to_string())),
+            None => Ok(()),
+            Some(Departure::Refused(axiom @ Refusal::Axiom(_))) => {
+                Err(Violation::new(AXIOMS_HOLD, axiom.to_string()))
+            }
+            Some(departure) => Err(Violation::new(FOLLOWS_RULES, departure.to_string())),
         }
     }
 }
@@ -121,12 +122,12 @@ impl<W: Workload> Subject for Followed<W> {
         Wake { ask, again }
     }
 
-    fn synced(&mut self, node: usize, records: &[<MachineOf<W> as Machine>::Record]) {
+    fn synced(&mut self, node: usize, records: &[Record<W::Mapping>]) {
         let followed = self.link.synced(self.members[node], records);
         self.note(followed);
     }
 
-    fn sent(&mut self, node: usize, _: NodeId, message: &<MachineOf<W> as Machine>::Message) {
+    fn sent(&mut self, node: usize, _: NodeId, message: &Message<W::Mapping>) {
         let id = self.members[node];
         self.follow(|mapping| mapping.sent(id, message));
     }
@@ -146,12 +147,8 @@ impl<W: Workload> Subject for Followed<W> {
         what: Happened,
     ) -> Result<(), Violation> {
         let id = self.members[node];
-        match (what, view.machine(node)) {
-            (Happened::LostDisk, _) => self.follow(|_| Err(Departure::Unproved(LOST_DISK))),
-            (Happened::Started | Happened::Stepped, Some(machine)) => {
-                self.follow(|mapping| mapping.stepped(id, machine));
-            }
-            _ => {}
+        if let (Happened::Started | Happened::Stepped, Some(machine)) = (what, view.machine(node)) {
+            self.follow(|mapping| mapping.stepped(id, machine));
         }
         self.events += 1;
         // Early in a run the sample contains all values, and later it contains more varied ones.
@@ -167,12 +164,13 @@ impl<W: Workload> Subject for Followed<W> {
         self.verdict()
     }
 
-    fn loses_disks(&self) -> bool {
-        self.loses_disks
-    }
-
     /// The protocol's own simulation checks that. Here it would end a run before the rules see the consequences.
     fn checks_backing(&self) -> bool {
+        false
+    }
+
+    /// The rules have no actions for compactions and postponed work. The protocol's own simulation has both.
+    fn varies_driver(&self) -> bool {
         false
     }
 
@@ -184,14 +182,8 @@ impl<W: Workload> Subject for Followed<W> {
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
-        let has_lost_disk = self.departure == Some(Departure::Unproved(LOST_DISK));
         let mut counters = vec![
             (SIZES[self.members.len() - 2], 1),
-            ("runs followed to the end", self.departure.is_none().into()),
-            (
-                "runs that left the rules at a lost disk",
-                has_lost_disk.into(),
-            ),
             ("evaluations of the axioms", self.axiom_checks),
         ];
         counters.extend(self.link.taken());

@@ -3,13 +3,17 @@
 use crate::configurations::Configurations;
 use crate::executed::Digest;
 use crate::logs::{EMPTY, Logs};
-use crate::mapping::LOST_DISK;
 use crate::paxos::PaxosMapping;
+use crate::search::{Bounds, Search, Start, start};
+use crate::workload::{Registers, Workload};
 use crate::{Departure, Link, Mapping, RaftMapping};
+use quorate_check::{Evidence, Settings, Task};
 use quorate_machine::{Effects, Machine, NodeId};
+use quorate_model::{Counterexample, Replay};
 use quorate_paxos::{self as paxos, Ballot, Proposal};
 use quorate_proof::{Interpretation, Refusal};
 use quorate_raft::{Config, Entry, Index, Members, Payload, Raft, Record, Term};
+use quorate_simulator::Random;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -63,7 +67,7 @@ fn raft_refuses_a_second_vote_and_then_stops_following() {
     }
     let second = link.synced(NodeId(3), &vote(1, 2));
     assert_eq!(refused_guard(second), Some("one vote in a term"));
-    assert_eq!(link.follow(|_| Err(Departure::Unproved(LOST_DISK))), Ok(()));
+    assert_eq!(link.follow(|_| Err(Departure::Unproved("later"))), Ok(()));
 }
 
 #[test]
@@ -117,6 +121,36 @@ fn paxos_refuses_a_proposal_that_ignores_a_vote() {
     };
     assert_eq!(second_proposal(7), None);
     assert_eq!(second_proposal(8), Some("a quorum has reported"));
+}
+
+/// Paxos in which two nodes are a quorum, which is right only for up to three nodes.
+fn pairs(id: NodeId, members: &[NodeId], _: Option<Random>) -> paxos::Config {
+    Registers::config(id, &[members[0], members[1], id.max(members[2])], None)
+}
+
+#[test]
+fn a_violation_is_replayed_until_the_bug_is_fixed() {
+    for has_large_steps in [false, true] {
+        let search = |nodes, steps| {
+            let mut bounds = Bounds::new([nodes, 1, 0, 0, steps]);
+            bounds.has_large_steps = has_large_steps;
+            let start: Start = |nodes, is_recorded| start::<Registers>(pairs, nodes, is_recorded);
+            Box::new(Search::new("pairs", start, bounds))
+        };
+        let run = search(4, 6).run(&Settings::default()).unwrap();
+        let Some(Evidence::Trace(trace)) = run.findings[0].evidence.clone() else {
+            panic!("no counterexample");
+        };
+        assert!(trace.to_string().contains("`a quorum has reported`"));
+        let mut file = Counterexample::new("pairs", &run.findings[0].property, &trace);
+        // Only the file's steps can lead to the violation, because the bounds allow none.
+        let replayed = search(4, 0).replay(&file).unwrap();
+        assert_eq!(replayed, Ok(Replay::Violated(trace)));
+        assert!(search(3, 6).replay(&file).unwrap().unwrap().passed());
+        file.steps[0] = "n1 does something else".to_owned();
+        assert!(!search(4, 6).replay(&file).unwrap().unwrap().passed());
+        assert!(search(3, 6).replay(&file).unwrap().is_err());
+    }
 }
 
 #[test]

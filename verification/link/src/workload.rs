@@ -18,7 +18,7 @@ pub(crate) type CommandOf<W> = <MachineOf<W> as Machine>::Command;
 pub(crate) type OutputOf<W> = <MachineOf<W> as Machine>::Output;
 
 /// The clients of one protocol.
-pub(crate) trait Workload: Default {
+pub(crate) trait Workload: Clone + Default + 'static {
     type Mapping: Mapping;
 
     /// The configuration of a node, which is not among the `members` if it joins later. A simulation passes a generator that has the same state for all nodes.
@@ -56,6 +56,7 @@ fn any(members: &[NodeId], random: &mut Random) -> NodeId {
 }
 
 /// Writes, snapshots, hand-overs and changes of members for a replicated log.
+#[derive(Clone)]
 pub(crate) struct Replicated<P> {
     leader: Option<NodeId>,
     /// The index of the configuration that was reported last.
@@ -95,7 +96,7 @@ fn change(after: Index, voters: Vec<NodeId>) -> Command<Digest> {
     }
 }
 
-impl<P: Mapping<Machine: Consensus<Digest>>> Workload for Replicated<P> {
+impl<P: Mapping<Machine: Consensus<Digest>> + 'static> Workload for Replicated<P> {
     type Mapping = Executed<P>;
 
     fn config(id: NodeId, members: &[NodeId], random: Option<Random>) -> Config<Digest> {
@@ -120,8 +121,7 @@ impl<P: Mapping<Machine: Consensus<Digest>>> Workload for Replicated<P> {
     }
 
     fn plain_request(number: u64, _: &[NodeId]) -> Command<Digest> {
-        // A search counts its requests down.
-        write(u64::MAX - number, number)
+        write(number, number)
     }
 
     /// Removes the last node, or adds it again.
@@ -179,7 +179,7 @@ impl<P: Mapping<Machine: Consensus<Digest>>> Workload for Replicated<P> {
 }
 
 /// Competing proposals and reads for Paxos.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Registers;
 
 /// The number of consecutive requests that are for the same few keys.
@@ -231,7 +231,7 @@ impl Workload for Registers {
 }
 
 /// Transactions in both modes, and the resources that take part in them.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Transactions {
     /// The transactions that a resource has prepared and not completed.
     in_doubt: Vec<(NodeId, TxnId)>,

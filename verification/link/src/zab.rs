@@ -94,7 +94,7 @@ impl ZabMapping {
 impl Mapping for ZabMapping {
     type Machine = Zab<Digest>;
 
-    fn new(members: &[NodeId]) -> Self {
+    fn new(members: &[NodeId], _: &[NodeId]) -> Self {
         let logs = Logs::new(members);
         ZabMapping {
             rules: Execution::new(&RULES, &logs),

@@ -4,7 +4,6 @@
 //! its crate to `Cargo.toml`.
 
 mod earlier_names;
-mod links;
 mod mutants;
 
 use self::mutants::Mutants;
@@ -46,7 +45,7 @@ pub fn checks(scope: Scope) -> Vec<Checks> {
         let checks = renamed.fold(checks, |checks, (_, earlier, present)| {
             checks.renamed(*earlier, *present)
         });
-        let checks = links::add(checks, scope);
+        let checks = quorate_link::add(checks, scope);
         match Mutants::of(protocol.name, scope) {
             Some(mutants) => checks.task(mutants),
             None => checks,

@@ -108,6 +108,6 @@ fn check_evaluates_the_rules_without_z3() {
     let output = check.env("PATH", folder.path()).output().unwrap();
     let text = text(&output);
     assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(text.contains("runs take every action"), "{text}");
-    assert!(text.contains("runs followed to the end"), "{text}");
+    assert!(text.contains("takes the action `learn`"), "{text}");
+    assert!(text.contains("evaluations of the axioms"), "{text}");
 }
