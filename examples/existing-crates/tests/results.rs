@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-/// Runs the program, and asserts its exit status and a part of its output.
+/// Runs the program, and asserts its exit status and a part of its output. Returns the output.
 #[track_caller]
-fn expect(arguments: &str, status: i32, part: &str) {
+fn expect(arguments: &str, status: i32, part: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_existing-crates"))
         .args(arguments.split(' '))
         .current_dir(env!("CARGO_TARGET_TMPDIR"))
@@ -13,11 +13,13 @@ fn expect(arguments: &str, status: i32, part: &str) {
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(status), "{text}");
     assert!(text.contains(part), "{text}");
+    text
 }
 
 #[test]
-fn decided_logs_of_omnipaxos_diverge() {
-    expect("simulate omnipaxos --runs 20", 1, "decided logs agree (");
+fn decided_logs_of_omnipaxos_diverge_within_sixty_steps() {
+    let text = expect("simulate omnipaxos --runs 20", 1, "decided logs agree (");
+    assert!(text.contains(" 1. ") && !text.contains(" 61. "), "{text}");
 }
 
 #[test]
