@@ -9,6 +9,9 @@ const COMPACTED: &str = "a compacted log gives the same durable state";
 const CHECKPOINTED: &str = "a checkpoint gives the same durable state";
 const HALVES: &str = "the halves of a record give the same durable state";
 
+/// Decides whether a node restarts in the same way from two unequal durable states.
+type IsSame<'a, M> = &'a dyn Fn(&<M as Machine>::Durable, &<M as Machine>::Durable) -> bool;
+
 /// The records of one step, which become durable together or not at all.
 struct Written<M: Machine> {
     records: Vec<M::Record>,
@@ -109,10 +112,14 @@ impl<M: Machine> Disk<M> {
     }
 
     /// Releases the records before the compaction, once all that were written so far are durable.
-    pub(crate) fn end_compaction(&mut self, driver: &mut Driver<M>) -> Result<(), Violation> {
+    pub(crate) fn end_compaction(
+        &mut self,
+        driver: &mut Driver<M>,
+        is_same: IsSame<'_, M>,
+    ) -> Result<(), Violation> {
         match self.unsynced.back_mut() {
             Some(written) => written.ends_compaction = true,
-            None => self.release_compacted(driver)?,
+            None => self.release_compacted(driver, is_same)?,
         }
         Ok(())
     }
@@ -133,18 +140,28 @@ impl<M: Machine> Disk<M> {
     }
 
     /// Makes the oldest `steps` durable, and returns the number of their records.
-    pub(crate) fn sync(&mut self, steps: usize, driver: &mut Driver<M>) -> Result<u64, Violation> {
+    pub(crate) fn sync(
+        &mut self,
+        steps: usize,
+        driver: &mut Driver<M>,
+        is_same: IsSame<'_, M>,
+    ) -> Result<u64, Violation> {
         let mut records = 0;
         for _ in 0..steps {
             if let Some(written) = self.unsynced.pop_front() {
                 records += written.records.len() as u64;
-                self.store(written, driver)?;
+                self.store(written, driver, is_same)?;
             }
         }
         Ok(records)
     }
 
-    fn store(&mut self, written: Written<M>, driver: &mut Driver<M>) -> Result<(), Violation> {
+    fn store(
+        &mut self,
+        written: Written<M>,
+        driver: &mut Driver<M>,
+        is_same: IsSame<'_, M>,
+    ) -> Result<(), Violation> {
         let here = Beginning {
             record: self.tail.len(),
             step: self.log.as_ref().map_or(0, StepLog::steps),
@@ -178,10 +195,10 @@ impl<M: Machine> Disk<M> {
         }
         if let Some(beginning) = completed {
             driver.count(Deed::Checkpoint);
-            self.release(beginning, CHECKPOINTED)?;
+            self.release(beginning, CHECKPOINTED, is_same)?;
         }
         match written.ends_compaction {
-            true => self.release_compacted(driver),
+            true => self.release_compacted(driver, is_same),
             false => Ok(()),
         }
     }
@@ -217,23 +234,35 @@ impl<M: Machine> Disk<M> {
         })
     }
 
-    fn release_compacted(&mut self, driver: &mut Driver<M>) -> Result<(), Violation> {
+    fn release_compacted(
+        &mut self,
+        driver: &mut Driver<M>,
+        is_same: IsSame<'_, M>,
+    ) -> Result<(), Violation> {
         driver.count(Deed::Compaction);
         let beginning = self.compaction.take();
-        beginning.map_or(Ok(()), |beginning| self.release(beginning, COMPACTED))
+        beginning.map_or(Ok(()), |beginning| {
+            self.release(beginning, COMPACTED, is_same)
+        })
     }
 
     /// Releases the records before `beginning`. A crash may bring them back, so they must make no difference.
-    fn release(&mut self, beginning: Beginning, property: &str) -> Result<(), Violation> {
+    fn release(
+        &mut self,
+        beginning: Beginning,
+        property: &str,
+        is_same: IsSame<'_, M>,
+    ) -> Result<(), Violation> {
         let (mut remaining, records) = (M::Durable::default(), &self.tail[beginning.record..]);
         for record in records {
             M::apply(&mut remaining, record);
         }
-        Violation::unless(remaining == self.durable, property, || {
+        let is_equivalent = remaining == self.durable || is_same(&remaining, &self.durable);
+        Violation::unless(is_equivalent, property, || {
             let all = &self.durable;
             format!("all records give {all:?}, but those that remain give {remaining:?}")
         })?;
-        // An `Eq` may omit a field, so a restart must really use the remaining records.
+        // The states may still differ, so a restart must really use the remaining records.
         self.durable = remaining;
         self.released = self.released.max(beginning.step);
         if self.compaction.or(self.checkpoint).is_none() {
@@ -297,8 +326,9 @@ impl<M: Machine> Disk<M> {
         &mut self,
         kept: usize,
         driver: &mut Driver<M>,
+        is_same: IsSame<'_, M>,
     ) -> Result<usize, Violation> {
-        self.sync(kept, driver)?;
+        self.sync(kept, driver, is_same)?;
         let lost = self.unsynced.len();
         self.unsynced.clear();
         (self.syncing, self.promised) = (0, 0);

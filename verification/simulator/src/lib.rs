@@ -26,11 +26,11 @@
 //!
 //! | method | the simulator | must hold |
 //! |---|---|---|
-//! | `compact` | asks for a few records at a time, between steps, and restarts from the records that remain | These give the same durable state as all records, and the compaction ends. |
+//! | `compact` | asks for a few records at a time, between steps, and restarts from the records that remain | These give the same durable state as all records, or [the same restart](Subject::restarts_alike), and the compaction ends. |
 //! | `split`, `split_record` | splits everything that can be split, once or three times | The halves of a message are backed, and those of a record give the same durable state. |
 //! | `hash_retransmitted` | drops copies as if every message were large | the subject's properties |
 //! | `has_time_for`, `catch_panic` | grants one to five calls in a turn, and sometimes answers as if a call had panicked | the subject's properties |
-//! | `checkpoint` | releases the records before a complete checkpoint | The others give the same durable state. |
+//! | `checkpoint` | releases the records before a complete checkpoint | as for `compact` |
 //! | `waits_for` | pauses timers while a disk is slow | the subject's properties |
 //! | `restore`, `outline`, `repair` | damages records; see [`Subject::tries_repairs`] | the subject's properties |
 //! | `Wire` | encodes and decodes messages and records in [`run_encoded`] | The result equals the original. |

@@ -3,7 +3,7 @@
 use crate::fault::{Fault, Kind};
 use crate::node::Node;
 use crate::{Counts, Plan, Random, Time};
-use quorate_machine::{Host, Machine, NodeId};
+use quorate_machine::{Effects, Host, Machine, NodeId};
 use quorate_model::RunModel;
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -149,6 +149,24 @@ pub trait Subject {
     /// that [loses disks](Subject::loses_disks) sees the damage as [`Happened::LostDisk`], and any other as a crash.
     fn tries_repairs(&self) -> bool {
         false
+    }
+
+    /// Whether it makes no difference from which of two unequal durable states `node` restarts. The release of records
+    /// may change nothing else. By default, both must give equal machines and effects.
+    fn restarts_alike(
+        &self,
+        node: usize,
+        one: &<Self::Machine as Machine>::Durable,
+        other: &<Self::Machine as Machine>::Durable,
+    ) -> bool {
+        let start = |durable| {
+            let mut fx = Effects::new();
+            (
+                Self::Machine::start(self.config(node), durable, &mut fx),
+                fx,
+            )
+        };
+        start(one) == start(other)
     }
 
     /// Whether runs include the [occasional actions of the driver](crate#the-driver). True by default.

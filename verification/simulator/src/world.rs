@@ -239,7 +239,9 @@ impl<S: Subject> World<S> {
         self.journal.event(self.now, id, || Cause::Crash);
         self.report_durable(node, kept);
         let state = &mut self.nodes[node];
-        let lost = state.disk.crash(kept, &mut self.driver)?;
+        let lost = state.disk.crash(kept, &mut self.driver, &|one, other| {
+            self.subject.restarts_alike(node, one, other)
+        })?;
         if let Some(age) = self.subject.rollback(node) {
             state.disk.roll_back(self.now - age);
             self.journal.note(self.now, || {
@@ -624,7 +626,9 @@ impl<S: Subject> World<S> {
         self.journal.event(self.now, id, || Cause::Sync);
         self.report_durable(node, steps);
         let state = &mut self.nodes[node];
-        let records = state.disk.sync(steps, &mut self.driver)?;
+        let records = state.disk.sync(steps, &mut self.driver, &|one, other| {
+            self.subject.restarts_alike(node, one, other)
+        })?;
         if let Some(age) = self.subject.rollback(node) {
             state.disk.keep_copy(self.now, age);
         }

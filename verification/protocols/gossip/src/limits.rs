@@ -99,6 +99,8 @@ pub struct Limits {
     pub losses: u8,
     /// Whether the simulator runs the configuration, and not a search.
     pub is_simulated: bool,
+    /// Whether a simulated run may repair damaged records, which needs no answer from any peer.
+    pub is_repaired: bool,
     /// The `sometimes` properties that must be reached.
     pub reaches: &'static [&'static str],
     /// The anomalies that the level must allow.
@@ -126,6 +128,7 @@ impl Default for Limits {
             lost_disks: 0,
             losses: 0,
             is_simulated: false,
+            is_repaired: false,
             reaches: &[],
             shows: &[],
         }

@@ -123,7 +123,7 @@ pub(crate) fn safety(limits: &Limits) -> Vec<Property<GossipModel>> {
     if limits.has_fixed_members() {
         all.extend(with_fixed_members(limits));
     }
-    if limits.lost_disks > 0 {
+    if limits.lost_disks > 0 && !limits.is_repaired {
         all.push(Property::always_because(
             "a restored replica starts with the writes of all other disks",
             |state: &Of, _| restored_is_complete(state),

@@ -40,13 +40,21 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<GossipModel> {
     };
     // A repeated delete is not refused, so the bound on the lag is exact only without last writer wins.
     let max_lag = matches!(limits.policy, Policy::KeepSiblings).then_some(3);
-    SimulatedModel::new(GossipModel::new(
-        "random scripts",
-        Limits { max_lag, ..limits },
-    ))
-    .think(Time::millis(1000))
-    .optional(|_, _, request| matches!(request.command, Command::Cancel { .. }))
-    .count("writes", |state, _| state.clients().history.len() as u64)
+    // A repair can lose writes that only this disk had, which the properties allow only in a run with lost disks.
+    let is_repaired = !has_fixed_members && random.percent(50);
+    let limits = Limits {
+        max_lag,
+        is_repaired,
+        ..limits
+    };
+    let run = SimulatedModel::new(GossipModel::new("random scripts", limits));
+    let run = match is_repaired {
+        true => run,
+        false => run.without_repairs(),
+    };
+    run.think(Time::millis(1000))
+        .optional(|_, _, request| matches!(request.command, Command::Cancel { .. }))
+        .count("writes", |state, _| state.clients().history.len() as u64)
 }
 
 fn node(random: &mut Random, nodes: u32) -> u32 {

@@ -97,9 +97,11 @@ fn is_decided(answer: Answer) -> bool {
 
 /// What a client does: the keys of all clients grow together, and every proposal has a value of its own.
 fn script(random: &mut Random, client: u8, length: u8) -> Vec<Op> {
+    // Some runs have a client that only reads, so that a node proposes nothing but the values that its reads find.
+    let is_reader = client == 1 && length.is_multiple_of(4);
     let ops = (0..length).map(|number| {
         let key = number / 2 + random.within(1..=WINDOW) as Key;
-        match random.percent(60) {
+        match random.percent(60) && !is_reader {
             true => Op::Propose(key, 32 * client + number % 32),
             false => Op::Read(key),
         }

@@ -9,7 +9,7 @@ use crate::member::{Config, Member, Ordering, Shell};
 use crate::model::Log;
 use crate::properties::{Violated, check_durable, check_markers, check_store};
 use crate::store::{Number, Store, StoreDisk};
-use quorate_machine::{NodeId, majority};
+use quorate_machine::{Effects, NodeId, majority};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_replicated::{Index, Payload, RoleName, SessionId};
 use quorate_simulator::{
@@ -244,6 +244,15 @@ impl<M: Ordering> Subject for Group<M> {
 
     fn config(&self, node: usize) -> &Config {
         &self.configs[node]
+    }
+
+    /// A member keeps its whole log until its store is open, including an incomplete marker that the protocol then discards.
+    fn restarts_alike(&self, node: usize, one: &M::Durable, other: &M::Durable) -> bool {
+        let start = |log| {
+            let mut fx = Effects::new();
+            (M::start(&self.configs[node].protocol, log, &mut fx), fx)
+        };
+        start(one) == start(other)
     }
 
     /// The operator is the last client.

@@ -105,7 +105,9 @@ impl<S: Subject> World<S> {
             });
             let state = &mut self.nodes[node];
             if last.is_none() {
-                state.disk.end_compaction(&mut self.driver)?;
+                state.disk.end_compaction(&mut self.driver, &|one, other| {
+                    self.subject.restarts_alike(node, one, other)
+                })?;
                 break;
             }
             if batches == 0 {
