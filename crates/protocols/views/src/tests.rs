@@ -76,10 +76,8 @@ fn repair_finds_the_view_and_the_decisions_while_each_has_an_intact_copy() {
             let is_gap = |id| logs[id].get(step) == Some(&Piece::Gap);
             [N1, N2, N4].iter().all(is_gap)
         };
-        let knows_view = logs[&N3]
-            .iter()
-            .any(|piece| matches!(piece, Piece::Record(Record::Left(_))));
-        let is_whole = (knows_view || !is_damaged_on_all(0)) && !is_damaged_on_all(1);
+        // The first step of a compacted log has the view and the only record of key 0.
+        let is_whole = !is_damaged_on_all(0);
         let mut run = run.clone();
         let failures = run.repair(logs.clone(), case % 2 == 0);
         assert_eq!(failures.is_empty(), is_whole, "{failures:?} from {logs:?}");
