@@ -2,11 +2,13 @@
 
 use super::{Adapter, Core, Input, Io};
 use quorate_machine::{Effects, Event};
+use quorate_simulator::quietly;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, Weak};
 
 /// The number of cores that a thread keeps. A simulation of more nodes than this is slower, because it replays.
@@ -40,24 +42,44 @@ enum Cause<C: Core> {
 }
 
 struct Running<C: Core> {
-    core: C,
+    /// `None` only during the drop.
+    core: Option<C>,
     io: Io<C>,
+}
+
+/// A crash runs no destructor, so a panic in one is no failure. Cores are dropped at any moment: in a step of another node,
+/// during a panic, and when a thread ends and its other thread-local values are gone. The last two would abort the process.
+impl<C: Core> Drop for Running<C> {
+    fn drop(&mut self) {
+        let core = self.core.take();
+        if std::thread::panicking() {
+            // `quietly` sets the panic hook, which a panicking thread must not do.
+            let _ = catch_unwind(AssertUnwindSafe(|| drop(core)));
+        } else {
+            quietly(|| drop(core));
+        }
+    }
 }
 
 impl<C: Core> Running<C> {
     fn start(config: &C::Config, disk: &C::Disk) -> Self {
         let mut io = Io::new(disk);
-        let core = C::start(config, disk, &mut io);
+        let core = Some(C::start(config, disk, &mut io));
         Running { core, io }
     }
 
+    fn core(&self) -> &C {
+        self.core.as_ref().expect("a running node has a core")
+    }
+
     fn step(&mut self, input: &Input<C>) {
-        self.core.step(input.clone(), &mut self.io);
+        let core = self.core.as_mut().expect("a running node has a core");
+        core.step(input.clone(), &mut self.io);
     }
 
     /// Takes the effects of the latest step, and the view after it.
     fn result(&mut self) -> (Effects<Adapter<C>>, C::View) {
-        (std::mem::take(&mut self.io.effects), self.core.view())
+        (std::mem::take(&mut self.io.effects), self.core().view())
     }
 }
 
@@ -90,7 +112,7 @@ impl<C: Core> Step<C> {
         let (effects, view) = running.result();
         let (history, timeouts) = earlier.as_ref().map_or((0, 0), |s| (s.hash, s.timeouts));
         let mut hasher = DefaultHasher::new();
-        match (running.core.fingerprint(), &cause) {
+        match (running.core().fingerprint(), &cause) {
             (Some(core), _) => (core, &running.io.disk, &running.io.reported).hash(&mut hasher),
             (None, Cause::Start(disk)) => disk.hash(&mut hasher),
             (None, Cause::Input(input)) => (history, input).hash(&mut hasher),

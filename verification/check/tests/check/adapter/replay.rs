@@ -13,10 +13,20 @@ thread_local! {
 /// A command that adds the value of [`STEPS`], which differs in a replay.
 const ADD_STEPS: u64 = u64::MAX;
 
+/// A sum at which the core's destructor panics, and a command that panics.
+const UNDROPPABLE: u64 = 1 << 40;
+const PANIC: u64 = u64::MAX - 1;
+
 /// Adds up its commands. It sends the sum before it persists it, and outputs it afterwards.
 struct Sum {
     sum: u64,
     has_fingerprint: bool,
+}
+
+impl Drop for Sum {
+    fn drop(&mut self) {
+        assert_ne!(self.sum, UNDROPPABLE, "the core was not shut down");
+    }
 }
 
 impl Core for Sum {
@@ -39,6 +49,7 @@ impl Core for Sum {
         STEPS.set(STEPS.get() + 1);
         match input {
             Event::Command(ADD_STEPS) => self.sum += STEPS.get(),
+            Event::Command(PANIC) => panic!("the step has failed"),
             Event::Command(number) => self.sum += number,
             Event::Receive { .. } | Event::Timeout(()) => {}
         }
@@ -129,4 +140,18 @@ fn a_replay_that_differs_names_the_first_step_and_the_usual_causes() {
         assert!(first.contains(part), "{first}");
     }
     assert_eq!(error(), first, "a failure must recur");
+}
+
+#[test]
+fn a_panic_in_the_destructor_of_a_core_is_no_failure() {
+    let panic = catch_unwind(|| after(false, &[UNDROPPABLE, PANIC])).unwrap_err();
+    assert_eq!(panic.downcast_ref(), Some(&"the step has failed"));
+
+    // The next step of any node drops the core of a node that is gone.
+    drop(after(false, &[UNDROPPABLE]));
+    assert_eq!(*after(false, &[1]).view(), 1);
+
+    // The end of a thread drops its cached cores.
+    let thread = std::thread::spawn(|| after(false, &[UNDROPPABLE]));
+    assert_eq!(*thread.join().unwrap().view(), UNDROPPABLE);
 }
