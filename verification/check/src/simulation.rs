@@ -96,7 +96,7 @@ impl SimulationTask {
         SimulationTask { link, ..self }
     }
 
-    fn finding(&self, campaign: &Campaign) -> Finding {
+    fn finding(&self, campaign: &Campaign, settings: &Settings) -> Finding {
         let failed = campaign.failures.first();
         let (property, verdict) = match (failed, self.is_mutant) {
             (Some(_), true) => (MUTANT_IS_FOUND, Verdict::Refuted),
@@ -116,7 +116,7 @@ impl SimulationTask {
             evidence: None,
         };
         if let Some(report) = failed.filter(|_| verdict == Verdict::Violated) {
-            let (trace, is_shortened) = self.trace(&Plan::new(report.seed, SECONDS), report);
+            let (trace, is_shortened) = self.trace(report, settings);
             finding.length = is_shortened.then_some(trace.steps.len());
             finding.evidence = Some(Evidence::Trace(trace));
         }
@@ -138,13 +138,7 @@ impl SimulationTask {
 
     /// Runs the seeds, until one fails or a limit is reached.
     fn campaign(&self, seed: u64, runs: u64, settings: &Settings) -> Result<Campaign, Abandoned> {
-        let watchdog = Watchdog {
-            timeout: settings.timeout,
-            rss_max_bytes: None,
-            interrupt: Some(Arc::clone(&settings.interrupt)),
-            activity_max: RUN_TIME_MAX,
-            activities: Arc::default(),
-        };
+        let watchdog = watchdog(settings);
         let (runner, activities) = (Arc::clone(&self.runner), Arc::clone(&watchdog.activities));
         let watched = move |plan: &Plan| {
             let seed = plan.seed;
@@ -175,13 +169,18 @@ impl SimulationTask {
         }))
     }
 
-    /// The trace of the failure in `report`, and whether it is a path of the run's model.
-    fn trace(&self, plan: &Plan, report: &RunReport) -> (Trace, bool) {
-        let failure = report.failure.as_ref();
-        match failure.and_then(|failure| self.shorten(plan, &failure.violation.property)) {
-            Some((_, trace)) => (trace, true),
-            None => (failure::minimised(&*self.runner, plan, report), false),
-        }
+    /// The trace of the failure in `report`, and whether it is a path of the run's model. A reduction takes steps that
+    /// no run has taken, so it can meet an endless loop, which must not hide the failure.
+    fn trace(&self, report: &RunReport, settings: &Settings) -> (Trace, bool) {
+        let (watchdog, failed) = (watchdog(settings), report.clone());
+        let (runner, source) = (Arc::clone(&self.runner), self.source.clone());
+        let activities = Arc::clone(&watchdog.activities);
+        let reduced = watchdog.run(Box::new(move || {
+            let _activity = activities.begin(Box::new(|| "the reduction".to_owned()));
+            let plan = Plan::new(failed.seed, SECONDS);
+            failure::reduced(&*runner, source.as_ref(), &plan, &failed)
+        }));
+        reduced.unwrap_or_else(|_| (failure::unreduced(report), false))
     }
 
     /// Runs one seed again, with the test for determinism.
@@ -198,7 +197,11 @@ impl SimulationTask {
         let campaign = campaign(&*self.runner, limits, &|_| {});
         let steps = usize::try_from(campaign.steps).unwrap_or(usize::MAX);
         match campaign.failures.first() {
-            Some(report) => Replay::Violated(self.trace(plan, report).0),
+            Some(report) => {
+                let (trace, _) =
+                    failure::reduced(&*self.runner, self.source.as_ref(), plan, report);
+                Replay::Violated(trace)
+            }
             None => Replay::Passed {
                 taken: steps,
                 prevented: None,
@@ -320,7 +323,7 @@ impl Task for SimulationTask {
             self.shard = Shard::default();
             return self.run(settings);
         }
-        let mut finding = self.finding(&campaign);
+        let mut finding = self.finding(&campaign, settings);
         finding.evidence = finding.evidence.or(stuck.map(Evidence::Text));
         if campaign.runs == 0 {
             finding.verdict = Verdict::Undecided;
@@ -369,6 +372,16 @@ impl Task for SimulationTask {
             findings,
         };
         Ok(run.with_coverage(&coverage(&campaign)))
+    }
+}
+
+fn watchdog(settings: &Settings) -> Watchdog {
+    Watchdog {
+        timeout: settings.timeout,
+        rss_max_bytes: None,
+        interrupt: Some(Arc::clone(&settings.interrupt)),
+        activity_max: RUN_TIME_MAX,
+        activities: Arc::default(),
     }
 }
 

@@ -335,6 +335,12 @@ impl SimulateArgs {
             (property != DETERMINISTIC).then(|| (Plan::new(report.seed, self.seconds), property))
         });
         let first = first.as_ref();
+        // A reduction takes steps that no run has taken, so it can meet an endless loop.
+        let _reducing = first.map(|(plan, property)| {
+            let again = command(simulated, plan);
+            let text = format!("FAILED: {property}\n  again: {again} --log\nThe shortening of this run has not ended.");
+            exit_if_stuck(limits, stop, text)
+        });
         let small =
             first.and_then(|(plan, _)| minimise(simulated.run, plan, MINIMISE_RUNS, self.events));
         let short = first.and_then(|(plan, property)| simulated.task.shorten(plan, property));
@@ -432,6 +438,20 @@ fn watched(
     interrupt: &Arc<AtomicBool>,
     progress: &(dyn Fn(u64) + Sync),
 ) -> Campaign {
+    let name = simulated.name;
+    let text = format!(
+        "undecided: a run of {name} has not ended; `check` names a step that does not return"
+    );
+    let _running = exit_if_stuck(limits, interrupt, text);
+    campaign(simulated.run, limits, progress)
+}
+
+/// Prints `text` and ends the process, unless the result is dropped soon after the time limit or an interrupt.
+fn exit_if_stuck(
+    limits: Limits<'_>,
+    interrupt: &Arc<AtomicBool>,
+    text: String,
+) -> mpsc::Sender<()> {
     let watchdog = Watchdog {
         // A run that began before the limit is completed, which takes longer the more virtual time it has.
         timeout: (limits.wall).map(|wall| wall + Duration::from_secs(limits.seconds)),
@@ -440,20 +460,18 @@ fn watched(
         activity_max: Duration::MAX,
         activities: Arc::default(),
     };
-    let (_running, ended) = mpsc::channel::<()>();
-    let (name, interrupt) = (simulated.name.to_owned(), Arc::clone(interrupt));
+    let (running, ended) = mpsc::channel::<()>();
+    let interrupt = Arc::clone(interrupt);
     std::thread::spawn(move || {
         if watchdog.run(Box::new(move || ended.recv())).is_err() {
-            eprintln!(
-                "undecided: a run of {name} has not ended; `check` names a step that does not return"
-            );
+            eprintln!("{text}");
             std::process::exit(match interrupt.load(Ordering::Relaxed) {
                 true => Outcome::Interrupted,
                 false => Outcome::Refuted,
             } as i32);
         }
     });
-    campaign(simulated.run, limits, progress)
+    running
 }
 
 /// Writes the diagram and the file of each shortened failure. The names go to standard error, because the output may be JSON.

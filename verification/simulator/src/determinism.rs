@@ -87,8 +87,12 @@ fn first_difference(runner: &Runner, plan: &Plan, attempts: usize) -> Option<(u6
         .log
     };
     let one = log();
-    let other = (0..attempts).map(|_| log()).find(|other| *other != one)?;
-    let same = one.iter().zip(&other).take_while(|(a, b)| a == b).count();
+    let (same, other) = (0..attempts).find_map(|_| {
+        let other = log();
+        let pairs = one.iter().zip(&other);
+        let same = pairs.take_while(|(a, b)| is_same_line(a, b)).count();
+        (same < one.len().max(other.len())).then_some((same, other))
+    })?;
     let line = |log: &[String]| {
         log.get(same)
             .map_or("the run ends", |line| line.trim())
@@ -113,4 +117,65 @@ fn first_difference(runner: &Runner, plan: &Plan, attempts: usize) -> Option<(u6
             .ok()
     });
     Some((number, Time(at.unwrap_or(0)), text))
+}
+
+/// Equal values can differ in their debug output, if they contain a hash set or a hash map.
+fn is_same_line(one: &str, other: &str) -> bool {
+    let sorted = |line: &str| {
+        let (mut rest, mut sorted) = (line.chars(), String::new());
+        // A string in the line may have a closing bracket without an opening one.
+        while !rest.as_str().is_empty() {
+            sorted += &sort_sets(&mut rest, false);
+        }
+        sorted
+    };
+    one == other || sorted(one) == sorted(other)
+}
+
+/// Reads a list up to its closing bracket, and sorts the items between each pair of braces in it.
+fn sort_sets(text: &mut std::str::Chars<'_>, is_set: bool) -> String {
+    let (mut items, mut item, mut end) = (Vec::new(), String::new(), None);
+    while let Some(next) = text.next() {
+        match next {
+            '{' | '[' | '(' => {
+                item.push(next);
+                item += &sort_sets(text, next == '{');
+            }
+            '}' | ']' | ')' => {
+                end = Some(next);
+                break;
+            }
+            ',' => items.push(std::mem::take(&mut item).trim().to_owned()),
+            _ => item.push(next),
+        }
+    }
+    items.push(item.trim().to_owned());
+    if is_set {
+        items.sort_unstable();
+    }
+    items.join(",") + &String::from_iter(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_same_line;
+
+    #[test]
+    fn only_the_order_in_sets_and_maps_is_ignored() {
+        for (one, other, is_same) in [
+            ("Acks({1, 2, 3})", "Acks({3, 1, 2})", true),
+            (
+                "A { m: {1: [7, 8], 2: {3, 4}} }",
+                "A { m: {2: {4, 3}, 1: [7, 8]} }",
+                true,
+            ),
+            ("Acks([1, 2])", "Acks([2, 1])", false),
+            ("{(1, 2)}", "{(2, 1)}", false),
+            ("{1: 7, 2: 8}", "{1: 8, 2: 7}", false),
+            ("A { a: 1, b: 2 }", "A { a: 2, b: 1 }", false),
+            ("\":)\" 1", "\":)\" 2", false),
+        ] {
+            assert_eq!(is_same_line(one, other), is_same, "{one} and {other}");
+        }
+    }
 }

@@ -5,12 +5,26 @@
 //! which faults end is brought forward. A run without some of its faults may take another course and show
 //! the same property violated at another moment; that is as good, as it is smaller.
 
-use crate::Time;
 use crate::fault::Kind;
 use crate::journal::Keep;
 use crate::quiet::quietly;
 use crate::report::RunReport;
 use crate::run::{Plan, Runner};
+use crate::{Time, Violation};
+use quorate_model::NO_PANIC;
+
+impl Violation {
+    /// The text that a smaller failure must have in common with this one. All panics violate the same property, so they
+    /// are distinguished by their messages, up to the first number or line break.
+    #[doc(hidden)]
+    pub fn signature(&self) -> String {
+        if self.property != NO_PANIC {
+            return self.property.clone();
+        }
+        let mut parts = self.reason.split(|c: char| c.is_ascii_digit() || c == '\n');
+        format!("panicked: {}", parts.next().unwrap_or_default())
+    }
+}
 
 /// A failure with as few faults as were found to be needed.
 #[derive(Clone, Debug)]
@@ -35,10 +49,10 @@ fn smallest(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Optio
         ..found.clone()
     };
     let first = runner(&plan);
-    let property = first.failure.as_ref()?.violation.property.clone();
+    let signature = first.failure.as_ref()?.violation.signature();
     let mut search = Search {
         runner,
-        property,
+        signature,
         budget,
         runs: 0,
         plan,
@@ -59,7 +73,7 @@ fn smallest(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Optio
 
 struct Search<'a> {
     runner: &'a Runner,
-    property: String,
+    signature: String,
     budget: usize,
     runs: usize,
     plan: Plan,
@@ -75,7 +89,7 @@ impl Search<'_> {
         self.runs += 1;
         let report = (self.runner)(&plan);
         let failure = report.failure.as_ref();
-        let same = failure.is_some_and(|f| f.violation.property == self.property);
+        let same = failure.is_some_and(|f| f.violation.signature() == self.signature);
         if same {
             self.plan = plan;
             self.best = report;

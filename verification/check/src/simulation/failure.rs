@@ -66,8 +66,29 @@ pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexam
     })
 }
 
+/// The trace of the failure in `report`, and whether it is a path of the run's model.
+pub(super) fn reduced(
+    runner: &Runner,
+    source: Option<&Arc<dyn Source>>,
+    plan: &Plan,
+    report: &RunReport,
+) -> (Trace, bool) {
+    let both = source.zip(report.failure.as_ref());
+    match both.and_then(|(source, one)| shortened(source, plan, &one.violation.property)) {
+        Some(trace) => (trace, true),
+        None => (minimised(runner, plan, report), false),
+    }
+}
+
+/// The failure in `report` without any steps, for one whose reduction was abandoned.
+pub(super) fn unreduced(report: &RunReport) -> Trace {
+    let mut trace = trace(report);
+    *trace.reason.get_or_insert_default() += "\nthe shortening of this run has not ended; a step may loop for ever if earlier ones are left out";
+    trace
+}
+
 /// The last events of the failure in `report`, with as few faults as are needed.
-pub(super) fn minimised(runner: &Runner, plan: &Plan, report: &RunReport) -> Trace {
+fn minimised(runner: &Runner, plan: &Plan, report: &RunReport) -> Trace {
     let failure = report.failure.as_ref();
     let is_repeatable = failure.is_some_and(|one| one.violation.property != DETERMINISTIC);
     let small = is_repeatable.then(|| minimise(runner, plan, MINIMISE_RUNS, EVENTS));
@@ -107,7 +128,9 @@ fn shorten(
         ..plan.clone()
     });
     let is_whole = report.events.len() < SHORTENED_EVENTS_MAX;
-    let mut trace = is_whole.then(|| model.shorten(property, &untimed(&report)))??;
+    let violation = &report.failure.as_ref()?.violation;
+    let goal = (is_whole && violation.property == property).then(|| violation.signature())?;
+    let mut trace = model.shorten(&goal, &untimed(&report))?;
     let origin = format!("{SEED}{}, shortened from {} steps", plan.seed, report.steps);
     trace.reason = Some(match trace.reason.filter(|reason| !reason.is_empty()) {
         Some(reason) => format!("{reason}\n{origin}"),

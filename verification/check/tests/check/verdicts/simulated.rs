@@ -5,8 +5,9 @@ use super::toy::{checks, counters, expect, expect_because, highest_count, model}
 use quorate_check::{Checks, Evidence, Run, Settings, SimulatedModel, Table, passed};
 use quorate_machine::{Effects, Event, Work};
 use quorate_model::Verdict::{Found, Holds, NotFound, Undecided, Violated};
-use quorate_model::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES, Replay};
+use quorate_model::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES, NO_PANIC, Replay};
 use quorate_simulator::DETERMINISTIC;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 const HOLDS: &str = "every invariant after every step; progress once healed";
@@ -171,4 +172,54 @@ fn a_failure_is_shortened_to_the_steps_that_it_needs_and_replayed() {
         assert_eq!(again.steps, trace.steps);
         assert!(toy::replay(make(false), file).passed());
     }
+}
+
+/// A node that panics at its request. If its first timer has not fired by then, which takes a shortening, it calls `early`.
+fn panics_when_ready(early: impl Fn() + Clone + Send + Sync + 'static) -> Checks {
+    let step = move |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        None => fx.arm(Timer::Tick, 0..=0),
+        Some(Event::Command(7)) => {
+            if toy.phase == 0 {
+                early();
+            }
+            panic!("the original bug");
+        }
+        Some(Event::Timeout(_)) => toy.phase = 1,
+        Some(_) => toy.count += 1,
+    };
+    checks().simulation("toy", move |_| {
+        let model = model(1, step.clone()).client([0, 0, 0, 7]);
+        SimulatedModel::new(model).without_faults(quorate_simulator::fault::Kind::ALL)
+    })
+}
+
+#[test]
+fn a_shortened_run_has_the_same_panic() {
+    let runs = run(panics_when_ready(|| panic!("another bug")));
+    expect_because(&runs, NO_PANIC, Violated, "the original bug");
+    expect_because(&runs, NO_PANIC, Violated, "shortened from");
+}
+
+#[test]
+fn an_endless_loop_in_a_shortened_run_does_not_hide_the_failure() {
+    let settings = Settings {
+        runs: 1,
+        interrupt: Arc::default(),
+        ..toy::settings()
+    };
+    let interrupt = Arc::clone(&settings.interrupt);
+    let checks = panics_when_ready(move || {
+        interrupt.store(true, Ordering::Relaxed);
+        loop {
+            std::thread::park();
+        }
+    });
+    let runs = checks.run_all(&settings);
+    expect_because(&runs, NO_PANIC, Violated, "the original bug");
+    expect_because(
+        &runs,
+        NO_PANIC,
+        Violated,
+        "shortening of this run has not ended",
+    );
 }
