@@ -29,6 +29,9 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) returning: Option<Returning>,
     /// Present from the damage to its records until their repair.
     pub(crate) repairing: Option<Repairing<M>>,
+    /// Whether the subject sees the node without a disk. That lasts until its next start, which a fault can delay beyond
+    /// its restore or repair.
+    pub(crate) is_lost: bool,
     pub(crate) up: Option<Up<M>>,
     /// The fault through which its process stands still.
     pub(crate) paused: Option<usize>,
@@ -52,6 +55,7 @@ impl<M: Machine> Node<M> {
             disks: 0,
             returning: None,
             repairing: None,
+            is_lost: false,
             up: None,
             paused: None,
             down: 0,

@@ -204,6 +204,7 @@ impl<S: Subject> World<S> {
             .subject
             .recovered(self.nodes[node].disk.durable.clone());
         self.nodes[node].life += 1;
+        self.nodes[node].is_lost = false;
         self.nodes[node].paused = None;
         let mut turn = Collected::default();
         let state = &mut self.nodes[node];
@@ -259,19 +260,25 @@ impl<S: Subject> World<S> {
     /// The node loses its disk, unless another is about to return from that.
     fn lose_disk(&mut self, node: usize) -> Step {
         let one_is_lost = self.nodes.iter().any(|node| node.returning.is_some());
-        if !self.subject.loses_disks() || one_is_lost {
+        if !self.subject.loses_disks() || one_is_lost || self.is_other_lost(node) {
             return Ok(());
         }
         self.crash(node, 0)?;
         let state = &mut self.nodes[node];
         state.disk = Disk::new(false);
         state.disks += 1;
+        state.is_lost = true;
         state.returning = Some(Returning::default());
         let id = state.id;
         self.journal
             .note(self.now, || format!("{id} has lost its disk"));
         self.journal.event(self.now, id, || Cause::LoseDisk);
         self.check(node, Happened::LostDisk)
+    }
+
+    /// Whether the subject sees a node other than `node` without its disk.
+    fn is_other_lost(&self, node: usize) -> bool {
+        (0..self.nodes.len()).any(|other| other != node && self.nodes[other].is_lost)
     }
 
     /// A node without memory asks those others that have nothing to write at the moment.

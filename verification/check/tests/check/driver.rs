@@ -3,7 +3,7 @@
 mod machine;
 
 use self::machine::{Bits, Flaw, LOW};
-use quorate_check::{Checks, Engine, Run, Settings, Table, assumptions, passed};
+use quorate_check::{Checks, Engine, Run, Settings, SimulatedModel, Table, assumptions, passed};
 use quorate_machine::NodeId;
 use quorate_model::{BACKED, NO_PANIC, Scenario, State, Verdict};
 use quorate_simulator::{DRIVER_COUNTERS, PROGRESS};
@@ -168,5 +168,25 @@ fn a_wrong_encoding_fails_or_the_verdict_says_that_nothing_was_encoded() {
 fn a_model_without_lost_disks_is_not_repaired() {
     let checks = Checks::new("bits").protocol(|| model(Flaw::Restore).losing_disks(0));
     let runs = simulate(checks);
+    assert!(passed(&runs), "{}", Table(&runs));
+}
+
+#[test]
+fn properties_see_only_one_lost_disk_at_a_time() {
+    let checks = Checks::new("bits").simulation("lost disks", |_| {
+        let model = Scenario::<Bits>::new("two nodes", 2, |me, _| (NodeId(3 - me.0), Flaw::None));
+        let model = model.client([0x11, 0x22, 0x44, 0x88]).ordered();
+        let model = model.losing_disks(1).always("one disk is left", |state| {
+            !state.nodes().all(|node| node.is_lost())
+        });
+        SimulatedModel::new(model)
+    });
+    // With this seed, a fault keeps a node down after its restore, and the next one is the loss of the other disk.
+    let runs = checks.encoded::<Bits>().run_all(&Settings {
+        threads: 1,
+        seed: 172,
+        runs: 1,
+        ..Settings::default()
+    });
     assert!(passed(&runs), "{}", Table(&runs));
 }

@@ -121,6 +121,7 @@ impl<S: Subject> World<S> {
         let others = match self.damages {
             Damage::Asked => self.random.disks.pick(&[0, 30, 100]).unwrap_or(0),
             _ if self.nodes.iter().any(|node| node.repairing.is_some()) => return Ok(()),
+            _ if self.is_other_lost(first) => return Ok(()),
             _ => 0,
         };
         for node in 0..self.nodes.len() {
@@ -164,7 +165,8 @@ impl<S: Subject> World<S> {
             self.queue.push(self.now + delay, What::Learn(node));
         }
         // A subject that loses disks knows how its clients forget what a repair may not bring back.
-        match self.damages == Damage::Tried && self.subject.loses_disks() {
+        state.is_lost = self.damages == Damage::Tried && self.subject.loses_disks();
+        match state.is_lost {
             true => self.check(node, Happened::LostDisk),
             false => self.check(node, Happened::Crashed),
         }
