@@ -6,10 +6,10 @@ use quorate_model::{Options, liveness_checks};
 use quorate_simulator::{Plan, RunReport, run};
 use quorate_verify_views::{feed, liveness, registers, transactions};
 
-/// Runs twenty seeds, none of which may fail; the sum of each count.
+/// Runs 25 seeds, none of which may fail; the sum of each count.
 fn runs(run: impl Fn(&Plan) -> RunReport) -> impl Fn(&str) -> u64 {
     let mut counts: Vec<(&'static str, u64)> = Vec::new();
-    for seed in 0..20 {
+    for seed in 0..25 {
         let report = run(&Plan::new(seed, 20));
         assert!(report.failure.is_none(), "seed {seed}: {report:?}");
         counts.extend(report.coverage);
