@@ -107,4 +107,6 @@ pub use table::Table;
 pub use undecided::undecided;
 #[doc(hidden)]
 pub use write::stem as file_stem;
-pub use write::{write_counterexamples, write_diagrams, write_report};
+pub use write::{
+    write_counterexamples, write_counterexamples_with_runs, write_diagrams, write_report,
+};

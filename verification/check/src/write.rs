@@ -84,13 +84,23 @@ pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexam
 ///
 /// If the directory cannot be made or a file not written.
 pub fn write_counterexamples(runs: &[Run], directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let files = write_counterexamples_with_runs(runs, directory)?;
+    Ok(files.into_iter().map(|(_, file)| file).collect())
+}
+
+/// Like [`write_counterexamples`], but also returns the run that each file belongs to.
+#[doc(hidden)]
+pub fn write_counterexamples_with_runs<'a>(
+    runs: &'a [Run],
+    directory: &Path,
+) -> io::Result<Vec<(&'a Run, PathBuf)>> {
     let mut files = Vec::new();
     for named in named_traces(runs) {
         if let Some(counterexample) = counterexample(named.run, named.finding) {
             fs::create_dir_all(directory)?;
             let file = directory.join(format!("{}.txt", named.stem));
             fs::write(&file, counterexample.to_string())?;
-            files.push(file);
+            files.push((named.run, file));
         }
     }
     Ok(files)

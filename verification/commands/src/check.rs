@@ -27,7 +27,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use quorate_check::{
     Checks, Engine, Run, Settings, Shard, Table, assumptions, conclusion, covered, junit, passed,
-    undecided, write_counterexamples, write_diagrams, write_report,
+    undecided, write_counterexamples_with_runs, write_diagrams, write_report,
 };
 use quorate_model::Search;
 
@@ -382,8 +382,8 @@ impl CheckArgs {
             }
             Err(error) => failed("writing a diagram to", &self.diagrams, error),
         }
-        match write_counterexamples(runs, &self.diagrams) {
-            Ok(files) => lines.extend(files.iter().map(|file| self.replay_line(file))),
+        match write_counterexamples_with_runs(runs, &self.diagrams) {
+            Ok(files) => lines.extend(files.iter().map(|(run, file)| self.replay_line(run, file))),
             Err(error) => failed("writing a counterexample to", &self.diagrams, error),
         }
         if let Some(directory) = &self.report {
@@ -409,13 +409,15 @@ impl CheckArgs {
         (lines, failures)
     }
 
-    fn replay_line(&self, file: &Path) -> String {
+    /// The command names the protocol, because the file does not, and several protocols may have its configuration.
+    fn replay_line(&self, run: &Run, file: &Path) -> String {
         let scope = match self.scope {
             ScopeName::Quick => String::new(),
             scope => format!(" --scope {}", scope.text()),
         };
         let file = quoted(&file.to_string_lossy());
-        format!("replay: {} check{scope} --replay {file}", program())
+        let (program, protocol) = (program(), quoted(&run.protocol));
+        format!("replay: {program} check {protocol}{scope} --replay {file}")
     }
 
     fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {

@@ -101,6 +101,26 @@ fn an_interrupt_leaves_the_remaining_checks_undecided() {
 }
 
 #[test]
+fn printed_replay_command_selects_its_protocol() {
+    let folder = tempdir().unwrap();
+    let protocols =
+        |_| Vec::from(["echo", "echo-2"].map(|name| Checks::new(name).safety(silent(echo("one")))));
+    let check = Line::parse_from(["check", "--diagrams", text(folder.path())]).check;
+    let results = check.look(protocols(Scope::Quick), &Arc::default());
+    let (lines, _) = check.write(&results.runs);
+    let commands = lines.iter().filter(|line| line.starts_with("replay: "));
+    let commands = Vec::from_iter(commands);
+    assert_eq!(commands.len(), 2);
+    for (command, name) in commands.into_iter().zip(["echo", "echo-2"]) {
+        let file = folder.path().join(format!("{name}--one--silent.txt"));
+        let expected = format!(" check {name} --replay {}", quoted(text(&file)));
+        assert!(command.ends_with(&expected), "{command}");
+        let replay = Line::parse_from(["check", name, "--replay", text(&file)]).check;
+        assert_eq!(replay.run(&protocols).unwrap(), Outcome::Refuted);
+    }
+}
+
+#[test]
 fn a_counterexample_of_a_report_is_taken_again() {
     let folder = tempdir().unwrap();
     let report = [
