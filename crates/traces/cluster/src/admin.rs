@@ -50,7 +50,7 @@ pub enum AdminError {
     /// A store may be an old copy, until it has been compared with the others.
     #[error(
         "the copies of {0} slots have not been compared since one of their holders started, so the ones that remain might \
-         lack traces. Try again when `quorate collector status` says that all slots were compared"
+         lack traces. Try again when `quorate collector status` says that all slots were compared, and none is being copied"
     )]
     NotCompared(usize),
 }
@@ -149,6 +149,19 @@ impl Cluster {
         }
     }
 
+    /// Whether all members on which a slot's earlier traces may depend have compared their copies.
+    ///
+    /// A node that has just restarted lacks the latest period, so it is not complete and compares nothing yet. But it
+    /// copies only that period, and could then become the only holder of earlier ones that its store has lost.
+    fn is_compared(&self, table: &Table, slot: Slot) -> bool {
+        let earlier = table.history(slot).iter().rev().skip(1);
+        let mut holders = earlier.flat_map(|period| &period.holders);
+        let is_checked = |node: &NodeId| {
+            !table.members().contains_key(node) || self.compared_secs_at(*node, slot).is_some()
+        };
+        self.compared_secs(table, slot).is_some() && holders.all(is_checked)
+    }
+
     /// Waits until all copies have been compared, if that is possible. A cluster with a node that is down may need fewer
     /// copies in order to work at all.
     async fn await_comparison(&self) -> Result<(), AdminError> {
@@ -159,7 +172,7 @@ impl Cluster {
         };
         loop {
             let table = self.table();
-            let is_open = |slot: &Slot| self.compared_secs(&table, *slot).is_none();
+            let is_open = |slot: &Slot| !self.is_compared(&table, *slot);
             let slots = table.slots().filter(is_open).count();
             // Since an earlier probe, a node may have restarted with an old copy of its store.
             let is_probed = |node: &NodeId| monitor.received(*node).is_some_and(|it| it.at > begun);

@@ -294,22 +294,22 @@ impl Cluster {
     }
 
     pub(crate) fn compared_secs(&self, table: &Table, slot: Slot) -> Option<u64> {
-        let age = |node: &NodeId| {
-            let received = self.0.monitor.received(*node)?;
-            let details = received.details?;
-            let (_, secs) = details
-                .compared
-                .iter()
-                .find(|(slots, _)| slots.contains(slot))?;
-            Some(secs.saturating_add(received.at.elapsed().as_secs()))
-        };
         let holders = table.history(slot).last()?.holders.iter();
         let complete = holders.filter(|node| table.is_complete(slot, **node));
         complete
-            .map(age)
+            .map(|node| self.compared_secs_at(*node, slot))
             .collect::<Option<Vec<u64>>>()?
             .into_iter()
             .max()
+    }
+
+    /// How long ago a node compared its copy of a slot; `None` if it has not done so since its start.
+    pub(crate) fn compared_secs_at(&self, node: NodeId, slot: Slot) -> Option<u64> {
+        let received = self.0.monitor.received(node)?;
+        let details = received.details?;
+        let mut compared = details.compared.iter();
+        let (_, secs) = compared.find(|(slots, _)| slots.contains(slot))?;
+        Some(secs.saturating_add(received.at.elapsed().as_secs()))
     }
 
     fn nodes(&self, table: &Table, shortfall: &Shortfall, impaired: &Impaired) -> Vec<NodeStatus> {
