@@ -292,7 +292,10 @@ async fn a_new_disk_gets_all_intact_traces_of_a_damaged_store() {
     let mut cluster = filled_cluster().await;
     let lost_id = cluster.id(2);
     (1..3).for_each(|node| cluster.nodes[node].kill());
-    flip(&cluster.nodes[1].data(), VALUES, 20);
+    // The traces of one damaged part may all have their other copy on node 0.
+    for percent in [20, 50, 80] {
+        flip(&cluster.nodes[1].data(), VALUES, percent);
+    }
     cluster.lose_disk(2);
     cluster.launch(1);
     let is_found = || metric(&cluster, 1, "quorate_store_damaged_traces") > Some(0);
@@ -311,7 +314,7 @@ async fn a_new_disk_gets_all_intact_traces_of_a_damaged_store() {
     cluster.settled().await;
     let (count, is_complete) = found(&cluster.nodes[0]).unwrap();
     assert!(
-        (STORED - 20..STORED).contains(&count) && !is_complete,
+        (STORED - 60..STORED).contains(&count) && !is_complete,
         "{count}"
     );
     assert!(has_finding(&cluster.status(0).unwrap(), "lost_traces"));
