@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Written after the first journal, and before the first keyspace.
 const VERSION: &str = "version";
 const FIRST_JOURNAL: &str = "0.jnl";
-const KEYSPACES: &str = "keyspaces";
+pub(crate) const KEYSPACES: &str = "keyspaces";
 
 /// The tags of a journal's entries, and the bytes with which a batch ends.
 pub(crate) const START: u8 = 1;
@@ -93,10 +93,10 @@ fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// fjall's own lock, which an open database holds.
-struct Lock(File);
+pub(crate) struct Lock(File);
 
 impl Lock {
-    fn try_take(dir: &Path) -> io::Result<Option<Lock>> {
+    pub(crate) fn try_take(dir: &Path) -> io::Result<Option<Lock>> {
         let mut options = File::options();
         let file = options.create(true).append(true).open(dir.join("lock"))?;
         match file.try_lock() {

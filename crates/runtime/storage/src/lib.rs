@@ -67,6 +67,8 @@ mod end;
 mod error;
 mod fjall_check;
 mod fjall_files;
+#[cfg(feature = "fjall")]
+mod fjall_options;
 mod frame;
 mod hint;
 mod log;
@@ -93,9 +95,13 @@ pub use error::{AppendError, OpenError, ReadError, Refusal, StorageError};
 #[doc(hidden)]
 pub use fjall_check::{first_damaged_batch, table_checksum};
 pub use fjall_files::{open_fjall, sync_keyspaces};
+#[cfg(feature = "fjall")]
+pub use fjall_options::{keyspace_options, open_database};
 pub use hint::HintFile;
 pub use log::RecordLog;
 pub use options::{EXIT_DISK_FAILED, FailureHook, MAX_BATCH_BYTES, Options};
 pub use quorate_machine::GroupId;
 pub use space::Shortage;
+#[doc(hidden)]
+pub use survey::{is_unreadable, read_leniently};
 pub use unused::Move;

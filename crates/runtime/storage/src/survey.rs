@@ -18,7 +18,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Reads a whole file. Sectors that the disk cannot read become bytes that no checksum accepts.
-pub(crate) fn read_leniently(path: &Path) -> io::Result<Bytes> {
+///
+/// # Errors
+///
+/// If the file cannot be opened, or a read fails for another reason.
+pub fn read_leniently(path: &Path) -> io::Result<Bytes> {
     match fs::read(path) {
         Err(error) if is_unreadable(&error) => {}
         read => return read.map(Bytes::from),
@@ -35,7 +39,7 @@ pub(crate) fn read_leniently(path: &Path) -> io::Result<Bytes> {
 }
 
 /// Whether `error` is how a disk or a file system with checksums reports a bad sector.
-pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+pub fn is_unreadable(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
