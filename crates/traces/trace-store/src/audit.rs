@@ -34,7 +34,8 @@ pub struct Damage {
     pub has_unnamed: bool,
     /// Whether the damage cannot be cut out while the store is open. The store is rebuilt when it is next opened.
     pub needs_rebuild: bool,
-    /// The latest error of a read that could not reach the files. It stays until a verification has read the whole store.
+    /// The latest error of a read that could not reach the files, as opposed to one sector or file, which is damage. It stays
+    /// until a verification has read the whole store.
     pub read_error: Option<String>,
 }
 

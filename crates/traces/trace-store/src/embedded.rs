@@ -36,7 +36,7 @@
 //! # Damage
 //!
 //! A damaged part of a block is cut out while the store runs: see `damage.rs`. Damage to the tree's own structures needs a new
-//! tree, which `rebuild.rs` fills with everything that is intact.
+//! tree, which `rebuild.rs` fills with everything that is intact. `unreadable.rs` decides when a failed read is damage.
 
 mod audit;
 mod block;
@@ -60,6 +60,7 @@ mod rebuild;
 mod room;
 mod row;
 mod scan;
+mod unreadable;
 
 use bytes::{Bytes, BytesMut};
 use fjall::config::CompressionPolicy;
@@ -67,7 +68,9 @@ use fjall::{
     AbstractTree, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode,
 };
 use parking_lot::{Mutex, RwLock};
-use quorate_storage::{open_fjall, sync_keyspaces, write_journal_anew};
+use quorate_storage::{
+    keyspace_options, open_database, open_fjall, sync_keyspaces, write_journal_anew,
+};
 use quorate_trace::wire::{SpanKind, Value, encode, encoded_size};
 use quorate_trace::{SpanId, SpanKey, TraceId};
 use std::collections::{BTreeMap, HashSet};
@@ -161,8 +164,9 @@ struct Writer {
 
 impl Tree {
     fn open(dir: &Path) -> Result<Tree, StoreError> {
-        journals::check_contents(dir)?;
-        open_fjall(dir, || Tree::open_once(dir))?
+        let opened =
+            journals::check_contents(dir).and_then(|()| open_fjall(dir, || Tree::open_once(dir))?);
+        opened.map_err(|error| unreadable::explain(dir, error))
     }
 
     /// The [`Mark`] refuses a journal that was cut before the last put.
@@ -172,15 +176,18 @@ impl Tree {
         let expired = Arc::new(ExpiredHeads {
             oldest: Arc::clone(&oldest),
         });
-        let filters =
-            move |keyspace: &str| (keyspace == "traces").then(|| Arc::clone(&expired) as Arc<_>);
-        let opened = Database::builder(dir)
-            .cache_size(CACHE_BYTES)
-            .max_journaling_size(JOURNAL_BYTES)
-            .worker_threads(WORKERS)
-            .max_cached_files(Some(FILES_MAX))
-            .with_compaction_filter_factories(Arc::new(filters))
-            .open();
+        let opened = open_database(dir, &|builder| {
+            let expired = Arc::clone(&expired);
+            let filters = move |keyspace: &str| {
+                (keyspace == "traces").then(|| Arc::clone(&expired) as Arc<_>)
+            };
+            builder
+                .cache_size(CACHE_BYTES)
+                .max_journaling_size(JOURNAL_BYTES)
+                .worker_threads(WORKERS)
+                .max_cached_files(Some(FILES_MAX))
+                .with_compaction_filter_factories(Arc::new(filters))
+        });
         let db = opened.map_err(|error| match error {
             fjall::Error::Locked => StoreError::InUse {
                 dir: dir.to_owned(),
@@ -258,7 +265,7 @@ impl Tree {
 
     /// The revisions of a trace that has not expired.
     fn head(&self, trace: TraceId) -> Result<Option<Head>, StoreError> {
-        let found = self.heads.get(trace.bytes()).map_err(StoreError::from);
+        let found = unreadable::get(&self.heads, trace.bytes());
         if found.as_ref().is_err_and(StoreError::is_damage_in_tree) {
             self.has_damaged_head.store(true, Ordering::Relaxed);
         }
@@ -274,8 +281,13 @@ impl Tree {
         self.partitions.read().get(&number).cloned()
     }
 
-    /// A trace, with its first spans up to `max_bytes`.
-    fn stored(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
+    /// A trace, with the spans that `select` takes from its revisions.
+    fn stored(
+        &self,
+        trace: TraceId,
+        select: fn(&Tree, &Partition, &[Location], usize) -> Result<Bytes, StoreError>,
+        max_bytes: usize,
+    ) -> Result<Option<Stored>, StoreError> {
         let Some(head) = self.head(trace)? else {
             return Ok(None);
         };
@@ -287,7 +299,7 @@ impl Tree {
         let row = block::row(&table, latest.row)?;
         Ok(Some(Stored {
             summary: row.summary()?,
-            spans: self.spans(&partition, &head.revisions, max_bytes)?,
+            spans: select(self, &partition, &head.revisions, max_bytes)?,
         }))
     }
 
@@ -310,6 +322,20 @@ impl Tree {
             spans.push(fragment);
         }
         Ok(joined(spans))
+    }
+
+    /// All spans of a trace, or an [excerpt](crate::excerpt()) if they exceed `max_bytes`.
+    fn excerpt(
+        &self,
+        partition: &Partition,
+        revisions: &[Location],
+        max_bytes: usize,
+    ) -> Result<Bytes, StoreError> {
+        if revisions.iter().map(|it| it.length as usize).sum::<usize>() <= max_bytes {
+            return self.spans(partition, revisions, max_bytes);
+        }
+        let read = |at: usize| self.spans(partition, &revisions[at..=at], usize::MAX);
+        crate::excerpt(revisions.len(), &read, max_bytes)
     }
 
     fn read_revision(&self, trace: TraceId, revision: u32) -> Result<Option<Bytes>, StoreError> {
@@ -409,11 +435,15 @@ impl TraceStore for Tree {
     }
 
     fn get(&self, trace: TraceId) -> Result<Option<Stored>, StoreError> {
-        self.unless_expired(trace, self.stored(trace, usize::MAX))
+        self.unless_expired(trace, self.stored(trace, Tree::spans, usize::MAX))
     }
 
     fn get_part(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
-        self.unless_expired(trace, self.stored(trace, max_bytes))
+        self.unless_expired(trace, self.stored(trace, Tree::spans, max_bytes))
+    }
+
+    fn get_excerpt(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
+        self.unless_expired(trace, self.stored(trace, Tree::excerpt, max_bytes))
     }
 
     fn size_bytes(&self, trace: TraceId) -> Result<usize, StoreError> {
@@ -513,7 +543,7 @@ impl TraceStore for Tree {
 }
 
 fn small_values() -> KeyspaceCreateOptions {
-    KeyspaceCreateOptions::default()
+    keyspace_options()
         .max_memtable_size(room::MEMTABLE_BYTES)
         .data_block_compression_policy(CompressionPolicy::disabled())
 }

@@ -16,7 +16,7 @@ pub enum StoreError {
     /// Another process has the store open.
     #[error("the trace store in {} is in use by another process", dir.display())]
     InUse { dir: PathBuf },
-    /// The stored data is corrupt.
+    /// The stored data is corrupt, is in a bad sector, or its file is missing.
     #[error("the trace store is damaged: {problem}")]
     Damaged {
         /// The kind of damage, and where it is.
@@ -66,6 +66,10 @@ impl StoreError {
         StoreError::damaged(format!(
             "{problem}, in {dir}; restore its files, or {REMEDY}"
         ))
+    }
+
+    pub(crate) fn unreadable_in_tree(source: &io::Error) -> StoreError {
+        StoreError::damaged(format!("a file {IN_TREE} cannot be read: {source}"))
     }
 
     pub(crate) fn is_damage_in_tree(&self) -> bool {

@@ -27,6 +27,7 @@ mod condition;
 mod copy;
 mod embedded;
 mod error;
+mod excerpt;
 mod fragment;
 mod matching;
 mod plain;
@@ -46,6 +47,8 @@ pub use condition::{Condition, Scopes, Test, Text};
 pub use copy::{Changes, Listed};
 pub use embedded::{EmbeddedStore, decode_fragments, encode_fragments};
 pub use error::StoreError;
+#[doc(hidden)]
+pub use excerpt::excerpt;
 pub use fragment::{Base, Decision, Fragment, Known, Outline, Stored};
 pub use prepared::{Prepared, Preparer};
 pub use query::{Found, Query, TagKeys};

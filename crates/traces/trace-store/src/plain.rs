@@ -55,7 +55,7 @@ pub(crate) fn scan_traces<S: TraceStore + ?Sized>(
                 if store.size_bytes(trace)? > scan.max_trace_bytes {
                     scanned.partial = Some(Partial::Memory);
                 }
-                let stored = store.get_part(trace, scan.max_trace_bytes)?;
+                let stored = store.get_excerpt(trace, scan.max_trace_bytes)?;
                 let spans = stored.map(|stored| stored.spans).unwrap_or_default();
                 scanned.span_bytes += spans.len() as u64;
                 Ok(spans)

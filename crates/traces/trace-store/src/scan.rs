@@ -30,8 +30,8 @@ pub struct Scan<'a> {
     pub filter: Option<TraceFilter<'a>>,
     /// The scan ends with [`Partial::Time`] when it finds work left after this instant.
     pub deadline: Option<Instant>,
-    /// The memory for the spans of one trace, in bytes. Of a larger trace only the first spans are read, and the scan
-    /// reports [`Partial::Memory`].
+    /// The memory for the spans of one trace, in bytes. Of a larger trace the visitor gets an
+    /// [excerpt](crate::TraceStore::get_excerpt), and the scan reports [`Partial::Memory`].
     pub max_trace_bytes: usize,
     /// Skips the segments for which the caller has a result. A store may ignore this.
     #[doc(hidden)]

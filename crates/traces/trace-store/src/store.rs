@@ -75,6 +75,16 @@ pub trait TraceStore: Send + Sync + 'static {
         self.get(trace)
     }
 
+    /// As [`TraceStore::get_part`], but a store may prefer the roots, the failed spans and their ancestors to the first spans.
+    /// For that it reads the whole trace, piece by piece.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or the stored data is corrupt.
+    fn get_excerpt(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
+        self.get_part(trace, max_bytes)
+    }
+
     /// Bytes of a trace's spans, without reading them. Zero if the trace is not there, or if the store cannot tell.
     ///
     /// # Errors

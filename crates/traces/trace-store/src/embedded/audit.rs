@@ -2,8 +2,10 @@
 
 use std::ops::Bound;
 
-use super::Tree;
+use fjall::Keyspace;
+
 use super::reader::Part;
+use super::{Tree, unreadable};
 use crate::{Bookmark, Reach, StoreError};
 
 /// A page of a verification ends after so many bytes or values.
@@ -39,31 +41,40 @@ impl Tree {
             None => (HEADS, self.heads.clone()),
         };
         drop(partitions);
-        let after = from.after.clone().filter(|_| part == from.part);
+        let after = from.after.as_deref().filter(|_| part == from.part);
+        let read = || self.verify_keys(&keyspace, part != HEADS, after);
+        let after = match unreadable::checked(&keyspace, read) {
+            // The partition has expired in the meantime.
+            Err(_) if part != HEADS && self.partition(part).is_none() => None,
+            after => after?,
+        };
+        let part = part.checked_add(after.is_none().into());
+        Ok(part.map(|part| Bookmark { part, after }))
+    }
+
+    /// Verifies a page of the keys that follow `after`. Returns its last key, or `None` at the end of the keyspace.
+    fn verify_keys(
+        &self,
+        keyspace: &Keyspace,
+        is_partition: bool,
+        after: Option<&[u8]>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let items = keyspace.range::<&[u8], _>((start, Bound::Unbounded));
         let mut bytes = 0;
-        for (count, item) in keyspace.range((start, Bound::Unbounded)).enumerate() {
-            let read = item.key().map_err(StoreError::from).and_then(|key| {
-                let block_part = Part::of(&key).filter(|_| part != HEADS);
-                if block_part.is_some() || count % LOOKUP_INTERVAL == 0 {
-                    match (keyspace.get(&key).map_err(StoreError::from), block_part) {
-                        (Err(StoreError::Damaged { .. }), Some(part)) => self.reader.report(part),
-                        (value, _) => bytes += value?.map_or(0, |value| value.len()),
-                    }
+        for (count, item) in items.enumerate() {
+            let key = item.key()?;
+            let block_part = Part::of(&key).filter(|_| is_partition);
+            if block_part.is_some() || count % LOOKUP_INTERVAL == 0 {
+                match (unreadable::get(keyspace, &key), block_part) {
+                    (Err(StoreError::Damaged { .. }), Some(part)) => self.reader.report(part),
+                    (value, _) => bytes += value?.map_or(0, |value| value.len()),
                 }
-                Ok(key)
-            });
-            let key = match read {
-                // The partition has expired in the meantime.
-                Err(_) if part != HEADS && self.partition(part).is_none() => break,
-                key => key?,
-            };
+            }
             if bytes >= PAGE_BYTES || count >= PAGE_VALUES {
-                let after = Some(key.to_vec());
-                return Ok(Some(Bookmark { part, after }));
+                return Ok(Some(key.to_vec()));
             }
         }
-        let next = part.checked_add(1);
-        Ok(next.map(|part| Bookmark { part, after: None }))
+        Ok(None)
     }
 }

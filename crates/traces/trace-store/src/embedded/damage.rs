@@ -25,7 +25,7 @@ use super::head::{Head, Location};
 use super::members::Members;
 use super::partition::Partition;
 use super::reader::Part;
-use super::{Tree, Writer, index, joined, new_id};
+use super::{Tree, Writer, index, joined, new_id, unreadable};
 use crate::plain::parse;
 use crate::{Damage, Fragment, Lost, Scan, StoreError};
 
@@ -185,7 +185,7 @@ impl Tree {
         let (mut exists, suspects) = (false, self.traces_near(partition, parts)?);
         for part in parts {
             // This read leaves out the file of values. If it fails, the damage is in the tree itself.
-            exists |= keyspace.contains_key(part.key())?;
+            exists |= unreadable::contains(keyspace, &part.key())?;
         }
         if !exists && suspects.is_empty() {
             return Ok(false);
@@ -235,12 +235,20 @@ impl Tree {
             }
         }
         if !without_rows.is_empty() {
-            for item in self.heads.iter() {
-                let (key, value) = item.into_inner()?;
-                let mut locations = Head::decode(&value)?.revisions.into_iter();
-                if locations.any(|location| without_rows.contains(&location.block)) {
-                    traces.extend(TraceId::try_from(&key[..]));
-                }
+            let search = || self.traces_in(&without_rows);
+            traces.extend(unreadable::checked(&self.heads, search)?);
+        }
+        Ok(traces)
+    }
+
+    /// The traces that have a revision in one of `blocks`, according to their heads.
+    fn traces_in(&self, blocks: &HashSet<u64>) -> Result<Vec<TraceId>, StoreError> {
+        let mut traces = Vec::new();
+        for item in self.heads.iter() {
+            let (key, value) = item.into_inner()?;
+            let mut locations = Head::decode(&value)?.revisions.into_iter();
+            if locations.any(|location| blocks.contains(&location.block)) {
+                traces.extend(TraceId::try_from(&key[..]));
             }
         }
         Ok(traces)

@@ -65,14 +65,14 @@ impl Trouble {
 }
 
 impl EmbeddedStore {
-    /// Opens the store in `dir`, creating it if it is missing. If the directory has a file `rebuild`, the store is
-    /// [rebuilt](EmbeddedStore::rebuild) first.
+    /// Opens the store in `dir`, creating it if it is missing. If the directory has a file `rebuild`, or a rebuild was
+    /// interrupted, the store is [rebuilt](EmbeddedStore::rebuild) first.
     ///
     /// # Errors
     ///
     /// If another process has it open, or if it cannot be read or written.
     pub fn open(dir: &Path) -> Result<EmbeddedStore, StoreError> {
-        if rebuild::is_requested(dir) {
+        if rebuild::is_due(dir)? {
             return EmbeddedStore::rebuild(dir);
         }
         rebuild::clean_up(dir)?;
@@ -318,6 +318,10 @@ impl TraceStore for EmbeddedStore {
 
     fn get_part(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
         self.read(|tree| tree.get_part(trace, max_bytes))
+    }
+
+    fn get_excerpt(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
+        self.read(|tree| tree.get_excerpt(trace, max_bytes))
     }
 
     fn size_bytes(&self, trace: TraceId) -> Result<usize, StoreError> {

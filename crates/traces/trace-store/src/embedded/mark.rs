@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fjall::Keyspace;
+use quorate_storage::is_unreadable;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block;
@@ -39,7 +40,9 @@ pub(super) struct Last {
 /// `None` for a new store, one of release 0.1, or a damaged file.
 pub(super) fn read(dir: &Path) -> io::Result<Option<Last>> {
     let bytes = match fs::read(dir.join(FILE)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == ErrorKind::NotFound || is_unreadable(&error) => {
+            return Ok(None);
+        }
         bytes => bytes?,
     };
     let word = |at: usize| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));

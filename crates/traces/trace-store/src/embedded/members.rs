@@ -19,7 +19,7 @@ use quorate_trace::{SpanId, SpanKey, TraceId};
 use super::head::{Head, Location};
 use super::partition::Partition;
 use super::reader::part;
-use super::{Tree, block};
+use super::{Tree, block, unreadable};
 use crate::plain::parse;
 use crate::{Known, Outline, StoreError};
 
@@ -148,7 +148,7 @@ impl<'k> Members<'k> {
 
     /// The revision up to which all spans are here; 0 without any.
     fn indexed(&self) -> Result<u32, StoreError> {
-        let mark = self.keyspace.get(self.key(INDEXED, &[]))?;
+        let mark = unreadable::get(self.keyspace, &self.key(INDEXED, &[]))?;
         let mark = mark.and_then(|bytes| Some(u32::from_be_bytes(*bytes.first_chunk()?)));
         Ok(mark.unwrap_or(0))
     }
@@ -176,7 +176,7 @@ impl<'k> Members<'k> {
             named: Vec::new(),
         };
         for (span, _) in new {
-            if self.keyspace.contains_key(self.member(*span))? {
+            if unreadable::contains(self.keyspace, &self.member(*span))? {
                 outline.stored.push(*span);
             }
         }
@@ -185,10 +185,10 @@ impl<'k> Members<'k> {
         ids.sort_unstable();
         ids.dedup();
         for id in ids {
-            if self.keyspace.contains_key(self.id(id))? {
+            if unreadable::contains(self.keyspace, &self.id(id))? {
                 outline.there.push(id);
             }
-            if self.keyspace.contains_key(self.named(id))? {
+            if unreadable::contains(self.keyspace, &self.named(id))? {
                 outline.named.push(id);
             }
         }

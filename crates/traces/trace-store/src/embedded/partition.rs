@@ -7,6 +7,7 @@ use fjall::config::CompressionPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, OwnedWriteBatch};
 use parking_lot::RwLock;
 use quorate_process::disk::sync_dir;
+use quorate_storage::keyspace_options;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -185,7 +186,7 @@ impl Partition {
 
     /// Whether the store never had an earlier partition.
     pub(crate) fn is_lowest(&self) -> Result<bool, StoreError> {
-        Ok(self.keyspace.contains_key(LOWEST)?)
+        super::unreadable::contains(&self.keyspace, &LOWEST)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -284,7 +285,7 @@ fn options() -> KeyspaceCreateOptions {
     let separation = KvSeparationOptions::default().separation_threshold(SEPARATED_BYTES);
     // A compaction that moved the values out of a file would stop the tree at a damaged one.
     let separation = separation.age_cutoff(0.0);
-    KeyspaceCreateOptions::default()
+    keyspace_options()
         .max_memtable_size(MEMTABLE_BYTES)
         .data_block_compression_policy(CompressionPolicy::disabled())
         .with_kv_separation(Some(separation))

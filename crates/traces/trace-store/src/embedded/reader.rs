@@ -12,6 +12,7 @@ use zstd::bulk::Decompressor;
 
 use super::block::{FRAGMENT_BYTES_MAX, Kind, LENGTH_BYTES, chunk_key, key};
 use super::index::{self, Section};
+use super::unreadable;
 use crate::StoreError;
 
 /// The number of recently read bytes kept in memory.
@@ -121,7 +122,7 @@ impl Reader {
         keyspace: &Keyspace,
         part: Part,
     ) -> Result<Bytes, StoreError> {
-        let value = keyspace.get(part.key())?;
+        let value = unreadable::get(keyspace, &part.key())?;
         let value = value.ok_or_else(|| StoreError::damaged("a part of a block is missing"))?;
         let mut decompressor = match self.idle.lock().pop() {
             Some(decompressor) => decompressor,

@@ -5,7 +5,9 @@
 //! 1. The file `rebuild` asks for a rebuild, and stays until that is complete.
 //! 2. The files of the tree move to the folder `damaged`.
 //! 3. The partitions are copied, oldest first. Each is deleted once its copy is durable, so the disk needs room for only one.
+//! 4. The folder is renamed to `rebuilt`, which records the completion, and is deleted under that name only.
 //!
+//! So a folder `damaged` always means that a rebuild must continue, even if an operator has deleted the request.
 //! A put ignores revisions that are there already, so a rebuild that was interrupted continues with the first partition that is left.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -29,7 +31,7 @@ use super::files::{self, Item};
 use super::partition::{BEGUN, LOWEST, Partition};
 use super::reader::{Part, decompress};
 use super::row::Row;
-use super::{Tree, journals, mark};
+use super::{Tree, journals, mark, unreadable};
 use crate::plain::parse;
 use crate::{Fragment, Known, StoreError, TraceStore};
 
@@ -37,12 +39,15 @@ pub(super) const REQUEST: &str = "rebuild";
 const ASIDE: &str = "damaged";
 /// Exists in [`ASIDE`] once all files of the damaged tree are there.
 const MOVED: &str = "moved";
+/// The name of [`ASIDE`] once everything in it is copied.
+const COMPLETE: &str = "rebuilt";
 
 /// The bytes of spans in one put.
 const PUT_BYTES: usize = 8 << 20;
 
-pub(super) fn is_requested(dir: &Path) -> bool {
-    dir.join(REQUEST).exists()
+/// Whether a rebuild is requested, or was interrupted.
+pub(super) fn is_due(dir: &Path) -> io::Result<bool> {
+    Ok(dir.join(REQUEST).try_exists()? || dir.join(ASIDE).try_exists()?)
 }
 
 pub(super) fn request(dir: &Path) -> io::Result<()> {
@@ -51,9 +56,9 @@ pub(super) fn request(dir: &Path) -> io::Result<()> {
 
 /// Deletes the files that a complete rebuild has left behind.
 pub(super) fn clean_up(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir.join(ASIDE)) {
+    match fs::remove_dir_all(dir.join(COMPLETE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync_dir(dir)),
+        removed => removed,
     }
 }
 
@@ -81,7 +86,12 @@ pub(super) fn rebuild(dir: &Path) -> Result<Tree, StoreError> {
     if salvage.partitions.is_empty() && tree.figures().traces == 0 {
         tree.set_unnamed(true)?;
     }
-    remove(&dir.join(REQUEST))?;
+    match remove(&dir.join(REQUEST)) {
+        // An operator has deleted the request in the meantime.
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        removed => removed?,
+    }
+    quorate_process::disk::rename(&aside, &dir.join(COMPLETE))?;
     clean_up(dir)?;
     let (traces, damage) = (tree.figures().traces, tree.read_damage());
     let lost = match (damage.traces.len(), damage.has_unnamed) {
@@ -108,18 +118,31 @@ fn set_aside(dir: &Path, aside: &Path) -> Result<(), StoreError> {
 }
 
 fn move_files(dir: &Path, aside: &Path) -> io::Result<()> {
-    if !is_requested(dir) {
-        clean_up(dir)?;
+    clean_up(dir)?;
+    // Release 0.5 would delete the folder if it found no request.
+    if !dir.join(REQUEST).try_exists()? {
         request(dir)?;
     }
-    if aside.join(MOVED).exists() {
+    if aside.join(MOVED).try_exists()? {
         return Ok(());
     }
     create_private_dir(aside)?;
-    let named = [journals::KEYSPACES, journals::CREATED, mark::FILE].map(|name| dir.join(name));
-    let journals = journals::list(dir)?.into_iter().map(|(_, path)| path);
-    for path in journals.chain(named).filter(|path| path.exists()) {
-        fs::rename(&path, aside.join(path.file_name().unwrap_or_default()))?;
+    let mut paths = Vec::from_iter(journals::list(dir)?.into_iter().map(|(_, path)| path));
+    paths.extend([journals::KEYSPACES, journals::CREATED, mark::FILE].map(|name| dir.join(name)));
+    let (mut moves, mut has_new_tree) = (Vec::new(), false);
+    for from in paths {
+        if from.try_exists()? {
+            let to = aside.join(from.file_name().unwrap_or_default());
+            has_new_tree |= to.try_exists()?;
+            moves.push((from, to));
+        }
+    }
+    // A name in both places shows that the move was complete, and that its record was deleted: by an operator, or by release
+    // 0.5 while it deleted the folder.
+    if !has_new_tree {
+        for (from, to) in moves {
+            fs::rename(from, to)?;
+        }
     }
     sync_dir(aside)?;
     sync_dir(dir)?;
@@ -165,18 +188,20 @@ impl Salvage {
                 values: BTreeMap::new(),
             };
             for file in files::list(&blobs)?.into_iter().map(Arc::from) {
-                let items = files::blobs(&fs::read(&file)?);
+                let items = files::blobs(&unreadable::salvage(aside, &file, |it| fs::read(it))?);
                 items.into_iter().for_each(|item| old.add(&file, item));
             }
             for file in files::list(&tables)?.into_iter().map(Arc::from) {
-                let (items, is_whole) = files::table(&fs::read(&file)?);
+                let (items, is_whole) =
+                    files::table(&unreadable::salvage(aside, &file, |it| fs::read(it))?);
                 items.into_iter().for_each(|item| old.add(&file, item));
                 has_unnamed |= !is_whole;
             }
             partitions.insert(id, old);
         }
         for (_, file) in journals::list(aside)? {
-            let (bytes, file) = (files::read_journal(&file)?, Arc::from(file));
+            let bytes = unreadable::salvage(aside, &file, files::read_journal)?;
+            let file = Arc::from(file);
             has_unnamed |= files::each_batch(&bytes, |items, _| {
                 for item in items {
                     if let Some(old) = partitions.get_mut(&item.keyspace) {
@@ -230,7 +255,9 @@ impl OldPartition {
             return Ok(None);
         };
         let mut bytes = vec![0; range.len()];
-        File::open(file)?.read_exact_at(&mut bytes, range.start as u64)?;
+        let read = File::open(file).and_then(|it| it.read_exact_at(&mut bytes, range.start as u64));
+        // The value was intact a moment ago. If its sector has gone bad since, the next attempt skips it.
+        read.map_err(|error| unreadable::with_path(&error, file))?;
         Ok(Some(bytes))
     }
 

@@ -478,7 +478,7 @@ fn subject<'a>(
 }
 
 impl Chunks<'_> {
-    /// The first spans of a trace up to `max_bytes`, and whether it has more.
+    /// The spans of a trace or an excerpt of up to `max_bytes`, and whether it is an excerpt.
     fn spans(
         &mut self,
         partition: &Partition,
@@ -488,7 +488,7 @@ impl Chunks<'_> {
         let length = spans.size_bytes();
         let bytes = match spans.locations() {
             [one] if (1..=max_bytes).contains(&length) => self.fragment(partition, *one)?,
-            several => self.tree.spans(partition, several, max_bytes)?,
+            several => self.tree.excerpt(partition, several, max_bytes)?,
         };
         Ok((bytes, length > max_bytes))
     }

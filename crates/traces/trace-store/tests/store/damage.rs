@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// The large puts have their values in a file of their own, and the small one has them in a table.
 const PUTS: [std::ops::Range<u64>; 4] = [1..41, 41..81, 81..121, 121..122];
 const AMENDED: std::ops::Range<u64> = 30..50;
-const TRACES: usize = 121;
+pub const TRACES: usize = 121;
 
 fn put(store: &EmbeddedStore) {
     for numbers in PUTS {
@@ -28,7 +28,7 @@ fn put(store: &EmbeddedStore) {
     store.put(&Vec::from_iter(late)).unwrap();
 }
 
-fn files_in(dir: &Path) -> Vec<PathBuf> {
+pub fn files_in(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
     let mut files = Vec::from_iter(paths.flat_map(|path| match path.is_dir() {
         true => files_in(&path),
@@ -39,7 +39,7 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Fills a store, and returns its file of values. The journal no longer matters for these traces.
-fn fill(dir: &Path) -> PathBuf {
+pub fn fill(dir: &Path) -> PathBuf {
     let store = EmbeddedStore::open(dir).unwrap();
     put(&store);
     drop(store);
@@ -69,7 +69,7 @@ fn flip(path: &Path, at: impl FnOnce(&[u8]) -> usize) {
 }
 
 /// A position within the first value whose key begins with `prefix`.
-fn value_of(prefix: &'static [u8]) -> impl FnOnce(&[u8]) -> usize {
+pub fn value_of(prefix: &'static [u8]) -> impl FnOnce(&[u8]) -> usize {
     const HEADER_BYTES: usize = 38;
     move |bytes| {
         let is_wanted =
@@ -78,7 +78,7 @@ fn value_of(prefix: &'static [u8]) -> impl FnOnce(&[u8]) -> usize {
     }
 }
 
-fn verify(store: &EmbeddedStore) -> Result<(), StoreError> {
+pub fn verify(store: &EmbeddedStore) -> Result<(), StoreError> {
     let mut next = Some(Bookmark::default());
     while let Some(from) = next {
         next = store.verify(&from)?;
@@ -87,7 +87,7 @@ fn verify(store: &EmbeddedStore) -> Result<(), StoreError> {
 }
 
 /// The bytes of each trace that a scan visits, and why it is partial.
-fn scan(store: &EmbeddedStore) -> (BTreeMap<TraceId, usize>, Option<Partial>) {
+pub fn scan(store: &EmbeddedStore) -> (BTreeMap<TraceId, usize>, Option<Partial>) {
     let mut found = BTreeMap::new();
     let scanned = store.scan_traces(&Scan::default(), &mut |candidate| {
         let bytes = candidate.spans()?.len();
@@ -284,15 +284,80 @@ fn an_emptied_journal_is_refused_even_if_the_partition_was_flushed() {
 }
 
 #[test]
-fn a_failed_read_is_reported_until_the_store_is_verified() {
+fn a_vanished_directory_is_reported_until_the_store_is_verified() {
     let temp = tempfile::tempdir().unwrap();
-    let (values, away) = (fill(temp.path()), temp.path().join("away"));
-    let store = EmbeddedStore::open(temp.path()).unwrap();
-    fs::rename(&values, &away).unwrap();
+    let [dir, away] = ["store", "away"].map(|name| temp.path().join(name));
+    fill(&dir);
+    let store = EmbeddedStore::open(&dir).unwrap();
+    fs::rename(&dir, &away).unwrap();
     assert!(store.get(trace_id(1)).is_err());
     assert!(verify(&store).is_err());
-    fs::rename(&away, &values).unwrap();
+    fs::rename(&away, &dir).unwrap();
     assert!(store.damage().read_error.is_some());
     verify(&store).unwrap();
-    assert_eq!(store.damage().read_error, None);
+    assert_eq!(store.damage(), Default::default());
+}
+
+#[test]
+fn a_file_that_is_deleted_while_the_store_runs_is_damage() {
+    let (temp, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let values = fill(temp.path());
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    fs::remove_file(values).unwrap();
+    assert_eq!(scan(&store).1, Some(Partial::Damaged));
+    verify(&store).unwrap();
+    // Only the small put is in a table.
+    assert_eq!(store.damage().traces.len(), TRACES - 1);
+    let whole = whole_store(other.path());
+    restore(&store, &whole);
+    assert_eq!(scan(&store), scan(&whole));
+}
+
+#[test]
+fn a_rebuild_continues_from_any_step_without_its_request() {
+    let names = ["0.jnl", "keyspaces", "version", "last-block"];
+    // The number of files that have moved, whether that is recorded, and whether the new tree exists.
+    let moving = (0..=names.len()).map(|moved| (moved, false, false));
+    let later = [(4, true, false), (4, true, true), (4, false, true)];
+    for state @ (moved, is_recorded, has_new_tree) in moving.chain(later) {
+        let temp = tempfile::tempdir().unwrap();
+        let (dir, held) = (temp.path(), temp.path().join("held"));
+        drop(whole_store(dir));
+        fs::create_dir(&held).unwrap();
+        for name in &names[..moved] {
+            fs::rename(dir.join(name), held.join(name)).unwrap();
+        }
+        if is_recorded {
+            fs::write(held.join("moved"), "").unwrap();
+        }
+        if has_new_tree {
+            drop(EmbeddedStore::open(dir).unwrap());
+        }
+        fs::rename(held, dir.join("damaged")).unwrap();
+        let (found, partial) = scan(&EmbeddedStore::open(dir).unwrap());
+        assert_eq!((found.len(), partial), (TRACES, None), "{state:?}");
+        for name in ["damaged", "rebuild", "rebuilt"] {
+            assert!(!dir.join(name).exists(), "{state:?}: {name}");
+        }
+    }
+}
+
+#[test]
+fn the_remains_of_a_complete_rebuild_cost_nothing() {
+    // Release 0.5 deleted the folder under its first name, and its files in any order.
+    for remains in [
+        "rebuilt/0.jnl",
+        "damaged/moved",
+        "damaged/0.jnl",
+        "damaged/7.jnl",
+    ] {
+        let temp = tempfile::tempdir().unwrap();
+        drop(whole_store(temp.path()));
+        let file = temp.path().join(remains);
+        fs::create_dir(file.parent().unwrap()).unwrap();
+        fs::write(&file, "").unwrap();
+        let (found, partial) = scan(&EmbeddedStore::open(temp.path()).unwrap());
+        assert_eq!((found.len(), partial), (TRACES, None), "{remains}");
+        assert!(!file.parent().unwrap().exists(), "{remains}");
+    }
 }

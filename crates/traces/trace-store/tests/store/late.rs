@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_trace::wire::{Batch, Limits};
 use quorate_trace::{SpanId, SpanKey};
-use quorate_trace_store::{EmbeddedStore, Fragment, Known, Outline, TraceStore};
+use quorate_trace_store::{
+    EmbeddedStore, Fragment, Known, Next, Outline, Partial, Scan, TraceStore,
+};
 
 use crate::storing::dropped;
 use crate::support::{Trace, span_id, trace_id};
@@ -115,4 +117,38 @@ fn a_part_of_a_trace_has_its_first_spans() {
     assert!(first.iter().all(|id| some.contains(id)));
     let whole = store.get_part(trace_id(1), usize::MAX).unwrap().unwrap();
     assert_eq!(span_ids(whole.spans), all);
+}
+
+#[test]
+fn an_excerpt_has_the_root_and_the_failed_span_with_its_ancestors() {
+    // The parent of a span has about half its position.
+    const PATH: [usize; 9] = [300, 149, 74, 36, 17, 8, 3, 1, 0];
+    let pieces = [0..100, 100..200, 200..300, 300..400];
+    for order in [[3, 2, 1, 0], [0, 1, 2, 3], [2, 0, 3, 1]] {
+        let temp = tempfile::tempdir().unwrap();
+        let store = EmbeddedStore::open(temp.path()).unwrap();
+        for (revision, piece) in (1..).zip(order) {
+            let trace = Trace::part(1, pieces[piece].clone(), 1);
+            let trace = if piece == 3 { trace.failed() } else { trace };
+            store.put(&[trace.fragment(revision)]).unwrap();
+        }
+        let most = store.size_bytes(trace_id(1)).unwrap() / 10;
+        let excerpt = store.get_excerpt(trace_id(1), most).unwrap().unwrap().spans;
+        assert!((most * 3 / 4..=most).contains(&excerpt.len()));
+        let ids = span_ids(excerpt.clone());
+        for position in PATH {
+            let id = span_id(1, position);
+            assert!(ids.contains(&id), "{order:?}: {position}");
+        }
+
+        let mut scan = Scan::default();
+        scan.max_trace_bytes = most;
+        let mut visited = Vec::new();
+        let scanned = store.scan_traces(&scan, &mut |candidate| {
+            visited.push(candidate.spans()?);
+            Ok(Next::Continue)
+        });
+        assert_eq!(scanned.unwrap().partial, Some(Partial::Memory));
+        assert!(visited == [excerpt]);
+    }
 }

@@ -51,7 +51,11 @@ fn a_power_failure_during_any_sync_of_a_rebuild_loses_no_trace() {
         }
         rebuilding.join().unwrap();
         assert!(copies.len() > 10, "{}", copies.len());
-        for copy in copies {
+        for (number, copy) in copies.into_iter().enumerate() {
+            // An operator may have deleted the request.
+            if number % 2 == 1 {
+                let _ = fs::remove_file(copy.join("rebuild"));
+            }
             let store = EmbeddedStore::open(&copy).unwrap();
             for number in 1..=TRACES {
                 let found = store.get(trace_id(number)).unwrap();

@@ -1,0 +1,114 @@
+//! A bad sector costs what a wrong bit costs, and a disk that fails as a whole costs nothing.
+
+use quorate_trace_store::{EmbeddedStore, Partial, StoreError, TraceStore};
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::damage::{TRACES, files_in, fill, scan, value_of, verify};
+use crate::support::{Trace, trace_id};
+
+const OUTAGE: &str = "QUORATE_OUTAGE";
+
+/// Runs the calling test again with `sectors.c`, and returns `None` once it has passed there. In that process, returns the file
+/// that switches an outage on.
+fn on_a_bad_disk() -> Option<PathBuf> {
+    if let Some(outage) = std::env::var_os(OUTAGE) {
+        return Some(outage.into());
+    }
+    let temp = tempfile::tempdir().unwrap();
+    let [source, library, outage] = ["disk.c", "disk.so", "outage"].map(|it| temp.path().join(it));
+    fs::write(&source, include_str!("sectors.c")).unwrap();
+    let mut cc = Command::new("cc");
+    cc.args(["-shared", "-fPIC", "-o"])
+        .args([&library, &source]);
+    assert!(cc.arg("-ldl").status().unwrap().success());
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    test.args(["--exact", std::thread::current().name().unwrap()]);
+    let output = test.env("LD_PRELOAD", library).env(OUTAGE, outage).output();
+    let said = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(said.contains("ok. 1 passed"), "{said}");
+    None
+}
+
+fn spoil(path: &Path, at: usize) {
+    let file = File::options().write(true).open(path).unwrap();
+    file.write_all_at(b"<a bad sector>", at as u64).unwrap();
+}
+
+/// Fills a store, and spoils a sector in the spans of its first put.
+fn fill_and_spoil(dir: &Path) {
+    let values = fill(dir);
+    spoil(&values, value_of(b"c")(&fs::read(&values).unwrap()));
+}
+
+#[test]
+fn a_bad_sector_is_cut_out_by_any_reader() {
+    if on_a_bad_disk().is_none() {
+        return;
+    }
+    let late = Trace::new(1, 3, 1).without_first(2).fragment(2);
+    let readers: [&dyn Fn(&EmbeddedStore); 4] = [
+        &|store| assert_eq!(scan(store).0.len(), TRACES - 40),
+        &|store| verify(store).unwrap(),
+        &|store| assert!(store.get(trace_id(1)).unwrap().is_none()),
+        &|store| assert!(store.known(late.trace_id, &late.ids).unwrap().is_none()),
+    ];
+    for read in readers {
+        let temp = tempfile::tempdir().unwrap();
+        fill_and_spoil(temp.path());
+        let store = EmbeddedStore::open(temp.path()).unwrap();
+        read(&store);
+        let damage = store.damage();
+        assert_eq!((damage.traces.len(), damage.read_error), (40, None));
+        assert_eq!(scan(&store).1, Some(Partial::Damaged));
+    }
+}
+
+#[test]
+fn a_rebuild_skips_bad_sectors_in_every_kind_of_file() {
+    if on_a_bad_disk().is_none() {
+        return;
+    }
+    for kind in ["blobs/", "3/tables/", "0/tables/", ".jnl", "last-block"] {
+        let temp = tempfile::tempdir().unwrap();
+        fill(temp.path());
+        let mut files = files_in(temp.path()).into_iter();
+        let file = files.rfind(|it| it.to_str().unwrap().contains(kind));
+        let file = file.unwrap();
+        spoil(&file, 10);
+        if matches!(kind, "0/tables/" | ".jnl") {
+            let error = EmbeddedStore::open(temp.path()).unwrap_err();
+            assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
+            assert!(
+                error.to_string().contains(file.to_str().unwrap()),
+                "{error}"
+            );
+        }
+        let (found, partial) = scan(&EmbeddedStore::rebuild(temp.path()).unwrap());
+        assert!(found.len() >= TRACES - 40, "{kind}: {}", found.len());
+        assert!(found.len() == TRACES || partial.is_some(), "{kind}");
+    }
+}
+
+#[test]
+fn an_outage_of_the_whole_disk_costs_nothing() {
+    let Some(outage) = on_a_bad_disk() else {
+        return;
+    };
+    let temp = tempfile::tempdir().unwrap();
+    fill(temp.path());
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    fs::write(&outage, "").unwrap();
+    assert!(matches!(store.get(trace_id(1)), Err(StoreError::Io { .. })));
+    assert!(store.damage().is_none() && store.damage().read_error.is_some());
+    drop(store);
+    let error = EmbeddedStore::rebuild(temp.path()).unwrap_err().to_string();
+    assert!(error.contains("damaged/keyspaces/3/blobs"), "{error}");
+
+    fs::remove_file(outage).unwrap();
+    fs::remove_file(temp.path().join("rebuild")).unwrap();
+    let (found, partial) = scan(&EmbeddedStore::open(temp.path()).unwrap());
+    assert_eq!((found.len(), partial), (TRACES, None));
+}
