@@ -9,3 +9,4 @@ pub use crate::epochs::Epochs;
 pub use crate::failures::Failures;
 pub use crate::impairment::{Suspensions, ends_to_leave_out};
 pub use crate::journal::{Journal, PART_BYTES};
+pub use crate::recover::clean_up_logs;

@@ -156,12 +156,7 @@ fn rebuild(dir: &Path, others: &[PathBuf], contact: Contact) -> Result<Recovered
     // The store's lock shows whether the node still runs.
     let store: Arc<dyn TraceStore> = Arc::new(EmbeddedStore::open(&dir.join("store"))?);
     let [log, new, old] = ["log", NEW_LOG, OLD_LOG].map(|name| dir.join(name));
-    if !log.exists() && old.exists() {
-        quorate_process::disk::rename(&old, &log)?;
-    }
-    for leftover in [&new, &old] {
-        ignore_missing(fs::remove_dir_all(leftover))?;
-    }
+    clean_up_logs(dir)?;
     let traces = Traces::open(dir, Arc::clone(&store))?;
     let new_log = RecordLog::open(&new, log_options(), Disk::real())?;
     let mut requests = copy_log(dir, &new_log, &traces)?;
@@ -188,6 +183,29 @@ fn rebuild(dir: &Path, others: &[PathBuf], contact: Contact) -> Result<Recovered
         copies,
         left_queues: Vec::new(),
     })
+}
+
+/// Undoes or completes the exchange of the log that an interrupted recovery has begun.
+///
+/// # Errors
+///
+/// If it is not known which folder is the log, or a folder cannot be renamed or deleted.
+pub fn clean_up_logs(dir: &Path) -> std::io::Result<()> {
+    let [log, new, old] = ["log", NEW_LOG, OLD_LOG].map(|name| dir.join(name));
+    match (log.try_exists()?, old.try_exists()?, new.try_exists()?) {
+        (false, true, _) => quorate_process::disk::rename(&old, &log)?,
+        // The new log has not taken its place, so a start has created this one.
+        (true, true, true) => {
+            return Err(std::io::Error::other(format!(
+                "an interrupted recovery has left the open traces in {}. Move {} away, and run the recovery again",
+                old.display(),
+                log.display()
+            )));
+        }
+        _ => {}
+    }
+    ignore_missing(fs::remove_dir_all(new))?;
+    ignore_missing(fs::remove_dir_all(old))
 }
 
 fn log_options() -> Options {

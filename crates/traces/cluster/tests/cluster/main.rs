@@ -11,4 +11,5 @@ mod epochs;
 mod failures;
 mod impairment;
 mod journal;
+mod recover;
 mod slots;
