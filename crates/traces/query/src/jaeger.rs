@@ -57,7 +57,7 @@ const DAY_NS: u64 = 86_400_000_000_000;
 pub(crate) fn router() -> Router<Asker> {
     Router::new()
         .route("/services", get(services))
-        .route("/services/{service}/operations", get(names_of_operations))
+        .route("/services/{*rest}", get(names_of_operations))
         .route("/operations", get(operations))
         .route("/traces", get(find))
         .route("/traces/{id}", get(trace))
@@ -94,10 +94,14 @@ async fn services(State(asker): State<Asker>) -> Result<Response, Failed> {
     Ok(listed(services.value, &services.report))
 }
 
+/// Answers `{service}/operations`. A service may contain slashes, which Grafana does not escape.
 async fn names_of_operations(
     State(asker): State<Asker>,
-    Path(service): Path<String>,
+    Path(rest): Path<String>,
 ) -> Result<Response, Failed> {
+    let Some(service) = rest.strip_suffix("/operations").map(str::to_owned) else {
+        return Ok(nothing().await.into_response());
+    };
     let operations = asker.ask(move |source, _| engine::operations(source, service, None));
     let operations = operations.await?;
     let mut names: Vec<_> = operations.value.into_iter().map(|(name, _)| name).collect();
@@ -229,6 +233,7 @@ impl Traces {
         let found = search.run(source, limits)?;
         let ids: Vec<_> = found.value.iter().map(|hit| hit.summary.trace_id).collect();
         let mut traces = Traces::load(source, limits, &ids, found.report)?;
+        crate::warnings::check(source, &traces.report)?;
         // These have expired since the search.
         traces.not_found.clear();
         Ok(traces)

@@ -57,7 +57,7 @@ impl Loaded {
     }
 }
 
-/// Loads a trace, or its first spans if it is larger than [`Limits::answer_bytes`].
+/// Loads a trace, or an excerpt if it is larger than [`Limits::answer_bytes`].
 pub(crate) fn load(source: &dyn Source, limits: &Limits, id: TraceId) -> Result<Loaded, Error> {
     let fetch = |max_bytes, cut| Fetch {
         trace: id,

@@ -6,12 +6,24 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use tonic::metadata::MetadataMap;
 
+use crate::engine::Report;
+use crate::error::Error;
+use crate::source::Source;
+
 /// The header, or the key of gRPC metadata. It appears once for each warning.
 const WARNING: &str = "quorate-warning";
 
 /// Proxies limit the size of all headers to a few kilobytes.
 const HEADERS_MAX: usize = 8;
 const VALUE_BYTES_MAX: usize = 400;
+
+/// Fails if an answer is partial, and the source [refuses](Source::refuses_partial_answers) such answers.
+pub(crate) fn check(source: &dyn Source, report: &Report) -> Result<(), Error> {
+    match source.refuses_partial_answers() && !report.is_complete() {
+        true => Err(Error::Incomplete(report.message())),
+        false => Ok(()),
+    }
+}
 
 pub(crate) fn http(response: impl IntoResponse, warnings: &[String]) -> Response {
     let mut response = response.into_response();

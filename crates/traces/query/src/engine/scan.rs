@@ -162,7 +162,7 @@ impl<'a> Node<'a> {
                 self.time_limit
             ),
             Limit::Memory => format!(
-                "A trace is larger than {} MiB; only its first spans were examined.",
+                "A trace is larger than {} MiB; only a part of its spans was examined.",
                 self.source.memory().trace_bytes() >> 20
             ),
             other => format!("The answer is partial, because {other}."),

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use quorate_trace::{TraceId, wire};
-use quorate_trace_store::Summary;
+use quorate_trace_store::{Summary, excerpt};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::partial::{Data, as_json};
@@ -17,7 +17,7 @@ use crate::source::Source;
 pub(crate) struct Fetch {
     pub(crate) trace: TraceId,
     pub(crate) max_bytes: usize,
-    /// Whether the first spans of a trace above `max_bytes` are wanted. If not, the result is only marked as large.
+    /// Whether an excerpt of a trace above `max_bytes` is wanted. If not, the result is only marked as large.
     pub(crate) cut: bool,
 }
 
@@ -96,7 +96,7 @@ impl Fetch {
         }
         let room = self.max_bytes.saturating_sub(open_bytes);
         let stored = match has_stored {
-            true => store.get_part(id, room)?,
+            true => store.get_excerpt(id, room)?,
             false => None,
         };
         // A store may not know sizes, and may stop well before the limit.
@@ -128,15 +128,14 @@ impl Fetch {
     }
 }
 
-/// Shortens a message to its first spans: up to `max_bytes`, but at least one. Returns how many spans it had.
+/// Shortens a message to an excerpt of up to `max_bytes`, or else to its first span. Returns how many spans it had.
 fn cut(message: &mut Bytes, max_bytes: usize) -> Result<usize, EngineError> {
     let batch = parse(message.clone())?;
     if message.len() > max_bytes {
-        let mut spans: Vec<_> = batch.spans().collect();
-        while spans.len() > 1 && wire::encoded_size(&spans) > max_bytes {
-            spans.truncate(spans.len() * 7 / 8);
+        *message = excerpt(1, &|_| Ok(batch.body().clone()), max_bytes)?;
+        if message.is_empty() {
+            *message = wire::encode(&Vec::from_iter(batch.spans().take(1)));
         }
-        *message = wire::encode(&spans);
     }
     Ok(batch.len())
 }

@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::parameters::{Parameters, duration_ns, now_ns};
 use crate::source::{Limits, Source};
 use crate::traceql::Label;
+use crate::warnings;
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The length of the time range if it has no start.
@@ -30,17 +31,20 @@ pub(super) fn range(
     parameters: &Parameters,
 ) -> Result<Answer<QueryRangeResponse>, Error> {
     let (is_instant, now_ns) = (parameters.flag("instant")?, now_ns());
-    let intervals = match is_instant {
-        true => whole(parameters)?,
-        false => steps(parameters, now_ns)?,
+    let whole = whole(parameters)?;
+    let steps = match is_instant {
+        true => None,
+        false => steps(parameters, whole, now_ns)?,
     };
+    let intervals = steps.unwrap_or(whole);
     let exemplars = parameters.number("exemplars")?.filter(|count| *count > 0);
     let request = request(parameters, intervals, exemplars.unwrap_or(EXEMPLARS))?;
     let Answer {
         mut value,
         mut report,
     } = request.run(source)?;
-    if !is_instant && intervals.end_ns(0) > now_ns {
+    warnings::check(source, &report)?;
+    if steps.is_some() && intervals.end_ns(0) > now_ns {
         value.clear();
         report.warn(
             "No step in the time range is over yet. Choose a shorter step or an earlier start.",
@@ -64,6 +68,7 @@ pub(super) fn instant(
     parameters: &Parameters,
 ) -> Result<Answer<QueryInstantResponse>, Error> {
     let Answer { value, report } = request(parameters, whole(parameters)?, 0)?.run(source)?;
+    warnings::check(source, &report)?;
     let series = value.into_iter().map(|one| InstantSeries {
         labels: key_values(one.labels),
         value: one.values[0],
@@ -117,18 +122,29 @@ fn whole(parameters: &Parameters) -> Result<Intervals, Error> {
 }
 
 /// The steps that overlap the time range and are over, but at least one. A step that is not over would look like a drop in traffic.
-fn steps(parameters: &Parameters, now_ns: u64) -> Result<Intervals, Error> {
-    let whole = whole(parameters)?;
+///
+/// Returns `None` if the step is as long as the range. Traces Drilldown asks for one value of exactly that range in this way.
+fn steps(
+    parameters: &Parameters,
+    whole: Intervals,
+    now_ns: u64,
+) -> Result<Option<Intervals>, Error> {
     let step = |text: &str| match text.parse::<f64>() {
         Ok(seconds) => Ok((seconds * SECOND_NS as f64) as u64),
         Err(_) => duration_ns(text),
     };
     let default = (whole.step_ns / SAMPLES).max(1).next_multiple_of(SECOND_NS);
-    let step_ns = parameters.read("step", step)?.unwrap_or(default);
+    let asked = parameters.read("step", step)?;
+    let step_ns = asked.unwrap_or(default);
     let name = "step";
     if step_ns < MILLISECOND_NS {
         let reason = "the step must be at least one millisecond".to_owned();
         return Err(Error::Parameter { name, reason });
+    }
+    // A client may round the step to seconds, and the start and the end separately.
+    let rounding_ns = SECOND_NS.min(step_ns / 8);
+    if asked.is_some() && step_ns.abs_diff(whole.step_ns) <= rounding_ns {
+        return Ok(None);
     }
     // Steps begin at the same times whatever the range, so that panels can be compared.
     let start_ns = whole.start_ns / step_ns * step_ns;
@@ -138,11 +154,11 @@ fn steps(parameters: &Parameters, now_ns: u64) -> Result<Intervals, Error> {
         let reason = format!("{count} steps are more than {}", Intervals::COUNT_MAX);
         return Err(Error::Parameter { name, reason });
     }
-    Ok(Intervals {
+    Ok(Some(Intervals {
         start_ns,
         step_ns,
         count: count as usize,
-    })
+    }))
 }
 
 fn time_series(series: TimeSeries, intervals: Intervals, now_ns: u64) -> proto::TimeSeries {

@@ -44,6 +44,7 @@ pub(super) fn answer(
         ..Search::default()
     };
     let Answer { value, report } = search.run(source, limits)?;
+    crate::warnings::check(source, &report)?;
     let value = SearchResponse {
         traces: value.into_iter().map(trace).collect(),
         metrics: Some(search_metrics(&report)),

@@ -3,7 +3,8 @@
 //!
 //! Each request is translated to the parameters that it would have over HTTP.
 
-use tokio_stream::Once;
+use prost::Message;
+use tokio_stream::Iter;
 use tonic::{Request, Response, Status};
 
 use super::proto::streaming_querier_server::StreamingQuerier;
@@ -19,42 +20,66 @@ use crate::parameters::Parameters;
 use crate::source::{Asker, Limits, Source};
 use crate::warnings;
 
-type One<T> = Once<Result<T, Status>>;
-type Streamed<T> = Result<Response<One<T>>, Status>;
+/// The size of a message, unless a single item is larger. It is Tempo's; Grafana refuses messages above 4 MiB.
+const MESSAGE_BYTES: usize = 2 << 20;
+
+type Messages<T> = Iter<std::vec::IntoIter<Result<T, Status>>>;
+type Streamed<T> = Result<Response<Messages<T>>, Status>;
+
+/// Finds the list in a response.
+type List<T, I> = fn(&mut T) -> &mut Vec<I>;
 
 pub(crate) struct Streaming(pub(crate) Asker);
 
 impl Streaming {
-    async fn stream<T: Send + 'static>(
+    async fn stream<T: Clone + Send + 'static, I: Message + 'static>(
         &self,
+        list: List<T, I>,
         work: impl FnOnce(&dyn Source, &Limits) -> Result<Answer<T>, Error> + Send + 'static,
     ) -> Streamed<T> {
         let Answer { value, report } = self.0.ask(work).await?;
-        Ok(warnings::grpc(
-            tokio_stream::once(Ok(value)),
-            &report.warnings,
-        ))
+        let messages = tokio_stream::iter(split(value, list));
+        Ok(warnings::grpc(messages, &report.warnings))
     }
 
-    async fn handle<T: Send + 'static>(
+    async fn handle<T: Clone + Send + 'static, I: Message + 'static>(
         &self,
         handler: Handler<T>,
+        list: List<T, I>,
         parameters: Parameters,
     ) -> Streamed<T> {
-        self.stream(move |source, limits| handler(source, limits, &parameters))
-            .await
+        let work = move |source: &dyn Source, limits: &Limits| handler(source, limits, &parameters);
+        self.stream(list, work).await
     }
+}
+
+/// Divides the list of a response among one or more messages. Each repeats the other fields.
+fn split<T: Clone, I: Message>(mut response: T, list: List<T, I>) -> Vec<Result<T, Status>> {
+    let items = std::mem::take(list(&mut response));
+    let (mut messages, mut last, mut bytes) = (Vec::new(), response.clone(), 0);
+    for item in items {
+        let length = item.encoded_len();
+        let item_bytes = 1 + prost::length_delimiter_len(length) + length;
+        if bytes > 0 && bytes + item_bytes > MESSAGE_BYTES {
+            messages.push(Ok(std::mem::replace(&mut last, response.clone())));
+            bytes = 0;
+        }
+        bytes += item_bytes;
+        list(&mut last).push(item);
+    }
+    messages.push(Ok(last));
+    messages
 }
 
 #[tonic::async_trait]
 impl StreamingQuerier for Streaming {
-    type SearchStream = One<SearchResponse>;
-    type SearchTagsStream = One<SearchTagsResponse>;
-    type SearchTagsV2Stream = One<SearchTagsV2Response>;
-    type SearchTagValuesStream = One<SearchTagValuesResponse>;
-    type SearchTagValuesV2Stream = One<SearchTagValuesV2Response>;
-    type MetricsQueryRangeStream = One<QueryRangeResponse>;
-    type MetricsQueryInstantStream = One<QueryInstantResponse>;
+    type SearchStream = Messages<SearchResponse>;
+    type SearchTagsStream = Messages<SearchTagsResponse>;
+    type SearchTagsV2Stream = Messages<SearchTagsV2Response>;
+    type SearchTagValuesStream = Messages<SearchTagValuesResponse>;
+    type SearchTagValuesV2Stream = Messages<SearchTagValuesV2Response>;
+    type MetricsQueryRangeStream = Messages<QueryRangeResponse>;
+    type MetricsQueryInstantStream = Messages<QueryInstantResponse>;
 
     async fn search(&self, request: Request<SearchRequest>) -> Streamed<SearchResponse> {
         let request = request.into_inner();
@@ -71,7 +96,8 @@ impl StreamingQuerier for Streaming {
             ("end", set(request.end, "")),
             ("spss", set(request.spans_per_span_set, "")),
         ];
-        self.handle(search::answer, Parameters::of(tags.chain(others)))
+        let parameters = Parameters::of(tags.chain(others));
+        self.handle(search::answer, |it| &mut it.traces, parameters)
             .await
     }
 
@@ -79,14 +105,16 @@ impl StreamingQuerier for Streaming {
         &self,
         request: Request<SearchTagsRequest>,
     ) -> Streamed<SearchTagsResponse> {
-        self.handle(tags::names, of_names(request)).await
+        self.handle(tags::names, |it| &mut it.tag_names, of_names(request))
+            .await
     }
 
     async fn search_tags_v2(
         &self,
         request: Request<SearchTagsRequest>,
     ) -> Streamed<SearchTagsV2Response> {
-        self.handle(tags::names_v2, of_names(request)).await
+        self.handle(tags::names_v2, |it| &mut it.scopes, of_names(request))
+            .await
     }
 
     async fn search_tag_values(
@@ -94,8 +122,11 @@ impl StreamingQuerier for Streaming {
         request: Request<SearchTagValuesRequest>,
     ) -> Streamed<SearchTagValuesResponse> {
         let (tag, parameters) = of_values(request);
-        self.stream(move |source, _| tags::values(source, &tag, &parameters))
-            .await
+        self.stream(
+            |it: &mut SearchTagValuesResponse| &mut it.tag_values,
+            move |source, _| tags::values(source, &tag, &parameters),
+        )
+        .await
     }
 
     async fn search_tag_values_v2(
@@ -103,8 +134,11 @@ impl StreamingQuerier for Streaming {
         request: Request<SearchTagValuesRequest>,
     ) -> Streamed<SearchTagValuesV2Response> {
         let (tag, parameters) = of_values(request);
-        self.stream(move |source, _| tags::values_v2(source, &tag, &parameters))
-            .await
+        self.stream(
+            |it: &mut SearchTagValuesV2Response| &mut it.tag_values,
+            move |source, _| tags::values_v2(source, &tag, &parameters),
+        )
+        .await
     }
 
     async fn metrics_query_range(
@@ -121,7 +155,8 @@ impl StreamingQuerier for Streaming {
             ("maxSeries", set(request.max_series, "")),
             ("instant", request.instant.to_string()),
         ]);
-        self.handle(metrics::range, parameters).await
+        self.handle(metrics::range, |it| &mut it.series, parameters)
+            .await
     }
 
     async fn metrics_query_instant(
@@ -134,7 +169,8 @@ impl StreamingQuerier for Streaming {
             ("start", time(request.start)),
             ("end", time(request.end)),
         ]);
-        self.handle(metrics::instant, parameters).await
+        self.handle(metrics::instant, |it| &mut it.series, parameters)
+            .await
     }
 }
 

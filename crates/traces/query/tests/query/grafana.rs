@@ -8,7 +8,7 @@ use quorate_trace::json::otlp_from_json;
 use serde_json::{Value, json};
 
 use crate::double::{CHECKOUT, Double, otlp};
-use crate::nodes::{Node, json, router_of, rpc, send};
+use crate::nodes::{Node, call, json, router_of, rpc, send};
 
 const RANGE: &str = "/tempo/api/metrics/query_range";
 const TIMES: [(&str, &str); 2] = [("start", "1699999990"), ("end", "1700000010")];
@@ -408,4 +408,69 @@ async fn resources_whose_first_key_is_empty_keep_their_own_service() {
     let services = items(&trace["spans"])
         .map(|span| trace["processes"][span["processID"].as_str().unwrap()]["serviceName"].clone());
     assert_eq!(services.collect::<Vec<_>>(), ["cart", "bank"]);
+}
+
+/// Drilldown's tab *Comparison* sends such a step.
+#[tokio::test]
+async fn a_step_as_long_as_the_range_covers_exactly_the_range() {
+    let router = Double::new().router();
+    // The six spans begin in the first seconds after 1700000000, which is 800 seconds after a multiple of the step.
+    for (start, end, count) in [
+        ("1699998210", "1700000010", 6.0),
+        ("1699998209.6", "1700000010", 6.0),
+        ("1699998190", "1699999990", 0.0),
+    ] {
+        let q = ("q", "{} | count_over_time()");
+        let parameters = [q, ("start", start), ("end", end), ("step", "1800s")];
+        let answer = json(&router, RANGE, &parameters).await;
+        let samples = &answer["series"][0]["samples"];
+        assert_eq!(
+            samples[0]["value"].as_f64().unwrap_or(0.0),
+            count,
+            "{answer}"
+        );
+        assert!(
+            samples[1].is_null() && answer["message"].is_null(),
+            "{answer}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_operations_of_a_service_with_a_slash_are_listed() {
+    let span = ("team/stock", "count", 2, 1, 0, 0, 9, json!({}));
+    let router = Double::new().with(otlp(7, &[span])).router();
+    for service in ["team/stock", "team%2Fstock"] {
+        let answer = json(&router, &format!("/api/services/{service}/operations"), &[]).await;
+        assert_eq!(answer["data"], json!(["count"]));
+    }
+    assert_eq!(call(&router, "/api/services/shop", &[]).await.status, 404);
+}
+
+#[tokio::test]
+async fn a_large_streamed_answer_comes_in_several_messages() {
+    use quorate_query::tempopb::{SearchRequest, SearchResponse};
+    let failure = |trace: u128| {
+        let value = json!({"stringValue": "x".repeat(200_000)});
+        let stack = json!({"attributes": [{"key": "stack", "value": value}]});
+        otlp(trace, &[("shop", "pay", 2, 1, 0, 0, 9, stack)])
+    };
+    let request = SearchRequest {
+        query: "{} | select(span.stack)".to_owned(),
+        limit: 100,
+        ..SearchRequest::default()
+    };
+    let router = router_of(Node::with((1..=12).map(failure)));
+    let (answer, _) = rpc(&router, "/tempopb.StreamingQuerier/Search", &request).await;
+    let (mut rest, mut traces) = (&answer.body[..], Vec::new());
+    while let Some(([_, length @ ..], after)) = rest.split_first_chunk::<5>() {
+        let (message, after) = after.split_at(u32::from_be_bytes(*length) as usize);
+        assert!(message.len() <= 2 << 20);
+        traces.push(SearchResponse::decode(message).unwrap().traces.len());
+        rest = after;
+    }
+    assert!(
+        traces.len() > 1 && traces.iter().sum::<usize>() == 12,
+        "{traces:?}"
+    );
 }

@@ -477,3 +477,21 @@ fn messages_of_another_format_are_refused() {
         ));
     }
 }
+
+#[tokio::test]
+async fn a_trace_that_is_cut_keeps_its_root() {
+    let step = |id| ("job", "step", 1, id, 200, 0, 9, json!({}));
+    let mut sketches = Vec::from_iter((1..200).map(step));
+    sketches.push(("job", "the root", 2, 200, 0, 0, 9, json!({})));
+    let trace = otlp(1, &sketches);
+    let open = Node::new();
+    open.add_open(trace.clone());
+    for node in [Node::with([trace.clone()]), open] {
+        let router = Cluster::of(node).router(Limits {
+            answer_bytes: trace.len() / 4,
+            ..Limits::default()
+        });
+        let answer = call(&router, "/api/traces/1", &[]).await.text().to_owned();
+        assert!(answer.contains("of its 200 spans") && answer.contains("the root"));
+    }
+}
