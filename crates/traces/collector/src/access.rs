@@ -18,7 +18,7 @@ use crate::tenants::Tenants;
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// All sections of the file except `[access]`, `[cluster]`, `[region]`, `[relay]`, `[tenant]` and `[tls.peers]`.
+    /// All sections of the file except `[access]`, `[cluster]`, `[query]`, `[region]`, `[relay]`, `[tenant]` and `[tls.peers]`.
     pub config: Config,
     /// The key `access.rules`: the file with the access rules. Without one, every client may do everything.
     pub access_rules: Option<PathBuf>,
@@ -30,6 +30,8 @@ pub struct Settings {
     pub relay: RelaySettings,
     /// The key `tenant.id`. Spans and queries with another value in the header `X-Scope-OrgID` are refused.
     pub tenant: Option<String>,
+    /// The key `query.refuse_partial`. A partial search or metrics answer is an error in the APIs of Tempo and Jaeger.
+    pub refuse_partial: bool,
 }
 
 /// The file, as far as [`Config`] does not describe it.
@@ -38,6 +40,8 @@ struct Additions {
     access: Option<Section>,
     #[serde(default)]
     cluster: ClusterSettings,
+    #[serde(default)]
+    query: QuerySection,
     #[serde(default)]
     region: RegionSettings,
     #[serde(default)]
@@ -50,6 +54,12 @@ struct Additions {
 #[serde(deny_unknown_fields)]
 struct TenantSection {
     id: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct QuerySection {
+    refuse_partial: bool,
 }
 
 #[derive(Deserialize)]
@@ -72,6 +82,7 @@ impl From<Config> for Settings {
             region: RegionSettings::default(),
             relay: RelaySettings::default(),
             tenant: None,
+            refuse_partial: false,
         }
     }
 }
@@ -98,6 +109,7 @@ impl Settings {
         let Additions {
             access,
             mut cluster,
+            query,
             region,
             relay,
             tenant,
@@ -105,7 +117,7 @@ impl Settings {
         } = toml::from_str(text)?;
         cluster.tls = tls.and_then(|tls| tls.peers);
         let mut table = DeTable::parse(text)?;
-        for section in ["access", "cluster", "region", "relay", "tenant"] {
+        for section in ["access", "cluster", "query", "region", "relay", "tenant"] {
             table.get_mut().remove(section);
         }
         if let Some(DeValue::Table(tls)) = table.get_mut().get_mut("tls").map(Spanned::get_mut) {
@@ -123,6 +135,7 @@ impl Settings {
             region,
             relay,
             tenant: tenant.and_then(|section| section.id),
+            refuse_partial: query.refuse_partial,
         })
     }
 

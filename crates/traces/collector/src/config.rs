@@ -262,7 +262,7 @@ pub struct Forward {
     /// Compress with gzip.
     #[serde(default)]
     pub gzip: bool,
-    /// Headers sent with each request, such as `authorization`.
+    /// Headers sent with each request, such as `authorization`. A value may contain `${env:NAME}` or `${file:PATH}`.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
     /// Size limit of the queue on disk. Traces that do not fit are read from the store when their turn comes.

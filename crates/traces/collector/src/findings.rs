@@ -16,6 +16,9 @@ use crate::pipeline::{Pipeline, Stage};
 /// The kind of the finding about an export that fails while its queue has room.
 const EXPORT_FAILING: &str = "export_failing";
 
+/// The kind of the finding about requests with spans that clients do not retry. It is a notice, because any client can cause it.
+const REFUSED_SPANS: &str = "refused_spans";
+
 /// The findings about a collector that is no node, or about a node apart from its cluster.
 fn own(pipeline: &Pipeline) -> Vec<Finding> {
     let mut findings = obstacles(pipeline);
@@ -26,8 +29,19 @@ fn own(pipeline: &Pipeline) -> Vec<Finding> {
     findings.extend(markers.map(|text| Finding::new("archive", Level::Notice, text.trim_end())));
     let tenants = pipeline.tenants.warning().into_iter();
     findings.extend(tenants.map(|text| Finding::new("tenants", Level::Warning, text)));
-    let relays = pipeline.relays.problems().into_iter();
+    let relays = pipeline.relays.problems(&pipeline.intake).into_iter();
     findings.extend(relays.map(|text| Finding::new("relay", Level::Warning, text)));
+    if let Some(failing) = pipeline.intake.failing(None) {
+        let text = format!("requests with spans are refused for good; {failing}");
+        findings.push(Finding::new(REFUSED_SPANS, Level::Notice, text));
+    }
+    if pipeline.intake.is_at_connection_limit() {
+        let limit = pipeline.config.intake.connections;
+        let text = format!(
+            "new connections wait without an answer, because the limit of {limit} is reached; raise intake.connections"
+        );
+        findings.push(Finding::new("connections", Level::Warning, text));
+    }
     if pipeline.cluster.get().is_none() {
         let (traces, has_unnamed) = pipeline.damage.losses();
         let loss = describe_loss("the store", traces, has_unnamed);
@@ -146,8 +160,8 @@ pub(crate) fn readiness(pipeline: &Pipeline, level: Level) -> Result<(), String>
 
 /// The body of `/readyz` for a collector that takes spans: its own findings, one a line.
 pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
-    // Earlier releases answer only "ready" while the queue of a failing export has room.
-    let is_listed = |it: &Finding| it.kind != EXPORT_FAILING;
+    // Earlier releases answer only "ready" while the queue of a failing export has room, and after invalid requests.
+    let is_listed = |it: &Finding| it.kind != EXPORT_FAILING && it.kind != REFUSED_SPANS;
     let listed = own(pipeline).into_iter().filter(is_listed);
     let lines = listed.map(|finding| finding.text + "\n");
     std::iter::once("ready\n".to_owned()).chain(lines).collect()

@@ -73,6 +73,7 @@ mod requests;
 mod retention;
 mod sample;
 mod seal;
+mod secrets;
 mod server;
 mod source;
 mod starting;

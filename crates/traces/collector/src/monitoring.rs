@@ -203,6 +203,10 @@ fn relayed(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
 }
 
 fn requests(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
+    text.push_str("# HELP quorate_intake_connections Open connections on the OTLP ports, which intake.connections limits.\n");
+    text.push_str("# TYPE quorate_intake_connections gauge\n");
+    let connections = pipeline.intake.open_connections();
+    writeln!(text, "quorate_intake_connections {connections}")?;
     text.push_str("# HELP quorate_requests_total Requests by transport (grpc, http/protobuf, http/json) and outcome (accepted, invalid, busy, unavailable).\n");
     text.push_str("# TYPE quorate_requests_total counter\n");
     for transport in Transport::ALL {

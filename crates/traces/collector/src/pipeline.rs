@@ -114,6 +114,8 @@ pub struct Pipeline {
     pub(crate) query_memory: QueryMemory,
     pub(crate) relays: Relays,
     pub(crate) tenants: Tenants,
+    /// See [`Settings::refuse_partial`](crate::Settings::refuse_partial).
+    pub(crate) refuses_partial: bool,
     pub(crate) intake: Arc<quorate_intake::Stats>,
     pub(crate) tracer: Tracer,
     pub(crate) started: Instant,
@@ -142,6 +144,7 @@ impl Pipeline {
         budget: Budget,
         relays: Relays,
         tenants: Tenants,
+        refuses_partial: bool,
     ) -> Arc<Self> {
         let assembly = Lanes::new(quorate_assembly::Config {
             quiet_ms: millis(config.assembly.quiet),
@@ -181,6 +184,7 @@ impl Pipeline {
             query_memory: QueryMemory::new(budget.queries as usize),
             relays,
             tenants,
+            refuses_partial,
             intake: Arc::default(),
             tracer: Tracer::new(config.telemetry.traces_per_minute),
             runtime: Handle::current(),

@@ -126,9 +126,10 @@ fn forward_config(wanted: &Forward) -> Result<forward::Config, ConfigError> {
         ForwardProtocol::Grpc => forward::Protocol::Grpc,
         ForwardProtocol::Http => forward::Protocol::Http,
     };
+    let headers = crate::secrets::expand(&wanted.headers);
     let config = forward::Config {
         gzip: wanted.gzip,
-        headers: wanted.headers.clone().into_iter().collect(),
+        headers: headers.map_err(|problem| ConfigError::Invalid(format!("forward: {problem}")))?,
         queue_bytes: wanted.queue.as_u64(),
         timeout: wanted.timeout,
         request_bytes: wanted.request.as_u64() as usize,

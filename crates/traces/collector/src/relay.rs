@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_export::forward::{self, ForwardError, Protocol, Relay};
-use quorate_intake::{Destination, Sending, Signal};
+use quorate_intake::{Destination, Sending, Signal, Stats};
 use serde::Deserialize;
 
 use crate::config::{ConfigError, ForwardProtocol};
@@ -36,7 +36,7 @@ pub struct RelayDestination {
     /// Compress with gzip.
     #[serde(default)]
     pub gzip: bool,
-    /// Headers sent with each request, such as `authorization`.
+    /// Headers sent with each request, such as `authorization`. A value may contain `${env:NAME}` or `${file:PATH}`.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
     /// How long the backend may take for an answer.
@@ -69,7 +69,7 @@ struct Backend {
     signal: Signal,
     protocol: Protocol,
     relay: Relay,
-    /// Set while the latest request got no answer, or a [refusal] that is not about its contents.
+    /// Set while the latest request got no answer, or a [refusal] that is not about its contents. Clients do not get this text.
     problem: Mutex<Option<String>>,
 }
 
@@ -96,10 +96,17 @@ impl Relays {
         self.0.iter().map(|backend| backend.signal)
     }
 
-    /// One text for each destination that does not answer, or refuses all requests.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        let problems = self.0.iter().map(|backend| backend.problem.lock().clone());
-        problems.flatten().collect()
+    /// One text for each signal whose requests are failing.
+    pub(crate) fn problems(&self, stats: &Stats) -> Vec<String> {
+        let describe = |backend: &Backend| {
+            let (failing, name) = (stats.failing(Some(backend.signal))?, backend.signal.name());
+            let cause = backend.problem.lock().as_ref().map(|it| format!("; {it}"));
+            let cause = cause.unwrap_or_default();
+            Some(format!(
+                "requests for [relay.{name}] are failing; {failing}{cause}"
+            ))
+        };
+        self.0.iter().filter_map(describe).collect()
     }
 }
 
@@ -120,7 +127,7 @@ impl Backend {
         };
         let config = forward::Config {
             gzip: wanted.gzip,
-            headers: wanted.headers.clone().into_iter().collect(),
+            headers: crate::secrets::expand(&wanted.headers).map_err(invalid)?,
             timeout: wanted.timeout,
             ..forward::Config::new(&wanted.endpoint, protocol)
         };
@@ -155,7 +162,8 @@ impl Destination for Backend {
             let (response, name) = (self.relay.send(message, headers).await, self.signal.name());
             let problem = match &response {
                 Ok(response) => refusal(response).map(|status| {
-                    format!("the destination for {name} refuses requests with {status}; check the endpoint and the headers in [relay.{name}]")
+                    let advice = self.relay.advice(response.status());
+                    format!("the destination for {name} refuses requests with {status}; check the endpoint and the headers{advice}")
                 }),
                 Err(error) => Some(format!(
                     "the destination for {name} does not answer, so clients are asked to retry: {error}"

@@ -174,7 +174,8 @@ impl Collector {
             .await
             .map_err(|error| StartError::Data(error.to_string()))??;
         let budget = Budget::new(&config, is_node);
-        let pipeline = Pipeline::new(config, parts, budget, relays, tenants);
+        let refuses_partial = settings.refuse_partial;
+        let pipeline = Pipeline::new(config, parts, budget, relays, tenants, refuses_partial);
         let mut others = JoinSet::new();
         if let Some(node) = node {
             if node.tls.is_none() {

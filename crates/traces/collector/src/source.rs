@@ -51,20 +51,24 @@ impl Answers {
         }
     }
 
-    /// Visits the traces that have been open for at least `age`.
-    fn each_older(&self, age: Duration, each: &mut dyn FnMut(TraceId, &[Span<'_>])) {
+    /// Visits the traces that have been open for at least `age`. Those that were recovered from the log are optional.
+    fn each_older(
+        &self,
+        age: Duration,
+        with_recovered: bool,
+        each: &mut dyn FnMut(TraceId, &[Span<'_>]),
+    ) {
         let pipeline = &self.pipeline;
         let Some(before) = pipeline.now().0.checked_sub(millis(age)) else {
             return;
         };
-        // Traces from before the start are listed once they are stored, so that the data of earlier releases gives the same answers.
         let Some(&since) = pipeline.serving_since.get() else {
             return;
         };
         let waiting = pipeline.assembly.waiting(Millis(before), usize::MAX);
         for trace in &waiting {
             let open = pipeline.assembly.open(trace);
-            if let Some(open) = open.filter(|open| open.began > since) {
+            if let Some(open) = open.filter(|open| with_recovered || open.began > since) {
                 let spans = open.spans.iter().map(|span| span.payload.span());
                 each(*trace, &spans.collect::<Vec<_>>());
             }
@@ -98,6 +102,10 @@ impl Source for Answers {
         &self.pipeline.query_memory
     }
 
+    fn refuses_partial_answers(&self) -> bool {
+        self.pipeline.refuses_partial
+    }
+
     fn missing_spans(&self) -> Option<String> {
         let reason = "Acknowledged spans may be missing, because the collector is still recovering them from its log.";
         // A node recovers by taking over slots, and the node that asks knows which are not served yet.
@@ -117,14 +125,15 @@ impl Source for Answers {
 
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
         let settling = self.pipeline.config.assembly.quiet.min(SETTLING_MAX) + SEALING;
-        self.each_older(settling, each);
+        // Recovered traces are listed once they are stored, so that the data of earlier releases gives the same answers.
+        self.each_older(settling, false, each);
         true
     }
 
     fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
         let keeps_all = self.pipeline.config.sampling.policy.is_empty();
         if keeps_all {
-            self.each_older(Duration::ZERO, each);
+            self.each_older(Duration::ZERO, true, each);
         }
         keeps_all
     }

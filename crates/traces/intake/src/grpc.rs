@@ -100,6 +100,10 @@ where
         }
         Err(problem) => {
             stats.count(Transport::Grpc, problem.outcome());
+            let signal = Signal::of_grpc(head.uri.path());
+            if signal.is_some() || head.uri.path() == EXPORT {
+                shared.note_refusal(signal, &problem);
+            }
             failure(&problem)
         }
     }

@@ -142,12 +142,10 @@ where
     // Whoever did not say what it speaks can read JSON.
     let answered_in = format.unwrap_or(Format::Json);
     let stats = &shared.options.stats;
-    if let Err(problem) = shared.authorize(head) {
-        stats.count(answered_in.transport(), problem.outcome());
-        return failure(&problem, answered_in);
-    }
     let signal = Signal::of_http(path);
-    let checked = check(head, path == TRACES || signal.is_some(), format);
+    let is_known_path = path == TRACES || signal.is_some();
+    let authorized = shared.authorize(head);
+    let checked = authorized.and_then(|()| check(head, is_known_path, format));
     let checked = checked.and_then(|checked| match signal {
         None => shared.check_tenant(&head.headers).map(|()| checked),
         Some(_) => Ok(checked),
@@ -156,6 +154,9 @@ where
         Ok(checked) => checked,
         Err(problem) => {
             stats.count(answered_in.transport(), problem.outcome());
+            if is_known_path && head.method == Method::POST {
+                shared.note_refusal(signal, &problem);
+            }
             return failure(&problem, answered_in);
         }
     };

@@ -42,6 +42,7 @@ mod http;
 mod items;
 mod limits;
 mod problem;
+mod recent;
 mod relay;
 mod request;
 mod server;
@@ -57,6 +58,7 @@ use quorate_trace::wire::Batch;
 
 pub use cors::{Cors, InvalidOrigin};
 pub use limits::Limits;
+pub use recent::Failing;
 pub use relay::{Destination, Sending};
 pub use server::{Intake, Options};
 pub use signal::Signal;

@@ -15,7 +15,7 @@ pub struct Limits {
     pub decompressed_bytes: usize,
     /// Bytes in memory of all requests that have not been answered, before and after decompression. When
     /// they are used up, requests are refused as busy. Requests with other signals than traces have a quarter of this in
-    /// addition, so that a slow destination does not hold up spans.
+    /// addition, so that a slow destination does not hold up spans. One destination can hold up half of that quarter.
     pub buffered_bytes: usize,
     /// Limits on a span's attributes and on nesting.
     pub wire: wire::Limits,

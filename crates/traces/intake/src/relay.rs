@@ -83,7 +83,15 @@ impl<S: Sink> Shared<S> {
             return Ok(dropped(signal, format, message.ok()));
         };
         let answer = match message {
-            Ok(message) => pass_on(destination, signal, headers, format, message).await,
+            Ok(message) => {
+                let mut waiting = self.waiting_budgets[signal as usize].share();
+                match waiting.grow(message.len()) {
+                    true => pass_on(destination, signal, headers, format, message).await,
+                    false => Err(Problem::Busy {
+                        retry_after: BUSY_RETRY,
+                    }),
+                }
+            }
             Err(Problem::TooLarge { limit } | Problem::Bomb { limit })
                 if limit == fitted(usize::MAX) =>
             {
@@ -95,6 +103,7 @@ impl<S: Sink> Shared<S> {
             .as_ref()
             .map_or_else(Problem::outcome, |_| Outcome::Accepted);
         stats.relayed[signal as usize][outcome as usize].fetch_add(1, Ordering::Relaxed);
+        stats.ended(Some(signal), answer.as_ref().err());
         answer
     }
 }

@@ -15,7 +15,7 @@ use crate::compression::Encoding;
 use crate::limits::{Budget, Share};
 use crate::problem::Problem;
 use crate::server::Options;
-use crate::{Sink, TENANT, Transport};
+use crate::{Signal, Sink, TENANT, Transport};
 
 /// JSON that is parsed on the spot; more goes to a thread of its own, so as not to hold up others.
 const JSON_INLINE: usize = 256 << 10;
@@ -64,6 +64,8 @@ pub(crate) struct Shared<S> {
     pub(crate) options: Options,
     pub(crate) budget: Arc<Budget>,
     pub(crate) relay_budget: Arc<Budget>,
+    /// For each signal, the part of `relay_budget` that may wait for its destination.
+    pub(crate) waiting_budgets: [Arc<Budget>; Signal::ALL.len()],
     pub(crate) access: Option<Access>,
 }
 
@@ -86,6 +88,13 @@ impl<S: Sink> Shared<S> {
         }
     }
 
+    /// Records that a request with spans, or else with `signal`, was refused because of its headers.
+    pub(crate) fn note_refusal(&self, signal: Option<Signal>, problem: &Problem) {
+        if signal.is_none_or(|signal| self.sink.destination(signal).is_some()) {
+            self.options.stats.ended(signal, Some(problem));
+        }
+    }
+
     /// Receives a request and hands over its spans.
     pub(crate) async fn take<B>(
         &self,
@@ -97,6 +106,7 @@ impl<S: Sink> Shared<S> {
         B: Body<Data = Bytes> + Unpin,
     {
         let taken = self.try_take(body, encoding, from).await;
+        self.options.stats.ended(None, taken.as_ref().err());
         match &taken {
             Ok(accepted) => self.options.stats.accepted(from, accepted),
             Err(problem) => {

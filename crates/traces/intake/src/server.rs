@@ -4,7 +4,7 @@ use quorate_process::task::SpawnBoxed;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_access::Access;
 use quorate_process::connections::{HTTP_BUSY, Listener};
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::limits::Budget;
 use crate::request::Shared;
-use crate::{Cors, Limits, Sink, Stats, connection};
+use crate::{Cors, Limits, Signal, Sink, Stats, connection};
 
 /// Options of the server.
 #[derive(Clone, Debug, Default)]
@@ -63,6 +63,8 @@ impl<S: Sink> Intake<S> {
                 sink,
                 budget: Budget::new(options.limits.buffered_bytes),
                 relay_budget: Budget::new(options.limits.relayed_bytes()),
+                waiting_budgets: Signal::ALL
+                    .map(|_| Budget::new(options.limits.relayed_bytes() / 2)),
                 options,
                 access,
             }),
@@ -91,7 +93,9 @@ impl<S: Sink> Intake<S> {
             while connections.try_join_next().is_some() {}
             let (shared, stopped) = (self.shared.clone(), stopped.clone());
             connections.spawn_boxed(async move {
-                let _open = Open::new(shared.options.stats.clone());
+                let stats = shared.options.stats.clone();
+                stats.connections.fetch_add(1, Ordering::Relaxed);
+                let _open = Counted::new(&stats.open_connections);
                 connection::serve(stream, shared, stopped).await;
                 drop(permit);
             });
@@ -108,25 +112,28 @@ impl<S: Sink> Intake<S> {
     }
 
     async fn accept(&self, listener: &mut Listener) -> (TcpStream, Option<OwnedSemaphorePermit>) {
-        // The semaphore is never closed, so there is always a permit.
-        let permit = self.connections.clone().acquire_owned().await.ok();
+        let mut permit = self.connections.clone().try_acquire_owned().ok();
+        if permit.is_none() {
+            let _full = Counted::new(&self.shared.options.stats.full_ports);
+            // The semaphore is never closed, so there is always a permit.
+            permit = self.connections.clone().acquire_owned().await.ok();
+        }
         (listener.accept().await, permit)
     }
 }
 
-/// Counts a connection while it is open.
-struct Open(Arc<Stats>);
+/// Adds one to a counter until it is dropped.
+struct Counted<'c>(&'c AtomicU64);
 
-impl Open {
-    fn new(stats: Arc<Stats>) -> Self {
-        stats.connections.fetch_add(1, Ordering::Relaxed);
-        stats.open_connections.fetch_add(1, Ordering::Relaxed);
-        Open(stats)
+impl<'c> Counted<'c> {
+    fn new(counter: &'c AtomicU64) -> Self {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Counted(counter)
     }
 }
 
-impl Drop for Open {
+impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.0.open_connections.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -1,8 +1,12 @@
 //! Counters of requests, spans and connections.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::Transport;
+use crate::problem::Problem;
+use crate::recent::{Failing, Recent};
 use crate::signal::Signal;
 
 /// The outcome of a request.
@@ -54,6 +58,10 @@ pub struct Stats {
     pub(crate) relayed: [[AtomicU64; Outcome::ALL.len()]; Signal::ALL.len()],
     pub(crate) connections: AtomicU64,
     pub(crate) open_connections: AtomicU64,
+    /// The ports that accept no connection, because the limit is reached.
+    pub(crate) full_ports: AtomicU64,
+    recent_spans: Mutex<Recent>,
+    recent_relayed: [Mutex<Recent>; Signal::ALL.len()],
 }
 
 /// The counters of one transport at a moment.
@@ -106,6 +114,32 @@ impl Stats {
     /// Connections that are open.
     pub fn open_connections(&self) -> u64 {
         self.open_connections.load(Ordering::Relaxed)
+    }
+
+    /// Whether new connections wait on some port, because [`Limits::connections`](crate::Limits::connections) is reached.
+    pub fn is_at_connection_limit(&self) -> bool {
+        self.full_ports.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether many of the latest requests for the destination of `signal` have failed, for any reason. With `None`, whether many
+    /// requests with spans were refused in a way that clients do not retry.
+    pub fn failing(&self, signal: Option<Signal>) -> Option<Failing> {
+        self.recent(signal).failing(Instant::now())
+    }
+
+    fn recent(&self, signal: Option<Signal>) -> MutexGuard<'_, Recent> {
+        let recent = signal.map_or(&self.recent_spans, |it| &self.recent_relayed[it as usize]);
+        recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the end of a request for [`Stats::failing`].
+    pub(crate) fn ended(&self, signal: Option<Signal>, problem: Option<&Problem>) {
+        // Clients send these spans again, and the sink reports why it refuses them.
+        let is_retried = |it: &Problem| it.retry_after().is_some() || *it == Problem::Broken;
+        if signal.is_some() || !problem.is_some_and(is_retried) {
+            let name = signal.map_or("spans", Signal::name);
+            self.recent(signal).add(name, problem, Instant::now());
+        }
     }
 
     pub(crate) fn count(&self, transport: Transport, outcome: Outcome) {

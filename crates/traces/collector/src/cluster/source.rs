@@ -111,6 +111,10 @@ impl Source for AllNodes {
         self.own.query_memory()
     }
 
+    fn refuses_partial_answers(&self) -> bool {
+        self.own.refuses_partial_answers()
+    }
+
     fn store(&self) -> &dyn TraceStore {
         self.own.store()
     }

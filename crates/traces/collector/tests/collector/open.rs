@@ -1,6 +1,7 @@
-//! Metrics count an acknowledged span in every state in which it waits for its trace.
+//! Metrics count an acknowledged span in every state in which it waits for its trace, and incomplete answers can be refused.
 
 use opentelemetry_proto::tonic::trace::v1::Span;
+use quorate_trace_store::{EmbeddedStore, TraceStore};
 
 use crate::support::{Running, start, trace, until};
 
@@ -24,7 +25,7 @@ fn count(collector: &Running) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_spans_are_counted_once() {
+async fn late_spans_and_spans_from_before_a_restart_are_counted_once() {
     let dir = tempfile::tempdir().unwrap();
     let collector = start(dir.path(), PATIENT).await;
     collector.send(vec![trace(1, 0), orphan(2)]).await;
@@ -32,5 +33,39 @@ async fn late_spans_are_counted_once() {
     assert_eq!(count(&collector), 2.0);
     collector.send(vec![trace(1, 0), orphan(1)]).await;
     assert_eq!(count(&collector), 3.0);
+    collector.collector.stop().await.unwrap();
+
+    // The stopped collector may still hold the lock of its directory. Its log has all three spans.
+    let copy = tempfile::tempdir().unwrap();
+    let mut cp = std::process::Command::new("cp");
+    cp.arg("-R").arg(dir.path().join("log")).arg(copy.path());
+    assert!(cp.status().unwrap().success());
+    let collector = start(copy.path(), PATIENT).await;
+    until("the log is recovered", || collector.get("/readyz").0 == 200).await;
+    assert_eq!(count(&collector), 3.0);
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_setting_makes_the_partial_answers_for_grafana_errors() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = EmbeddedStore::open(&dir.path().join("store")).unwrap();
+    store.set_unnamed_loss(true).unwrap();
+    drop(store);
+    let collector = start(dir.path(), "[query]\nrefuse_partial = true").await;
+    let metrics = "q=%7B%7D%7Crate()";
+    for (path, status) in [
+        (format!("/tempo/api/metrics/query?{metrics}"), 503),
+        (format!("/tempo/api/metrics/query_range?{metrics}"), 503),
+        ("/tempo/api/search?q=%7B%7D".to_owned(), 503),
+        ("/api/traces?service=shop".to_owned(), 503),
+        ("/api/quorate/search".to_owned(), 200),
+    ] {
+        let answer = collector.get(&path);
+        assert!(
+            answer.0 == status && answer.1.contains("damaged"),
+            "{path}: {answer:?}"
+        );
+    }
     collector.collector.stop().await.unwrap();
 }

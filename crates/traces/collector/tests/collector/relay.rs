@@ -3,13 +3,14 @@
 use quorate_process::task;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderMap, Response, StatusCode, Uri};
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_collector::serve_http;
+use quorate_collector::{Settings, serve_http};
 use quorate_export::forward::{Config, Protocol, Relay};
 use tokio::net::TcpListener;
 
@@ -194,9 +195,10 @@ async fn a_silent_destination_asks_for_a_retry_and_does_not_hold_up_spans() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn destinations_that_refuse_everything_are_findings() {
-    for (status, is_relay_finding) in [
-        (StatusCode::UNAUTHORIZED, true),
-        (StatusCode::BAD_REQUEST, false),
+    for status in [
+        StatusCode::UNAUTHORIZED,
+        StatusCode::BAD_REQUEST,
+        StatusCode::SERVICE_UNAVAILABLE,
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, dir) = (listener.local_addr().unwrap(), tempfile::tempdir().unwrap());
@@ -207,7 +209,7 @@ async fn destinations_that_refuse_everything_are_findings() {
         let has = |text| collector.get("/api/quorate/findings").1.contains(text);
         let answer = send(&collector, "logs", Protocol::Http, &[], "any").await;
         assert_eq!(answer.status(), status);
-        assert_eq!(has("[relay.logs]"), is_relay_finding);
+        assert!(has("[relay.logs]") && !has("[relay.metrics]"));
         collector.send(vec![trace(1, 0)]).await;
         until("the export is reported", || has("[forward] is failing")).await;
         collector.collector.stop().await.unwrap();
@@ -234,5 +236,95 @@ async fn the_refusal_of_large_logs_names_their_limit() {
         answer.status() == 413 && text.contains("limit for metrics and logs"),
         "{text}"
     );
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refusals_of_the_collector_itself_are_findings() {
+    let ((address, _), dir) = (backend().await, tempfile::tempdir().unwrap());
+    let sections = relaying_to(address) + "\n[intake]\nconnections = 16";
+    let collector = start(dir.path(), &sections).await;
+    let has = |text| collector.get("/api/quorate/findings").1.contains(text);
+    collector.send(vec![trace(1, 0)]).await;
+    assert_eq!(collector.get("/api/quorate/findings").1, "[]");
+
+    let json = [("content-type", "application/json")];
+    send(&collector, "metrics", Protocol::Http, &json, "{}").await;
+    assert!(has("[relay.metrics]") && has("JSON cannot be passed on over gRPC"));
+    assert_eq!(collector.post_json("no JSON"), 400);
+    assert!(has("refused_spans"));
+
+    let connect = |_| std::net::TcpStream::connect(collector.collector.addresses().http).unwrap();
+    let idle = Vec::from_iter((0..16).map(connect));
+    until("the limit is reported", || has("intake.connections")).await;
+    drop(idle);
+    until("the limit is left", || !has("intake.connections")).await;
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_endpoint_without_the_path_of_its_signal_is_named() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, dir) = (listener.local_addr().unwrap(), tempfile::tempdir().unwrap());
+    let refuse = |_: Bytes| std::future::ready(StatusCode::NOT_FOUND);
+    task::spawn(serve_http(listener, None, Router::new().fallback(refuse)));
+    let keys = format!("endpoint = 'http://{address}/otlp'\nprotocol = 'http'");
+    let sections = format!("[relay.logs]\n{keys}\n[forward]\n{keys}");
+    let collector = start(dir.path(), &sections).await;
+    let has = |text| collector.get("/api/quorate/findings").1.contains(text);
+    send(&collector, "logs", Protocol::Http, &[], "any").await;
+    assert!(has("may lack /v1/logs"));
+    collector.send(vec![trace(1, 0)]).await;
+    until("the export is reported", || has("may lack /v1/traces")).await;
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn headers_come_from_variables_and_files() {
+    let ((address, received), dir) = (backend().await, tempfile::tempdir().unwrap());
+    let [token, config] = ["token", "collector.toml"].map(|name| dir.path().join(name));
+    let with = |value: &str| relaying_to(address).replace("ours", value);
+    let value = format!("${{file:{}}} ${{env:PATH}} ${{other}}", token.display());
+    for (value, problem) in [(&*value, "cannot read"), ("${env:NO_TOKEN}", "NO_TOKEN")] {
+        std::fs::write(&config, with(value)).unwrap();
+        let error = Settings::read(&config).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+    std::fs::write(&token, "secret\n").unwrap();
+    let collector = start(&dir.path().join("data"), &with(&value)).await;
+    send(&collector, "logs", Protocol::Http, &[], "any").await;
+    let expected = format!("secret {} ${{other}}", std::env::var("PATH").unwrap());
+    assert_eq!(received.lock()[0].1["authorization"], expected);
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_destination_for_logs_leaves_memory_for_metrics() {
+    let ((address, _), dir) = (backend().await, tempfile::tempdir().unwrap());
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sections = format!(
+        "[intake]\nbuffered = '4 MiB'\n[relay.metrics]\nendpoint = 'http://{address}'\n\
+         [relay.logs]\nendpoint = 'http://{}'\nprotocol = 'http'\ntimeout = '1h'",
+        silent.local_addr().unwrap()
+    );
+    let collector = start(dir.path(), &sections).await;
+    let endpoint = format!("http://{}", collector.collector.addresses().http);
+    let mut config = Config::new(endpoint, Protocol::Http);
+    config.timeout = Duration::from_secs(3_600);
+    let send = |client: Relay| async move {
+        let answer = client.send(vec![0; 200_000].into(), HeaderMap::new()).await;
+        answer.unwrap().status()
+    };
+    let mut held = Vec::new();
+    loop {
+        let mut sending = task::spawn(send(Relay::of_logs(&config).unwrap()));
+        tokio::select! {
+            connection = silent.accept() => held.push((connection, sending)),
+            refused = &mut sending => break assert!(!refused.unwrap().is_success()),
+        }
+    }
+    assert!(!held.is_empty());
+    assert_eq!(send(Relay::of_metrics(&config).unwrap()).await, 200);
+    drop((silent, held));
     collector.collector.stop().await.unwrap();
 }

@@ -46,6 +46,8 @@ pub(crate) struct Client {
     headers: HeaderMap,
     protocol: Protocol,
     gzip: bool,
+    /// The path of OTLP over HTTP, if that of the endpoint does not end with it.
+    missing_path: Option<&'static str>,
 }
 
 impl Client {
@@ -55,13 +57,27 @@ impl Client {
 
     pub(super) fn with_paths(config: &Config, paths: Paths) -> Result<Self, ForwardError> {
         let (uri, headers) = (uri(config, paths)?, headers(config)?);
+        let has_path = config.protocol == Protocol::Grpc || uri.path().ends_with(paths.http);
         Ok(Client {
+            missing_path: (!has_path).then_some(paths.http),
             connections: Connections::new(config, &uri)?,
             uri,
             headers,
             protocol: config.protocol,
             gzip: config.gzip,
         })
+    }
+
+    /// If a response with this status may be due to an endpoint that lacks OTLP's path: a text to append that says so.
+    pub(super) fn advice(&self, status: StatusCode) -> String {
+        match (status, self.missing_path) {
+            (StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED, Some(path)) => {
+                format!(
+                    "; an endpoint with a path is used as it is, so it may lack {path} at its end"
+                )
+            }
+            _ => String::new(),
+        }
     }
 
     /// Sends one `ExportTraceServiceRequest`, and waits for the answer until `timeout`.
@@ -136,7 +152,10 @@ impl Client {
         };
         let trailers = body.trailers().cloned();
         let response = Response::from_parts(head, ());
-        answer(self.protocol, &response, trailers, body.to_bytes())
+        answer(self.protocol, &response, trailers, body.to_bytes()).map_err(|mut failure| {
+            failure.reason += &self.advice(response.status());
+            failure
+        })
     }
 
     /// The message as the protocol has it, compressed if that is wanted.

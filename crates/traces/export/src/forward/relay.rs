@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Response};
+use http::{HeaderMap, Response, StatusCode};
 
 use super::client::{Client, Paths};
 use super::{Config, ForwardError};
@@ -43,6 +43,11 @@ impl Relay {
             client: Client::with_paths(config, Paths { grpc, http })?,
             timeout: config.timeout,
         })
+    }
+
+    /// A text to append to a report of a response with this status. It is empty unless the endpoint may lack OTLP's path.
+    pub fn advice(&self, status: StatusCode) -> String {
+        self.client.advice(status)
     }
 
     /// Sends a message, and returns the response with its trailers among the headers. Configured headers take precedence

@@ -40,6 +40,7 @@ fn pipeline(dir: &Path) -> Arc<Pipeline> {
         budget,
         relays.unwrap(),
         Tenants::new(None).unwrap(),
+        false,
     )
 }
 
