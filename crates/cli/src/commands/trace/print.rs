@@ -42,9 +42,11 @@ const SHOWN_MAX: usize = 400;
 
 /// A text that came with a trace, on one line, without what moves a terminal's cursor.
 pub(super) fn plain(text: &str) -> Cow<'_, str> {
-    // Controls, and the marks that reverse the direction of what follows.
-    let harmful =
-        |c: char| c.is_control() || matches!(c, '\u{200e}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    // Controls, separators of lines, and the marks that reverse the direction of what follows.
+    let harmful = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
     let end = text.char_indices().nth(SHOWN_MAX).map(|(at, _)| at);
     match end {
         None if !text.contains(harmful) => Cow::Borrowed(text),
@@ -156,6 +158,7 @@ mod tests {
     fn what_would_upset_a_terminal_is_left_out() {
         assert_eq!(plain("GET /grüße"), "GET /grüße");
         assert_eq!(plain("a\x1b[2Jb\u{202e}c\n"), "a [2Jb c ");
+        assert_eq!(plain("a—b “d” l’e …"), "a—b “d” l’e …");
         assert_eq!(plain(&"é".repeat(500)).chars().count(), SHOWN_MAX + 1);
     }
 }
