@@ -139,6 +139,8 @@ fn encode_causes((sender, clock): &(NodeId, Clock)) -> format::Causes {
 }
 
 impl<P: Wire> Wire for Record<P> {
+    const READ_BACK: bool = P::READ_BACK;
+
     fn encode(&self, out: &mut BytesMut) {
         let record = format::Record {
             batches: self

@@ -63,6 +63,8 @@ mod for_the_runtime {
     macro_rules! wire {
         ($($type:ty),+) => {$(
             impl Wire for $type {
+                const READ_BACK: bool = false;
+
                 fn encode(&self, out: &mut BytesMut) {
                     self.put(out);
                 }

@@ -119,6 +119,8 @@ impl<K: Wire, V: Wire> Wire for Message<K, V> {
 }
 
 impl<K: Wire, V: Wire> Wire for Record<K, V> {
+    const READ_BACK: bool = K::READ_BACK || V::READ_BACK;
+
     fn encode(&self, out: &mut BytesMut) {
         let (key, kind) = match self {
             Record::Promised { key, ballot } => (key, RecordKind::Promised((*ballot).into())),

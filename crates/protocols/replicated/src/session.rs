@@ -48,6 +48,12 @@ pub trait StateMachine: Value {
         None
     }
 
+    /// Whether each snapshot is loaded and compared with the state before it replaces the log. That takes the memory of a
+    /// second state for a moment. Return `false` only if tests show that every state is saved without loss.
+    fn reads_snapshots_back() -> bool {
+        true
+    }
+
     /// Feeds the state to the checksum by which members compare their copies. Runs on a clone, on a thread of its own.
     ///
     /// By default these are the bytes of a [snapshot](StateMachine::snapshots), or the state's `Hash` if it has none.

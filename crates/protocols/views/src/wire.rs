@@ -126,6 +126,8 @@ impl<M: Machine<Message: Wire, Record: Wire>> Wire for Message<M> {
 }
 
 impl<M: Machine<Record: Wire>> Wire for Record<M> {
+    const READ_BACK: bool = M::Record::READ_BACK;
+
     fn encode(&self, out: &mut BytesMut) {
         let kind = match self {
             Record::Part(record) => return record.encode(out),

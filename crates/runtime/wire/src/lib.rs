@@ -3,24 +3,40 @@
 //! A machine works on domain types. They become bytes in two places, on the wire and on disk, and are parsed back once,
 //! at the edge: whatever [`Wire::decode`] returns is valid.
 
+#[cfg(feature = "cbor")]
+mod cbor;
 pub mod protobuf;
+#[doc(hidden)]
+pub mod read_back;
+mod skipped_fields;
 
 pub use bytes::{Bytes, BytesMut};
+#[cfg(feature = "cbor")]
+pub use cbor::{decode_cbor, encode_cbor};
+pub use read_back::Unreadable;
+#[doc(hidden)]
+pub use skipped_fields::check_for_postcard;
 
 use bytes::BufMut;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::any::type_name;
 use std::borrow::Cow;
 
 /// A type with one byte encoding, used for messages to peers and for durable records alike.
 ///
-/// [`wire_by_serde!`](crate::wire_by_serde) implements it for types with serde's derives.
+/// Two macros implement it for types with serde's derives: `wire_by_cbor!`, with the feature `cbor`, and the more compact
+/// but less tolerant [`wire_by_serde!`](crate::wire_by_serde).
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no byte encoding",
     label = "`Wire` is not implemented for `{Self}`",
     note = "derive serde's `Serialize` and `Deserialize` for it, then call `quorate::wire_by_serde!({Self});` in its crate"
 )]
 pub trait Wire: Sized {
+    /// Whether a command or a record of this type is decoded once before it becomes durable, and refused if it is
+    /// [unreadable](Unreadable). Set it to `false` only if tests show that every value can be decoded.
+    const READ_BACK: bool = true;
+
     /// Appends the encoding of `self` to `out`.
     fn encode(&self, out: &mut BytesMut);
 
@@ -33,22 +49,52 @@ pub trait Wire: Sized {
     fn repeats(&self, _previous: &Self) -> bool {
         false
     }
+
+    /// Fails if the encoding of this value is ambiguous, so that it might decode to another value without an error.
+    #[doc(hidden)]
+    fn check_encodable(&self) -> Result<(), Malformed> {
+        Ok(())
+    }
 }
 
 /// Bytes that are not the encoding of a value: the fault of the side that sent or stored them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("does not parse: {0}")]
-pub struct Malformed(Cow<'static, str>);
+#[error("does not parse: {reason}")]
+pub struct Malformed {
+    reason: Cow<'static, str>,
+    /// The likely mistake in the type's definition, if this program has written the bytes itself.
+    hint: Option<&'static str>,
+}
 
 impl Malformed {
     /// An error with the reason why the bytes are invalid.
     pub fn new(reason: impl Into<Cow<'static, str>>) -> Self {
-        Malformed(reason.into())
+        Malformed {
+            reason: reason.into(),
+            hint: None,
+        }
+    }
+
+    fn with_hint(reason: impl Into<Cow<'static, str>>, hint: &'static str) -> Self {
+        Malformed {
+            reason: reason.into(),
+            hint: Some(hint),
+        }
+    }
+
+    /// The reason, followed by the hint.
+    fn explained(&self) -> String {
+        match self.hint {
+            Some(hint) => format!("{} ({hint})", self.reason),
+            None => self.reason.to_string(),
+        }
     }
 }
 
 /// Nothing: no bytes.
 impl Wire for () {
+    const READ_BACK: bool = false;
+
     fn encode(&self, _out: &mut BytesMut) {}
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
@@ -63,6 +109,8 @@ impl Wire for () {
 
 /// Opaque bytes stand for themselves and are not copied when decoded.
 impl Wire for Bytes {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(self);
     }
@@ -72,13 +120,30 @@ impl Wire for Bytes {
     }
 }
 
-crate::wire_by_serde!(bool, u8, u16, u32, u64, i64, String);
+macro_rules! primitives {
+    ($($type:ty),+) => {$(
+        impl Wire for $type {
+            const READ_BACK: bool = false;
+
+            fn encode(&self, out: &mut BytesMut) {
+                encode_serde(self, out);
+            }
+
+            fn decode(bytes: Bytes) -> Result<Self, Malformed> {
+                decode_serde(&bytes)
+            }
+        }
+    )+};
+}
+
+primitives!(bool, u8, u16, u32, u64, i64, String);
 
 /// Implements [`Wire`] for types that implement serde's `Serialize` and `DeserializeOwned`, in
 /// postcard's compact format.
 ///
 /// postcard writes neither names nor types: a record that is to be readable by a later version of a
-/// program must keep its fields in order and add new enum variants at the end.
+/// program must keep its fields in order and add new enum variants at the end. For the same reason, it cannot
+/// read back `skip_serializing_if`, `flatten`, `tag`, `untagged` or `serde_json::Value`. `wire_by_cbor!` can.
 ///
 /// ```
 /// use quorate_wire::{Wire, wire_by_serde};
@@ -106,6 +171,12 @@ macro_rules! wire_by_serde {
             fn decode(bytes: $crate::Bytes) -> ::core::result::Result<Self, $crate::Malformed> {
                 $crate::decode_serde(&bytes)
             }
+
+            // Compiled only for the types that are read back.
+            #[inline]
+            fn check_encodable(&self) -> ::core::result::Result<(), $crate::Malformed> {
+                $crate::check_for_postcard(self)
+            }
         }
     )+};
 }
@@ -117,16 +188,48 @@ macro_rules! wire_by_serde {
 /// If the type's `Serialize` cannot be encoded at all, for example a sequence of unknown length.
 /// That depends on the type's definition, never on what a peer sent.
 pub fn encode_serde<T: Serialize>(value: &T, out: &mut BytesMut) {
-    postcard::to_io(value, out.writer()).expect("a type that postcard can encode");
+    if let Err(error) = postcard::to_io(value, out.writer()) {
+        cannot_encode(type_name::<T>(), &postcard_failure(&error));
+    }
 }
 
 /// The value of a postcard encoding; what [`wire_by_serde!`](crate::wire_by_serde) expands to.
 pub fn decode_serde<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(Malformed::new(format!("{} bytes too many", rest.len()))),
-        Err(error) => Err(Malformed::new(error.to_string())),
-    }
+    let failure = match postcard::take_from_bytes(bytes) {
+        Ok((value, [])) => return Ok(value),
+        Ok((_, rest)) => {
+            Malformed::with_hint(format!("{} bytes too many", rest.len()), EXTRA_FIELD)
+        }
+        Err(error) => postcard_failure(&error),
+    };
+    Err(read_back::remember(type_name::<T>(), failure))
+}
+
+const MISSING_FIELD: &str = "`wire_by_serde!` does not support `#[serde(skip_serializing_if)]`, `#[serde(skip_serializing)]` \
+     or a new field; `wire_by_cbor!` does";
+const EXTRA_FIELD: &str = "`wire_by_serde!` does not support `#[serde(skip_deserializing)]`, `#[serde(tag)]` on a struct \
+     or a removed field; `wire_by_cbor!` does";
+const NEEDS_TYPES: &str = "`wire_by_serde!` does not support `#[serde(tag)]`, `#[serde(untagged)]` or `serde_json::Value`; \
+     `wire_by_cbor!` does";
+const UNKNOWN_LENGTH: &str = "`wire_by_serde!` does not support `#[serde(flatten)]` or sequences of unknown length; \
+     `wire_by_cbor!` does";
+const REFUSED: &str = "the type's own `Serialize` or `Deserialize` has refused the value, or `wire_by_serde!` is used with \
+     `#[serde(skip_serializing_if)]`, `#[serde(tag)]` or a skipped variant";
+
+#[cold]
+fn postcard_failure(error: &postcard::Error) -> Malformed {
+    let hint = match error {
+        postcard::Error::WontImplement => NEEDS_TYPES,
+        postcard::Error::SerializeSeqLengthUnknown => UNKNOWN_LENGTH,
+        postcard::Error::SerdeSerCustom | postcard::Error::SerdeDeCustom => REFUSED,
+        _ => MISSING_FIELD,
+    };
+    Malformed::with_hint(error.to_string(), hint)
+}
+
+#[cold]
+fn cannot_encode(type_name: &str, failure: &Malformed) -> ! {
+    panic!("`{type_name}` cannot be encoded: {}", failure.explained())
 }
 
 #[cfg(test)]

@@ -160,6 +160,8 @@ impl Payload for Post {
 }
 
 impl Wire for Post {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(&self.0);
     }

@@ -356,6 +356,10 @@ impl StateMachine for Map {
         })
     }
 
+    fn reads_snapshots_back() -> bool {
+        false
+    }
+
     fn write_checksum(&self, hasher: &mut dyn std::hash::Hasher) {
         state_snapshot::write_checksum(self, hasher);
     }

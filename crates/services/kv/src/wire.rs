@@ -370,6 +370,8 @@ fn read<T: Message + Default>(bytes: Bytes) -> Result<T, Malformed> {
 
 /// In messages, in records and in event logs. Keys and values are slices of what was read.
 impl Wire for Command {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         let Command::Put { key, value } = self else {
             return write(&proto::Command::from(self.clone()), out);

@@ -103,6 +103,8 @@ impl fmt::Debug for Value {
 
 /// The raw bytes. Input from a peer or the disk that exceeds the limits fails to decode.
 impl Wire for Key {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(&self.0);
     }
@@ -113,6 +115,8 @@ impl Wire for Key {
 }
 
 impl Wire for Value {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(&self.0);
     }
