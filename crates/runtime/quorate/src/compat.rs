@@ -49,7 +49,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
         let written = self.as_leader().write(session, sequence, command).await;
         written.map_err(|error| match error {
             WriteError::Submit(error) => error,
-            WriteError::TooLong { .. } => {
+            WriteError::TooLong { .. } | WriteError::Unreadable { .. } => {
                 tracing::error!("{error}");
                 SubmitError::Busy
             }

@@ -36,6 +36,9 @@ pub use quorate_machine::{GroupId, NodeId};
 pub use quorate_process::task;
 pub use quorate_raft::{Index, SnapshotFormat, StateMachine};
 pub use quorate_transport::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
+pub use quorate_wire::Unreadable;
+#[cfg(feature = "cbor")]
+pub use quorate_wire::wire_by_cbor;
 pub use replica::{Replica, RequestError, Tuning};
 
 // Earlier releases had all names at the root. These paths keep working.

@@ -12,6 +12,7 @@
 //! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
 
+mod checked_log;
 mod clients;
 mod copies;
 mod damage;
@@ -41,8 +42,9 @@ mod upkeep;
 
 #[allow(deprecated)]
 pub use crate::compat::{Applicant, Standing};
+pub(crate) use checked_log::{RecordCheck, record_check};
 #[doc(hidden)]
-pub use clients::serve_clients_with;
+pub use clients::{http_timeout, serve_clients_with};
 pub use clients::{serve_clients, serve_clients_by};
 pub use damage::DamageStats;
 pub use data_loss::DataLoss;
@@ -163,6 +165,8 @@ struct Inner {
     /// Those of them that were given up because of damage.
     lost_to_damage: Mutex<BTreeSet<GroupId>>,
     damage: damage::Damage,
+    refused_records: checked_log::Refusals,
+    stores: crate::testing::Stores,
     opened: std::time::Instant,
     /// Held during the repair of a group.
     repairs: Mutex<repair::Repairs>,
@@ -174,6 +178,8 @@ struct Inner {
     verdicts: Mutex<Option<Arc<Mutex<detector::Verdicts>>>>,
     /// See [`Node::data_loss`].
     data_loss: watch::Sender<Option<DataLoss>>,
+    /// See [`Node::add_findings`].
+    finding_sources: Mutex<Vec<findings::Source>>,
     /// See [`Node::set_stalled`].
     stalled: Mutex<BTreeMap<&'static str, String>>,
     /// See [`Node::refuse_restores_while`].
@@ -331,6 +337,8 @@ impl Node {
             damage: damage::Damage::new(options.id),
             lost_to_damage: Mutex::new(repair::given_up(log.damaged_dir())),
             opened: std::time::Instant::now(),
+            refused_records: Arc::default(),
+            stores: Default::default(),
             repairs: Mutex::default(),
             repair_error: Mutex::default(),
             answering: Mutex::default(),
@@ -356,6 +364,7 @@ impl Node {
             probes: Arc::default(),
             verdicts: Mutex::default(),
             data_loss: watch::Sender::new(None),
+            finding_sources: Mutex::default(),
             stalled: Mutex::default(),
             changes: Mutex::default(),
             difference: Default::default(),
@@ -371,7 +380,8 @@ impl Node {
     /// `outputs` is called with every output, when it is released, on the driver's task: it must not block. It is
     /// dropped when the group stops. Reads the group's records before it returns, so it may block; must be called
     /// within a tokio runtime. If they are damaged, it waits up to five minutes for the members that their repair needs. Messages for a group that does not run are dropped, and a [restore](Node::restore)
-    /// gives up the groups that have not started before [`Node::connect`].
+    /// gives up the groups that have not started before [`Node::connect`]. A record that cannot be
+    /// [read back](crate::Wire::READ_BACK) is not written: the group stops, and that is a [finding](Node::findings).
     ///
     /// # Errors
     ///
@@ -397,7 +407,7 @@ impl Node {
         config: M::Config,
         recovered: impl FnOnce(&M::Durable) -> O,
     ) -> Result<Handle<M>, GroupError> {
-        self.spawn_filtered(group, config, recovered, None)
+        self.spawn_filtered(group, config, recovered, None, record_check::<M::Record>())
     }
 
     /// Like [`Node::spawn_recovered`], with a filter that already sees the first message.
@@ -407,6 +417,7 @@ impl Node {
         config: M::Config,
         recovered: impl FnOnce(&M::Durable) -> O,
         filter: Option<Filter<M>>,
+        check: RecordCheck,
     ) -> Result<Handle<M>, GroupError> {
         let options = &self.0.options;
         let is_intact = self.handle_failures();
@@ -432,7 +443,7 @@ impl Node {
             event_log: options.event_log.clone(),
             ..DriverConfig::new(group)
         };
-        let (log, transport) = (self.0.log.clone(), self.0.transport.clone());
+        let (log, transport) = (self.checked_log(check), self.0.transport.clone());
         let handle = quorate_driver::spawn_filtered::<M, O>(
             driver, config, log, transport, recovered, filter,
         )?;
@@ -458,6 +469,10 @@ impl Node {
         outputs: usize,
     ) -> Result<Running<M>, GroupError> {
         Running::start(self, group, config, outputs)
+    }
+
+    pub(crate) fn stores(&self) -> &crate::testing::Stores {
+        &self.0.stores
     }
 
     /// Lets peers connect, and connects to them as they come up. Must be called within a tokio runtime; a

@@ -166,7 +166,7 @@ pub use crate::checksums::Comparison;
 pub use quorate_raft::{Consensus, Outcome, RoleName, SessionId, Term};
 
 use crate::checksums::Checksums;
-use crate::{BytesMut, Index, Node, NodeId, StateMachine, Wire};
+use crate::{BytesMut, Index, Node, NodeId, StateMachine, Unreadable, Wire};
 use engine::EngineHandle;
 use members::Known;
 use members::roster::RosterUpdates;
@@ -186,14 +186,28 @@ const MESSAGE_OVERHEAD_BYTES: usize = 1024;
 /// The length of a command: as its state machine says, or as it is, if the state machine does not know what is outside of the
 /// value itself.
 fn length<C: Wire, S: StateMachine<Command = C>>(command: &C) -> usize {
+    declared_length::<S>(command).unwrap_or_else(|| {
+        let mut encoded = BytesMut::new();
+        command.encode(&mut encoded);
+        encoded.len()
+    })
+}
+
+fn declared_length<S: StateMachine>(command: &S::Command) -> Option<usize> {
     let bytes = S::size_bytes(command);
-    let is_whole = !std::mem::needs_drop::<C>();
-    if is_whole || bytes != size_of_val(command) {
-        return bytes;
+    let is_whole = !std::mem::needs_drop::<S::Command>();
+    (is_whole || bytes != size_of_val(command)).then_some(bytes)
+}
+
+/// The [`length`] of a new command, if the other members will decode an equal one. One encoding serves both purposes.
+fn checked_length<S: StateMachine<Command: Wire>>(
+    command: &S::Command,
+) -> Result<usize, Unreadable> {
+    if !S::Command::READ_BACK {
+        return Ok(length::<_, S>(command));
     }
-    let mut encoded = BytesMut::new();
-    command.encode(&mut encoded);
-    encoded.len()
+    let encoded = quorate_wire::read_back::encode_equal(command)?;
+    Ok(declared_length::<S>(command).unwrap_or(encoded.len()))
 }
 
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.
@@ -220,6 +234,7 @@ struct Inner<S: StateMachine> {
     position: Arc<integrity::position::Distance>,
     test_entry: Mutex<Option<integrity::health::TestEntry>>,
     checksums: Checksums,
+    readability: watch::Receiver<snapshots::read_back::Readability>,
     idle: Idle,
     election_timeout: Duration,
     max_sessions: usize,

@@ -1,17 +1,21 @@
 //! A state machine of one's own, replicated by Raft, in the model checker.
 
 mod answers;
+mod replay;
 
 pub use answers::{Answer, Answers};
 
-use crate::{Index, NodeId, SessionId, StateMachine, Term};
+use crate::{Index, NodeId, SessionId, StateMachine, Term, Wire};
 use answers::{Opaque, Told};
+use parking_lot::Mutex;
 use quorate_model::{Bounds, Expectation, Node, Property, Protocol, Request, State};
 use quorate_raft::{
     Command, Config, Durable, Message, Outcome, Output, Payload, Raft, Replicated,
     Request as Named, Role, Timer,
 };
-use std::collections::BTreeSet;
+use replay::{Fault, Replay, Transmit};
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Promises of one member that wait for its disk. Runs with more are cut off.
@@ -26,6 +30,10 @@ const FIRST_SESSION: u64 = 1_000_000;
 /// Explored are all orders of messages, disk syncs, elections and crashes within the [bounds](ReplicaScenario::bounds).
 /// Each client has one command in flight at a time, and one command of a run is sent again, as if its answer had been
 /// lost. Two commands take seconds, and each further one several times as long.
+///
+/// The state machine also gets every other call that a replica makes. Each command passes through its [`Wire`] encoding, a
+/// [snapshot](StateMachine::snapshots) is saved and loaded after every entry, and a [backup](StateMachine::to_commands) is
+/// restored. The state, the responses, the checksum and the answers to [queries](ReplicaScenario::queries) must not change by that.
 ///
 /// A counterexample lists the commands, the states of the members and the answers. Its alternate form, `{trace:#}`, which
 /// `check --tables` prints, has every step of Raft as well.
@@ -56,7 +64,15 @@ const FIRST_SESSION: u64 = 1_000_000;
 /// assert!(check(sum, Options::default())?.passed());
 /// # Ok::<(), quorate::CheckError>(())
 /// ```
-pub struct ReplicaScenario<S: StateMachine> {
+pub struct ReplicaScenario<S: StateMachine>(Setup<S>);
+
+/// The contents of a [`ReplicaScenario`].
+///
+/// A scenario does not require its commands to have an encoding, but uses the encoding if they do. Generic code cannot test
+/// for a trait, so `client` exists twice: the compiler takes that of the scenario if it applies, and else this type's.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Setup<S: StateMachine> {
     name: String,
     genesis: S,
     members: Vec<NodeId>,
@@ -65,6 +81,43 @@ pub struct ReplicaScenario<S: StateMachine> {
     bounds: Bounds,
     terms: u64,
     properties: Vec<(&'static str, Expectation, Condition<S>)>,
+    queries: Vec<S::Query>,
+    transmit: Option<Transmit<S::Command>>,
+    replayed: Arc<Mutex<Replayed<S::Command>>>,
+}
+
+/// The result of the [`Replay`] of each committed log.
+type Replayed<C> = HashMap<Vec<Payload<C>>, Option<Fault>>;
+
+#[doc(hidden)]
+impl<S: StateMachine> Deref for ReplicaScenario<S> {
+    type Target = Setup<S>;
+
+    fn deref(&self) -> &Setup<S> {
+        &self.0
+    }
+}
+
+impl<S: StateMachine> Setup<S> {
+    /// [`ReplicaScenario::client`] for commands without an encoding.
+    #[must_use]
+    pub fn client(&self, commands: impl IntoIterator<Item = S::Command>) -> ReplicaScenario<S> {
+        let mut setup = self.clone();
+        setup.scripts.push(commands.into_iter().collect());
+        ReplicaScenario(setup).configured()
+    }
+}
+
+impl<S: StateMachine<Command: Wire>> ReplicaScenario<S> {
+    /// One more client, which submits these commands in order to whichever member leads.
+    ///
+    /// The call also compiles if the commands do not implement [`Wire`], or are not known to in generic code. They are then
+    /// not encoded, and the bounds in the verdict say so.
+    #[must_use]
+    pub fn client(mut self, commands: impl IntoIterator<Item = S::Command>) -> Self {
+        self.0.transmit = Some(replay::transmit);
+        self.0.client(commands)
+    }
 }
 
 /// A condition of a property.
@@ -87,12 +140,14 @@ pub struct Callers {
     repeated: bool,
     /// The responses, as [`Told`], if a property is about them. Otherwise they would only make states more.
     told: Option<Opaque>,
+    /// The first property that a [`Replay`] has found violated.
+    violated: Option<&'static str>,
 }
 
 impl<S: StateMachine> ReplicaScenario<S> {
     /// Three members that begin with the state `genesis`, and no clients yet.
     pub fn new(name: impl Into<String>, genesis: S) -> Self {
-        let scenario = ReplicaScenario {
+        let setup = Setup {
             name: name.into(),
             genesis,
             members: (1..=3).map(NodeId).collect(),
@@ -106,14 +161,18 @@ impl<S: StateMachine> ReplicaScenario<S> {
             },
             terms: 2,
             properties: Vec::new(),
+            queries: Vec::new(),
+            transmit: None,
+            replayed: Arc::default(),
         };
-        scenario.configured()
+        ReplicaScenario(setup).configured()
     }
 
-    /// One more client, which submits these commands in order to whichever member leads.
+    /// Queries that are evaluated after every entry. They must not panic, and a member that has replayed the log or loaded a
+    /// snapshot must give the same answers.
     #[must_use]
-    pub fn client(mut self, commands: impl IntoIterator<Item = S::Command>) -> Self {
-        self.scripts.push(commands.into_iter().collect());
+    pub fn queries(mut self, queries: impl IntoIterator<Item = S::Query>) -> Self {
+        self.0.queries.extend(queries);
         self.configured()
     }
 
@@ -125,7 +184,9 @@ impl<S: StateMachine> ReplicaScenario<S> {
         condition: impl Fn(&S) -> bool + Send + Sync + 'static,
     ) -> Self {
         let condition = Condition::State(Arc::new(condition));
-        self.properties.push((name, Expectation::Always, condition));
+        self.0
+            .properties
+            .push((name, Expectation::Always, condition));
         self
     }
 
@@ -137,7 +198,8 @@ impl<S: StateMachine> ReplicaScenario<S> {
         condition: impl Fn(&S) -> bool + Send + Sync + 'static,
     ) -> Self {
         let condition = Condition::State(Arc::new(condition));
-        self.properties
+        self.0
+            .properties
             .push((name, Expectation::Sometimes, condition));
         self
     }
@@ -214,14 +276,14 @@ impl<S: StateMachine> ReplicaScenario<S> {
         condition: OfAnswers<S>,
     ) -> Self {
         let condition = Condition::Answers(condition);
-        self.properties.push((name, expectation, condition));
+        self.0.properties.push((name, expectation, condition));
         self
     }
 
     /// Sets the bounds of the search; by default no crashes, one message in flight, one unsynced batch a member.
     #[must_use]
     pub fn bounds(self, bounds: Bounds) -> Self {
-        ReplicaScenario { bounds, ..self }.configured()
+        ReplicaScenario(Setup { bounds, ..self.0 }).configured()
     }
 
     /// The highest term: 1 for a single leader, 2 for a change of leaders, which is the default, and 3 at most.
@@ -229,16 +291,22 @@ impl<S: StateMachine> ReplicaScenario<S> {
     pub fn terms(self, terms: u64) -> Self {
         // Each member leads once.
         let terms = terms.min(self.members.len() as u64);
-        ReplicaScenario { terms, ..self }.configured()
+        ReplicaScenario(Setup { terms, ..self.0 }).configured()
     }
 
     fn list_bounds(&mut self) {
-        self.bounds.own = vec![
+        self.0.bounds.own = vec![
             ("terms", self.terms),
             ("log entries", self.entries()),
             ("commands sent again", 1),
             ("waiting promises per member", PROMISES_MAX as u64),
         ];
+        if self.transmit.is_none() {
+            self.0
+                .bounds
+                .own
+                .push(("commands passed through an encoding", 0));
+        }
     }
 
     /// Every client has an open session from the start.
@@ -255,8 +323,28 @@ impl<S: StateMachine> ReplicaScenario<S> {
             genesis: genesis.clone(),
             ..Config::new(*member, self.members.iter().copied(), self.genesis.clone())
         });
-        self.configs = configs.collect();
+        self.0.configs = configs.collect();
+        self.0.replayed = Arc::default();
         self
+    }
+
+    fn replay(&self) -> Replay<'_, S> {
+        Replay {
+            genesis: &self.configs[0].genesis,
+            queries: &self.queries,
+            transmit: self.transmit,
+        }
+    }
+
+    /// The fault that the entries which `raft` has committed would show in production.
+    fn fault(&self, raft: &Raft<S>) -> Option<Fault> {
+        let committed = raft.log().entries().take(raft.commit().0 as usize);
+        let log = Vec::from_iter(committed.map(|entry| entry.payload.clone()));
+        let mut replayed = self.replayed.lock();
+        let fault = replayed
+            .entry(log)
+            .or_insert_with_key(|log| self.replay().run(log).err());
+        fault.clone()
     }
 
     fn command(&self, client: usize, number: usize) -> Option<Command<S>> {
@@ -371,6 +459,7 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         Callers {
             progress: vec![(0, 0); self.scripts.len()],
             repeated: false,
+            violated: None,
             told: reads_answers.then(|| Opaque::new(Told::new(self.genesis.clone()))),
         }
     }
@@ -416,18 +505,21 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         }
     }
 
-    /// Keeps the newest state that a member has, if a property reads it: members that have crashed begin with an older one.
+    /// Replays what a member has committed. Also keeps the newest state that a member has, if a property reads it: members that have crashed begin with an older one.
     fn stepped(
         &self,
         callers: &Callers,
         _: NodeId,
-        _: &Raft<S>,
+        before: &Raft<S>,
         after: &Raft<S>,
     ) -> Result<Option<Callers>, &'static str> {
+        let has_committed = after.commit() > before.commit();
+        let fault = has_committed.then(|| self.fault(after)).flatten();
         let told = callers.told::<S>();
         let told = told.and_then(|told| told.at(after.commit(), &after.replicated().state));
-        Ok(told.map(|told| Callers {
-            told: Some(Opaque::new(told)),
+        Ok((told.is_some() || fault.is_some()).then(|| Callers {
+            told: told.map(Opaque::new).or_else(|| callers.told.clone()),
+            violated: callers.violated.or(fault.map(|fault| fault.property)),
             ..callers.clone()
         }))
     }
@@ -465,21 +557,28 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
         if name != "terms" || !(1..=self.members.len() as u64).contains(&limit) {
-            return self.bounds.set(name, limit);
+            return self.0.bounds.set(name, limit);
         }
-        self.terms = limit;
+        self.0.terms = limit;
         self.list_bounds();
         true
     }
 
     fn application(&self, raft: &Raft<S>) -> Option<String> {
-        Some(format!("{:?}", raft.replicated().state))
+        let state = &raft.replicated().state;
+        let fault = (raft.commit() > Index(0))
+            .then(|| self.fault(raft))
+            .flatten();
+        Some(match fault {
+            Some(Fault { detail, .. }) => format!("{state:?}, but {detail}"),
+            None => format!("{state:?}"),
+        })
     }
 
     fn applied(&self, before: &Raft<S>, after: &Raft<S>) -> Vec<String> {
         let mut applied = Vec::new();
         let mut earlier = BTreeSet::new();
-        // Members of a scenario take no snapshots, so the log has every entry.
+        // Snapshots are taken beside the search, so the log has every entry.
         let entries = (1..=after.commit().0).zip(after.log().entries());
         for (index, entry) in entries {
             let Payload::Write {
@@ -592,6 +691,11 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
                 scripts.eq(answered)
             },
         );
-        own.chain([same, answered]).collect()
+        let replayed = self.replay().properties().into_iter().map(|name| {
+            Property::always(name, move |state: &State<Self>, _: &Self| {
+                state.clients().violated != Some(name)
+            })
+        });
+        own.chain([same, answered]).chain(replayed).collect()
     }
 }

@@ -49,11 +49,13 @@ mod host;
 mod process;
 #[cfg(feature = "simulation")]
 mod simulation;
+mod syncs;
 
 pub use error::ClusterError;
 pub use group::Group;
 #[cfg(feature = "simulation")]
 pub use simulation::simulate;
+pub(crate) use syncs::Stores;
 
 use crate::{GroupId, Node, NodeId, NodeOptions, ObserverOptions};
 use files::TempDir;
@@ -137,6 +139,9 @@ struct Member<T> {
     mode: Mode,
     host: Host,
     running: Option<Running<T>>,
+    /// The syncs of its stores when it last went down, and whether it has lost its power since.
+    synced: syncs::Synced,
+    has_lost_power: bool,
 }
 
 struct Running<T> {
@@ -205,6 +210,8 @@ impl<T: Send + 'static> Cluster<T> {
             dir,
             mode,
             running: None,
+            synced: Vec::new(),
+            has_lost_power: false,
         };
         self.members.insert(id, member);
         self.restart(id).await
@@ -215,7 +222,8 @@ impl<T: Send + 'static> Cluster<T> {
     ///
     /// # Errors
     ///
-    /// If the node cannot be opened or restored, or the start function fails. The member then stays down.
+    /// If the node cannot be opened or restored, the start function fails, or a store has [lost a sync](ClusterError::SyncLost)
+    /// in a power failure. The member then stays down.
     pub async fn restart(&mut self, id: NodeId) -> Result<(), ClusterError> {
         self.crash(id).await?;
         let member = self.member(id);
@@ -233,6 +241,10 @@ impl<T: Send + 'static> Cluster<T> {
         let (process, node, service) = launch.run().await?;
         let service = *service.downcast().expect("the start function returns it");
         let member = self.member_mut(id);
+        let kept = match std::mem::take(&mut member.has_lost_power) {
+            true => node.stores().check(id, &member.synced),
+            false => Ok(()),
+        };
         member.running = Some(Running {
             process,
             node,
@@ -241,7 +253,10 @@ impl<T: Send + 'static> Cluster<T> {
         if member.mode == Mode::Restore {
             member.mode = Mode::Open;
         }
-        Ok(())
+        if kept.is_err() {
+            self.crash(id).await?;
+        }
+        kept
     }
 
     /// Stops a member as if its process were killed: it does not hand over the leadership or answer pending requests,
@@ -286,6 +301,7 @@ impl<T: Send + 'static> Cluster<T> {
     ) -> Result<(), ClusterError> {
         let member = self.member_mut(id);
         if let Some(running) = member.running.take() {
+            member.synced = running.node.stores().synced();
             end(running.process, copy.clone()).await?;
             drop((running.service, running.node));
         }
@@ -304,6 +320,7 @@ impl<T: Send + 'static> Cluster<T> {
         let kill = async |process: Process, _| process.kill().await;
         self.end(id, empty, kill).await?;
         self.member_mut(id).mode = Mode::Restore;
+        self.member_mut(id).synced.clear();
         Ok(())
     }
 
@@ -315,6 +332,7 @@ impl<T: Send + 'static> Cluster<T> {
     /// If the files cannot be copied or deleted.
     pub async fn lose_service_dir(&mut self, id: NodeId) -> Result<(), ClusterError> {
         self.crash(id).await?;
+        self.member_mut(id).synced.clear();
         std::fs::remove_dir_all(self.dir(id))?;
         Ok(std::fs::create_dir(self.dir(id))?)
     }

@@ -11,6 +11,9 @@ use std::time::Duration;
 /// A sync that takes this long is reported, although the member still counts.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
+/// A function that lists the findings of a service.
+pub(super) type Source = Box<dyn Fn() -> Vec<Finding> + Send>;
+
 /// The consequence of a [`Finding`]. Each level includes the consequences of the levels before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
@@ -73,19 +76,27 @@ impl fmt::Display for Finding {
 }
 
 impl Node {
-    /// The current findings about this node's disk, memory and links. This call does not wait, even for a hung disk.
+    /// The current findings about this node's disk, records, memory and links. This call does not wait, even for a hung disk.
     ///
     /// The first call starts the [probes](Node::start_probes), and a fault is reported at most ten seconds after that.
     pub fn findings(&self) -> Vec<Finding> {
         self.start_probes();
         let mut findings = self.local_findings();
         findings.extend(self.damage_findings());
+        findings.extend(self.0.finding_sources.lock().iter().flat_map(|list| list()));
+        findings.extend(self.record_findings());
         for (peer, silence) in self.peer_silences() {
             if silence >= OVERDUE {
                 findings.push(self.broken_link(peer, silence, Severity::Degraded));
             }
         }
         findings
+    }
+
+    /// Adds the findings of a service to [`Node::findings`]. `list` must not block, and must not hold this node.
+    #[doc(hidden)]
+    pub fn add_findings(&self, list: Box<dyn Fn() -> Vec<Finding> + Send>) {
+        self.0.finding_sources.lock().push(list);
     }
 
     /// The findings that do not depend on other members.

@@ -1,7 +1,7 @@
 //! Errors of a replica, one enum per boundary.
 
 use crate::node::RAFT;
-use crate::{GroupError, NodeId, NotReady, Rejected};
+use crate::{GroupError, Malformed, NodeId, NotReady, Rejected, Unreadable};
 use quorate_raft::{ConfigError, Refusal};
 use std::path::PathBuf;
 
@@ -152,9 +152,29 @@ pub enum WriteError {
         /// The maximum length in bytes.
         most: usize,
     },
+    /// The command cannot be read back from its encoding. It had no effect, and a retry fails in the same way.
+    #[error("`{type_name}` cannot be read back from its encoding: {hint}")]
+    #[non_exhaustive]
+    Unreadable {
+        /// The type of the command.
+        type_name: &'static str,
+        /// The likely mistake in that type.
+        hint: &'static str,
+    },
     /// The write was not answered. It may be retried, at this member or at another one.
     #[error(transparent)]
     Submit(#[from] SubmitError),
+}
+
+impl From<Unreadable> for WriteError {
+    fn from(error: Unreadable) -> Self {
+        let hint = match error.hint() {
+            "" => "`Replica::apply` returns the reason",
+            hint => hint,
+        };
+        let type_name = error.type_name();
+        WriteError::Unreadable { type_name, hint }
+    }
 }
 
 fn names(leader: Option<NodeId>) -> String {
@@ -188,6 +208,9 @@ pub enum RequestError {
         /// The maximum length in bytes.
         most: usize,
     },
+    /// The command cannot be read back from its encoding. It had no effect and will have none.
+    #[error(transparent)]
+    Unreadable(#[from] Unreadable),
     /// [`StateMachine::query`](crate::StateMachine::query) panicked on this member. The replica continues.
     #[error("the query panicked: {message}")]
     QueryPanicked {
@@ -234,12 +257,16 @@ impl RequestError {
         match self {
             Self::NotReady(why) | Self::Unknown(Some(why)) => !matches!(
                 why,
-                NotReady::Refused(_) | NotReady::StoreFailed(_) | NotReady::Stopped
+                NotReady::Refused(_)
+                    | NotReady::StoreFailed(_)
+                    | NotReady::Unreadable(_)
+                    | NotReady::Stopped
             ),
             Self::Upgrading { .. } | Self::Busy | Self::Unknown(None) | Self::NotLeader { .. } => {
                 true
             }
             Self::TooLong { .. }
+            | Self::Unreadable(_)
             | Self::QueryPanicked { .. }
             | Self::Stopped
             | Self::ReadOnly(_)
@@ -264,6 +291,9 @@ impl From<WriteError> for RequestError {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::TooLong { bytes, most } => RequestError::TooLong { bytes, most },
+            WriteError::Unreadable { type_name, hint } => {
+                Unreadable::new(type_name, Malformed::new(hint)).into()
+            }
             WriteError::Submit(error) => error.into(),
         }
     }

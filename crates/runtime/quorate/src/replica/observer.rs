@@ -124,6 +124,9 @@ pub enum ObserverError {
         /// The maximum length in bytes.
         most: usize,
     },
+    /// The command cannot be read back from its encoding.
+    #[error(transparent)]
+    Unreadable(#[from] crate::Unreadable),
     /// The command may have reached the leader, but its response did not arrive.
     #[error("the command may or may not take effect")]
     Unknown,
@@ -139,6 +142,7 @@ impl From<ObserverError> for RequestError {
             ObserverError::ReadOnly(member) => RequestError::ReadOnly(member),
             ObserverError::Busy => RequestError::Busy,
             ObserverError::TooLong { bytes, most } => RequestError::TooLong { bytes, most },
+            ObserverError::Unreadable(why) => why.into(),
             ObserverError::Unknown => {
                 let why = "the response did not arrive".to_owned();
                 RequestError::Unknown(Some(NotReady::Observer(why)))

@@ -1,5 +1,6 @@
 //! Whether a member can serve, and if not, why.
 
+use crate::replica::snapshots::read_back::Readability;
 use crate::replica::{Replica, SubmitError};
 use crate::{
     Finding, FoundingError, Index, MembershipStatus, NodeId, Severity, StateMachine, Wire, majority,
@@ -59,6 +60,9 @@ pub enum NotReady {
     /// An observer has no answer from the cluster, or has not caught up with it, for this reason.
     #[error("the observer cannot serve: {0}")]
     Observer(String),
+    /// This program cannot decode something that the member has stored: a snapshot, or a response of its store.
+    #[error("{0}")]
+    Unreadable(String),
 }
 
 /// How many members answer, how many are needed, and which do not answer.
@@ -94,7 +98,13 @@ where
     /// ready, a `max_wait` of zero checks whether it still is. Such later calls also require that no
     /// [finding](Replica::findings) makes the member unready.
     pub async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
-        let ready = timeout(max_wait, self.becomes_ready()).await;
+        let ready = async {
+            match self.becomes_ready().await {
+                Err(NotReady::Stopped) => Err(self.why_stopped().await),
+                ready => ready,
+            }
+        };
+        let ready = timeout(max_wait, ready).await;
         ready.unwrap_or_else(|_| {
             let impairment = self.status().leader.and_then(|_| self.impairment());
             Err(impairment.map_or_else(|| self.what_is_missing(), NotReady::Impaired))
@@ -132,6 +142,17 @@ where
         Ok(())
     }
 
+    async fn why_stopped(&self) -> NotReady {
+        let mut readability = self.0.readability.clone();
+        // An error means that the task which looks for the reason has ended.
+        drop(
+            readability
+                .wait_for(|it| *it != Readability::Stopping)
+                .await,
+        );
+        self.unloadable_snapshot().unwrap_or(NotReady::Stopped)
+    }
+
     /// The first finding that makes this member unready, if it has been ready before.
     fn impairment(&self) -> Option<Finding> {
         let all = || self.node().findings().into_iter().chain(self.findings());
@@ -150,6 +171,9 @@ impl<S: StateMachine> Replica<S> {
     /// Why there is no leader, if [`Replica::status`] names none: what this member waits for, or which members do not
     /// answer.
     pub fn why_no_leader(&self) -> NotReady {
+        if let Some(why) = self.unloadable_snapshot() {
+            return why;
+        }
         match self.node().check_founded() {
             Err(MembershipStatus::Refused(error)) => return NotReady::Refused(error),
             Err(status) => return NotReady::NotFounded(status),
@@ -161,5 +185,10 @@ impl<S: StateMachine> Replica<S> {
             silent: silent.map(|(id, _)| *id).collect(),
             members: 1 + peers.len(),
         }
+    }
+
+    fn unloadable_snapshot(&self) -> Option<NotReady> {
+        let finding = self.0.readability.borrow().finding(self.id())?;
+        (finding.severity >= Severity::Unready).then_some(NotReady::Unreadable(finding.message))
     }
 }

@@ -4,15 +4,18 @@
 //! driver's task            this task                         another thread
 //! outputs: enough was ───► Command::Snapshot
 //! applied
-//! Output::Copied ────────────────────────────────────────► state as bytes, in parts
+//! Output::Copied ────────────────────────────────────────► state as bytes, in parts, read back
 //! Output::Saved ◄────────  Command::Save, part by part ◄─────┘
 //! ```
 
+pub(crate) mod read_back;
+
 use super::engine::{EngineHandle, MachineView};
-use crate::{MembershipStatus, StateMachine};
+use crate::{Bytes, MembershipStatus, StateMachine};
 use quorate_driver::Closed;
 use quorate_process::task;
 use quorate_raft::{Command, Position, Snapshot, StateCopy};
+use read_back::Readability;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,6 +32,9 @@ pub const LOG_BYTES_MIN: u64 = 8 << 20;
 /// The log grows to so many times the bytes of the state: a higher number writes less, a lower one keeps less, and a start has less to
 /// apply again.
 const LOG_PER_STATE: u64 = 1;
+
+/// After a snapshot has failed, the next attempt follows after at most so many bytes of log, unless the state is larger.
+const RETRY_BYTES_MAX: u64 = 256 << 20;
 
 /// Approximate size of an entry without its command.
 const ENTRY_BYTES: u64 = 64;
@@ -77,6 +83,7 @@ pub(crate) struct Growth<S: StateMachine> {
 /// The task's end of a [`Growth`].
 pub(crate) struct Snapshots<S: StateMachine> {
     told: UnboundedReceiver<Told<S>>,
+    readability: watch::Sender<Readability>,
     log_bytes: Arc<AtomicU64>,
     due_bytes: Arc<AtomicU64>,
 }
@@ -95,6 +102,7 @@ impl<S: StateMachine> Growth<S> {
         };
         let snapshots = Snapshots {
             told,
+            readability: watch::Sender::new(Readability::Readable),
             log_bytes,
             due_bytes,
         };
@@ -156,6 +164,10 @@ fn uncommitted<S: StateMachine>(machine: MachineView<'_, S>) -> u64 {
 }
 
 impl<S: StateMachine> Snapshots<S> {
+    pub(super) fn readability(&self) -> watch::Receiver<Readability> {
+        self.readability.subscribe()
+    }
+
     /// Takes snapshots until the driver has stopped. `held_back` tells how much of the node's log is there because of this
     /// group, `is_short` whether the process has little memory left. Both are asked when `pressure` changes.
     pub(crate) async fn run(
@@ -184,6 +196,10 @@ impl<S: StateMachine> Snapshots<S> {
             tokio::select! {
                 told = self.told.recv() => return told,
                 Ok(()) = pressure.changed() => {}
+            }
+            // A discarded snapshot has relieved nothing, so the next one waits until the log has grown.
+            if *self.readability.borrow() != Readability::Readable {
+                continue;
             }
             if is_short() && self.is_due_early() {
                 return Some(Told::Due);
@@ -244,11 +260,13 @@ impl<S: StateMachine> Snapshots<S> {
                     continue;
                 }
                 Told::Copied(at, state) => {
-                    let parts = task::spawn_blocking(move || state.0.save(PART_BYTES));
-                    // An error means that the application's format panicked, which was reported where it happened.
-                    let parts = parts.await.unwrap_or_default();
+                    let parts = self.save(state).await;
                     let snapshot = Snapshot { at, parts };
-                    due = due_after(snapshot.size_bytes() as u64);
+                    due = match snapshot.parts.is_empty() {
+                        // The length of the state is unknown, and each attempt takes time in proportion to it.
+                        true => due.saturating_mul(2).min(RETRY_BYTES_MAX.max(due)),
+                        false => due_after(snapshot.size_bytes() as u64),
+                    };
                     saving = (snapshot, 0);
                 }
                 Told::Saved => {
@@ -266,11 +284,7 @@ impl<S: StateMachine> Snapshots<S> {
                     continue;
                 }
                 Told::Refused => saving = Default::default(),
-                Told::Unreadable(at) => {
-                    tracing::error!(%at.index, "the snapshot is of another version: the replica stops");
-                    engine.shutdown().await;
-                    return Ok(());
-                }
+                Told::Unreadable(at) => return self.stop(engine, at).await,
             }
             let (snapshot, number) = &saving;
             match snapshot.part(*number) {
@@ -282,6 +296,39 @@ impl<S: StateMachine> Snapshots<S> {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// The parts of a snapshot of `state`; none if it must not replace the log.
+    async fn save(&self, state: StateCopy<S>) -> Vec<Bytes> {
+        let saved = task::spawn_blocking(move || read_back::save(state.0, PART_BYTES));
+        match saved.await {
+            Ok(Ok(parts)) => {
+                self.readability.send_replace(Readability::Readable);
+                return parts;
+            }
+            Ok(Err(why)) => {
+                tracing::error!("the snapshot is discarded, and the log keeps growing: {why}");
+                self.readability.send_replace(Readability::Discarded(why));
+            }
+            // The application's `Hash` has panicked, which was reported where it happened, or the runtime is shutting down.
+            Err(_) => {}
+        }
+        Vec::new()
+    }
+
+    /// Stops the replica, which could not load the snapshot `at`, and then loads that again to learn the reason.
+    async fn stop(&self, engine: &EngineHandle<S>, at: Position) -> Result<(), Closed> {
+        self.readability.send_replace(Readability::Stopping);
+        let own = engine.look(move |machine| machine.snapshot.filter(|own| own.at == at).cloned());
+        let own = own.await?;
+        engine.shutdown().await;
+        let why = task::spawn_blocking(move || read_back::load::<S>(&own?.parts).err());
+        let why = why.await.unwrap_or_default();
+        let reason = why.as_ref().map(tracing::field::display);
+        tracing::error!(%at.index, reason, "the snapshot cannot be loaded: the replica has stopped");
+        self.readability
+            .send_replace(Readability::Stopped(at.index, why));
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use super::requests::{announce, anywhere};
 use super::snapshots::{Growth, Snapshots};
 use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
 use crate::checksums::Checksums;
-use crate::node::RAFT;
+use crate::node::{RAFT, record_check};
 use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, Filter, Handle};
@@ -27,6 +27,9 @@ use tokio::sync::mpsc;
 
 /// The members that a cluster may grow to before each has too large a share of the sessions.
 const GROWN: usize = 5;
+
+/// The protocols whose records are known to be readable if their commands are, which is checked when a command is submitted.
+const BUILT_IN: [&str; 3] = [RAFT, "multi-paxos", "zab"];
 
 /// The callbacks by which a [store](crate::stored) follows and restrains the machine `M`. It also takes the snapshots.
 pub(super) struct StoreHooks<S: StateMachine, M: Machine> {
@@ -156,7 +159,8 @@ where
             };
             output.into_iter().for_each(|output| outputs.take(output));
         };
-        let handle = node.spawn_filtered::<M, _>(group, config, |_| take, filter);
+        let check = record_check::<M::Record>().filter(|_| !BUILT_IN.contains(&M::NAME));
+        let handle = node.spawn_filtered::<M, _>(group, config, |_| take, filter, check);
         let handle = handle.map_err(StartError::from)?;
         let raft = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>();
         let raft = raft.filter(|_| M::NAME == RAFT).cloned();
@@ -194,6 +198,7 @@ where
         idle: Idle,
         checksums: Checksums,
     ) -> Self {
+        let readability = snapshots.readability();
         task::spawn(snapshots.run(
             engine.clone(),
             node.membership_status(),
@@ -233,6 +238,7 @@ where
             test_entry: Mutex::default(),
             position: position::watch(node, group, engine.clone(), shared.clone(), idle.clone()),
             checksums,
+            readability,
             idle,
             shared,
             engine,

@@ -69,6 +69,8 @@ pub use options::StoreOptions;
 pub use salvage::{Salvage, Salvaged};
 pub use start::StoreStartError;
 pub use store::{Batch, Checksum, Damaged, Encoded, NoteChange, Store, StoreError};
+#[cfg(feature = "check")]
+pub(crate) use worker::panic_text;
 
 use super::AsLeader;
 use crate::testing::Group;

@@ -1,7 +1,7 @@
 //! The error of a test cluster.
 
 use super::StartFailure;
-use crate::{ChangeError, NodeError, NodeId, NotReady, RestoreError};
+use crate::{ChangeError, GroupId, Index, NodeError, NodeId, NotReady, RestoreError};
 use quorate_storage::StorageError;
 use std::io;
 use std::time::Duration;
@@ -36,6 +36,23 @@ pub enum ClusterError {
     /// A node's disk had failed when the node was shut down.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// A power failure has undone commands that [`Store::sync`](crate::stored::Store::sync) had reported as durable.
+    #[error(
+        "the store of group {} on member {} had synced entry {}, but has returned from a power failure at entry {}: `sync` must \
+         make all files of the store durable, and also their directories",
+        group.0, member.0, synced.0, opened.0
+    )]
+    #[non_exhaustive]
+    SyncLost {
+        /// The member.
+        member: NodeId,
+        /// The store's group.
+        group: GroupId,
+        /// The index of the last sync before the power failure.
+        synced: Index,
+        /// The index at the next start; 0 if the store was empty or damaged.
+        opened: Index,
+    },
     /// The leader refused a membership change.
     #[error(transparent)]
     Change(#[from] ChangeError),

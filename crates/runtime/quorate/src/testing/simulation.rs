@@ -66,6 +66,8 @@ impl<T: Send + 'static> Cluster<T> {
     /// created, renamed or removed may return to their old state, unless their directory was synced. The other members'
     /// connections to it stay silent. A member that is down loses what it had left unsynced. In real time, this is a crash.
     ///
+    /// The next [`Cluster::restart`] fails if a store that the start function starts has lost something that it had synced.
+    ///
     /// # Errors
     ///
     /// See [`Cluster::crash`].
@@ -77,6 +79,7 @@ impl<T: Send + 'static> Cluster<T> {
         if !self.is_running(id) {
             host.copy_files(&self.member(id).dir, &copy, true);
         }
+        self.member_mut(id).has_lost_power = true;
         self.end(id, copy, Process::lose_power).await
     }
 

@@ -21,13 +21,21 @@ fn embedding_guide_quotes_the_current_examples() {
     let by_path = r#"path = "../../crates/runtime/quorate", version = "0.6.0""#;
     let by_clone = r#"path = "../quorate/crates/runtime/quorate""#;
     let manifest = read("examples/inventory/Cargo.toml");
+    // The example must keep the encoding of its data directories. The guide has the one for new programs.
+    let with_cbor = r#"default-features = false, features = ["cbor"] }
+axum"#;
+    let manifest = manifest.replace("default-features = false }\naxum", with_cbor);
     assert_quoted(page, "toml", &manifest.replace(by_path, by_clone));
     for file in [
         "examples/inventory/src/lib.rs",
         "examples/inventory/src/main.rs",
         "examples/inventory/tests/replicated.rs",
     ] {
-        assert_quoted(page, "rust", &read(file));
+        assert_quoted(
+            page,
+            "rust",
+            &read(file).replace("wire_by_serde", "wire_by_cbor"),
+        );
     }
 }
 

@@ -152,3 +152,15 @@ fn answers_are_no_part_of_the_state_unless_a_property_reads_them() {
     let reads = plain().always_of_answers("anything", |_| true);
     assert!(clients(reads).contains("told: Some"));
 }
+
+#[test]
+fn the_bounds_say_whether_commands_were_encoded() {
+    let unencoded = ("commands passed through an encoding", 0);
+    assert!(
+        quorate::Protocol::bounds(&order_again())
+            .own
+            .contains(&unencoded)
+    );
+    let encoded = ReplicaScenario::new("a sum", crate::Sum::ZERO).client([1]);
+    assert!(!quorate::Protocol::bounds(&encoded).own.contains(&unencoded));
+}

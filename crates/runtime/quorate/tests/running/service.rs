@@ -8,6 +8,7 @@ mod encodings;
 mod guides;
 mod leadership;
 mod observers;
+mod read_back;
 mod simulated_faults;
 mod verbs;
 

@@ -33,10 +33,12 @@ impl<S: StateMachine> Replica<S> {
     pub fn findings(&self) -> Vec<Finding> {
         let unready = |kind, message: String| Finding::new(kind, Severity::Unready, message);
         let status = self.status();
+        let mut findings = Vec::from_iter(self.0.readability.borrow().finding(status.id));
         let Some(leader) = status.leader else {
-            return vec![unready("no_leader", self.why_no_leader().to_string())];
+            findings.push(unready("no_leader", self.why_no_leader().to_string()));
+            return findings;
         };
-        let mut findings = self.broken_links(leader);
+        findings.extend(self.broken_links(leader));
         let lag = self.lag();
         if lag >= OVERDUE {
             let (member, seconds, applied) = (status.id.0, lag.as_secs(), status.applied.0);

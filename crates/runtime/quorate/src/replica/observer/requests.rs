@@ -6,9 +6,7 @@ use super::format::{Empty, Reply, Request, Write};
 use super::{Observer, ObserverError};
 use crate::replica::MESSAGE_OVERHEAD_BYTES;
 use crate::replica::requests::sessions::Lent;
-use crate::{
-    Bytes, BytesMut, Index, Outcome, Rejected, RequestError, SessionId, StateMachine, Wire,
-};
+use crate::{Bytes, Index, Outcome, Rejected, RequestError, SessionId, StateMachine, Wire};
 use quorate_transport::{Limits, ObserveError};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -267,13 +265,12 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
     }
 }
 
-fn encode(command: &impl Wire) -> Result<Bytes, ObserverError> {
-    let mut encoded = BytesMut::new();
-    command.encode(&mut encoded);
+fn encode(command: &(impl Wire + Eq)) -> Result<Bytes, ObserverError> {
+    let encoded = quorate_wire::read_back::encode_equal(command)?;
     let (bytes, most) = (encoded.len(), command_bytes_max());
     match bytes > most {
         true => Err(ObserverError::TooLong { bytes, most }),
-        false => Ok(encoded.freeze()),
+        false => Ok(encoded),
     }
 }
 

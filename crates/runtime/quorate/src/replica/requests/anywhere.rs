@@ -3,7 +3,7 @@
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Answer;
 use crate::replica::requests::relay::Relay;
-use crate::replica::{Replica, RequestError, SubmitError, length};
+use crate::replica::{Replica, RequestError, SubmitError, checked_length};
 use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::collections::VecDeque;
@@ -126,7 +126,7 @@ where
 
     /// The length of `command`, if it can be replicated.
     fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
-        let (bytes, most) = (length::<_, S>(command), self.command_bytes_max());
+        let (bytes, most) = (checked_length::<S>(command)?, self.command_bytes_max());
         match bytes > most {
             true => Err(RequestError::TooLong { bytes, most }),
             false => Ok(bytes),

@@ -1,7 +1,7 @@
 //! The requests that only the leader accepts.
 
 use crate::replica::outputs::Answer;
-use crate::replica::{Replica, SubmitError, WriteError, length};
+use crate::replica::{Replica, SubmitError, WriteError, checked_length};
 use crate::{Index, Outcome, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 
@@ -92,7 +92,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         command: S::Command,
     ) -> Result<impl Future<Output = Result<Outcome<S::Response>, SubmitError>> + use<S>, WriteError>
     {
-        let (bytes, most) = (length::<_, S>(&command), self.0.command_bytes_max());
+        let (bytes, most) = (checked_length::<S>(&command)?, self.0.command_bytes_max());
         if bytes > most {
             return Err(WriteError::TooLong { bytes, most });
         }

@@ -2,7 +2,7 @@
 
 mod concurrent;
 
-use super::store::transact;
+use super::store::{decode_response, transact};
 use super::{Encoded, NoteChange, Store, StoreError, image};
 use crate::testing::files::copy_consistently;
 use crate::{Bytes, Index};
@@ -96,6 +96,9 @@ const INTERRUPTIONS: [(Interruption, &str, &str); 7] = [
 const FIRST_HINT: &str = "`apply` must return a refusal as a response, write each note and delete those without a value; \
                           `reader` must see the latest batch";
 
+const ENCODING_HINT: &str =
+    "commands and responses are stored, so `decode` must accept all that `encode` writes";
+
 /// Tests that a store keeps the contract of [`Store`] for `commands`, of which there must be at least four.
 ///
 /// `open` opens the store in a directory, and creates it if the directory is empty. `contents` returns the whole state,
@@ -127,16 +130,23 @@ pub fn check_store<S: Store, T: PartialEq + Debug>(
             problem: problem.to_string(),
         }
     };
+    let commands: Result<_, _> = commands.into_iter().map(|it| Encoded::new(&it)).collect();
+    let commands = commands.map_err(StoreError::from);
+    let commands = commands.map_err(failed("encoding the commands".to_owned(), ENCODING_HINT))?;
     let mut test = Test {
         open: &open,
         contents: &contents,
-        commands: commands.into_iter().map(|it| Encoded::new(&it)).collect(),
+        commands,
         responses: Vec::new(),
         states: Vec::new(),
         blocks_readers: Cell::new(false),
     };
     let step = "applying the commands one by one".to_owned();
     test.record().map_err(failed(step, FIRST_HINT))?;
+    for response in &test.responses {
+        let decoded = decode_response::<S>(response.clone()).map_err(StoreError::from);
+        decoded.map_err(failed("decoding the responses".to_owned(), ENCODING_HINT))?;
+    }
     for (interruption, description, hint) in INTERRUPTIONS {
         // An export is only likely to overlap a commit, so a short list of commands is repeated.
         let (began, commands) = (Instant::now(), test.commands.len());

@@ -3,7 +3,8 @@
 use super::Store;
 use super::progress::Progress;
 use super::readers::Readers;
-use crate::{Index, NodeId, NotReady, RequestError, SessionId, Wire};
+use super::store::decode_response;
+use crate::{Index, NodeId, NotReady, RequestError, SessionId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -81,9 +82,12 @@ impl<S: Store> LocalCopy<S> {
             self.check_readable().map_err(unknown)?;
             return Err(RequestError::ResponseLost);
         };
-        S::Response::decode(bytes).map_err(|error| {
+        decode_response::<S>(bytes).map_err(|error| {
             tracing::warn!(%index, %error, "cannot decode a stored response");
-            RequestError::ResponseLost
+            // Callers of release 0.4 take every other error for a command without effect.
+            unknown(NotReady::Unreadable(format!(
+                "it was applied, but its response {error}"
+            )))
         })
     }
 

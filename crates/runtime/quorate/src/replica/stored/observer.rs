@@ -274,7 +274,7 @@ impl<S: Store> StoredObserver<S> {
     pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
         self.0.copy.check_working().map_err(refusal)?;
         // The session stays lent until its answer is read, because its next command replaces that answer.
-        let (index, session, _lent) = self.0.log.apply_lent(Encoded::new(&command)).await?;
+        let (index, session, _lent) = self.0.log.apply_lent(Encoded::new(&command)?).await?;
         self.0.copy.response(session, index).await
     }
 
@@ -302,7 +302,7 @@ impl<S: Store> StoredObserver<S> {
         let outcome = self
             .0
             .log
-            .apply_in(session, sequence, Encoded::new(&command));
+            .apply_in(session, sequence, Encoded::new(&command)?);
         with_response(&self.0.copy, session, outcome.await?).await
     }
 

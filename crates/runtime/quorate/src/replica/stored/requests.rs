@@ -97,7 +97,7 @@ impl<S: Store> StoredReplica<S> {
 
     fn encode(&self, command: &S::Command) -> Result<Encoded, RequestError> {
         self.check_store().map_err(refusal)?;
-        let command = Encoded::new(command);
+        let command = Encoded::new(command)?;
         let (bytes, most) = (command.size_bytes(), self.log().command_bytes_max());
         match bytes > most {
             true => Err(RequestError::TooLong { bytes, most }),

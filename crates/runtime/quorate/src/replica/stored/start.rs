@@ -157,6 +157,7 @@ impl<S: Store> StoredReplica<S> {
         };
         let last_command = notes.as_ref().and_then(Notes::last_command);
         let applier = Applier::new(options.limits(), notes);
+        let opened = applier.durable();
         let (progress, applied) = Progress::new(applier, origin, options.stall_timeout);
         let promised = promise.read().map_err(unreadable)?;
         progress.change(|state| {
@@ -195,6 +196,9 @@ impl<S: Store> StoredReplica<S> {
             let _ = thread.join();
         })?;
 
+        let watched = Arc::downgrade(&progress);
+        let synced = move || Some(watched.upgrade()?.inspect(|it| it.applier.durable()));
+        node.stores().add(group, opened, Box::new(synced));
         let (shared, measured) = (log.0.shared.clone(), Arc::downgrade(&progress));
         (shared.store_lags).measure_own(Box::new(move || measured.upgrade()?.lag()));
         progress.on_congestion(move |is_congested| shared.waiting.set_congested(is_congested));

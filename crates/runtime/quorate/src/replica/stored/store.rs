@@ -1,8 +1,9 @@
 //! The trait that an application implements for its database.
 
-use crate::{Bytes, BytesMut, Index, Malformed, Wire};
+use crate::{Bytes, BytesMut, Index, Malformed, Unreadable, Wire};
 use prost::bytes::BufMut;
 use quorate_stored::Measured;
+use quorate_wire::read_back;
 use std::marker::PhantomData;
 use std::path::Path;
 
@@ -147,11 +148,30 @@ impl<S: Store> Batch<'_, S> {
             let command = command.command().map_err(|error| {
                 format!("the command {error}; a newer version may have sent it")
             })?;
-            let mut response = BytesMut::new();
-            apply(index, command)?.encode(&mut response);
-            Ok(response.freeze())
+            Ok(encode_response(index, &apply(index, command)?))
         })
     }
+}
+
+/// The command has taken effect, so a response that cannot be encoded correctly must not stop the store. It is kept as no
+/// bytes, which its caller fails to decode.
+fn encode_response<R: Wire>(index: Index, response: &R) -> Bytes {
+    let mut bytes = BytesMut::new();
+    match response.check_encodable() {
+        Ok(()) => response.encode(&mut bytes),
+        Err(cause) => {
+            let why = Unreadable::new(std::any::type_name::<R>(), cause);
+            tracing::warn!(%index, "the response is not kept: {why}");
+        }
+    }
+    bytes.freeze()
+}
+
+/// Decodes a response that this store has encoded.
+pub(super) fn decode_response<S: Store>(bytes: Bytes) -> Result<S::Response, Unreadable> {
+    read_back::guard(std::any::type_name::<S::Response>(), || {
+        S::Response::decode(bytes)
+    })
 }
 
 /// Has `store` apply a batch. `run` applies the commands, and returns the changes of the notes and a result.
@@ -180,11 +200,11 @@ const APPLICATION: u8 = 1;
 pub struct Encoded(Bytes);
 
 impl Encoded {
-    pub(super) fn new(command: &impl Wire) -> Self {
+    /// Fails if the stores could not decode the command, which would stop all of them.
+    pub(super) fn new(command: &impl Wire) -> Result<Self, Unreadable> {
         let mut bytes = BytesMut::new();
         bytes.put_u8(APPLICATION);
-        command.encode(&mut bytes);
-        Encoded(bytes.freeze())
+        read_back::encode(command, bytes).map(Encoded)
     }
 
     pub(super) fn crc32(&self) -> u32 {
@@ -206,6 +226,8 @@ impl Measured for Encoded {
 }
 
 impl Wire for Encoded {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         self.0.encode(out);
     }

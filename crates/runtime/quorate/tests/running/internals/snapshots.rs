@@ -38,6 +38,11 @@ impl StateMachine for Book {
         page.len()
     }
 
+    /// The test writes until the snapshots have caught up with it, so they must be fast.
+    fn reads_snapshots_back() -> bool {
+        false
+    }
+
     fn snapshots() -> Option<SnapshotFormat<Self>> {
         Some(SnapshotFormat {
             save: |book, out| out.extend_from_slice(&book.0),
@@ -76,6 +81,7 @@ async fn a_start_is_no_reason_for_a_snapshot() {
         if since * PAGE_BYTES > LOG_BYTES_MIN + 2 * PAGE_BYTES && since + 2 < saved {
             break saved;
         }
+        assert!(last < 512, "the snapshots do not catch up with the log");
         let page = Bytes::from(vec![0; PAGE_BYTES as usize]);
         replica.apply(page).await.unwrap();
     };

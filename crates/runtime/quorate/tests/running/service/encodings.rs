@@ -19,6 +19,8 @@ static ENCODINGS: [AtomicU32; 3 * COMMANDS] = [const { AtomicU32::new(0) }; 3 * 
 struct Counted(u8);
 
 impl Wire for Counted {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         assert!(out.is_empty(), "applications may rely on an empty buffer");
         ENCODINGS[usize::from(self.0)].fetch_add(1, Ordering::Relaxed);

@@ -1,8 +1,11 @@
-//! `check_store` passes a correct store, and finds each mistake in the step that is meant for it.
+//! `check_store` passes a correct store, and finds each mistake in the step that is meant for it. A simulated power
+//! failure finds a lost sync.
 
 use crate::stored::list::{Controls, List, Mistake, Reader};
+use crate::stored::{RAFT, cluster_with, outrun, roles, short_log};
 use quorate::NodeId;
 use quorate::stored::check_store;
+use quorate::testing::ClusterError;
 use quorate_test_macros::simulated;
 use std::sync::Arc;
 
@@ -55,4 +58,25 @@ fn mistakes_that_need_a_concurrent_batch_are_found() {
 fn a_test_that_would_prove_nothing_fails() {
     assert!(check(None, 3, |it| it.state.numbers.clone()).contains("at least 4 commands"));
     assert!(check(None, 5, |_| Vec::new()).contains("no command changes"));
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_power_failure_exposes_a_lost_sync_although_others_could_repair_it() {
+    for mistake in [None, Some(Mistake::SyncsNothing)] {
+        let controls = Controls {
+            mistake,
+            ..Controls::default()
+        };
+        let (mut cluster, _) = cluster_with(controls, 3, RAFT, short_log()).await;
+        let (_, follower) = roles(&cluster).await;
+        outrun(&cluster, 0).await;
+        cluster.lose_power(follower).await.unwrap();
+        // In real time, the member only crashes.
+        let is_lost = mistake.is_some() && quorate_lockstep::is_simulated();
+        match cluster.restart(follower).await {
+            Err(ClusterError::SyncLost { .. }) if is_lost => assert!(!cluster.is_running(follower)),
+            Ok(()) if !is_lost => {}
+            other => panic!("{mistake:?}: {other:?}"),
+        }
+    }
 }
