@@ -282,6 +282,37 @@ impl<W: Work> Commit<W> {
         });
     }
 
+    /// Answers a member that has [inherited](crate::external) a transaction. The coordinator has not waited for that member's
+    /// acknowledgement, so it does not presume an abort for a transaction that it may have forgotten.
+    pub(crate) fn report_outcome(
+        &mut self,
+        config: &Config,
+        to: NodeId,
+        txn: TxnId,
+        fx: &mut Fx<W>,
+    ) {
+        if !self.coordinator.was_begun(txn) {
+            return self.skip_past(txn, fx);
+        }
+        let decision = match self.coordinator.outcome(config, txn) {
+            Outcome::Committed => Decision::Commit,
+            Outcome::Aborted(_) => Decision::Abort,
+            Outcome::Unknown => return,
+        };
+        fx.send(to, Message::Decided { txn, decision });
+    }
+
+    /// An earlier coordinator with this node's name has begun `txn`, and its records are lost. This node must neither use that
+    /// identity again nor presume its outcome, so it counts the transaction as forgotten and begins a new epoch.
+    fn skip_past(&mut self, txn: TxnId, fx: &mut Fx<W>) {
+        let coordinator = &mut self.coordinator;
+        (coordinator.epoch, coordinator.begun, coordinator.prompt) = (txn.epoch, 0, false);
+        coordinator.forgotten = coordinator.forgotten.max(Some(txn));
+        fx.persist(Record::Epoch(txn.epoch));
+        let forgets = Some(txn);
+        fx.persist(Record::Ended { txn, forgets });
+    }
+
     pub(crate) fn on_voted(
         &mut self,
         config: &Config,

@@ -98,6 +98,7 @@
 //!   [`Output::Commit`] and [`Output::Abort`] any number of times, and answers [`Command::Done`] once its disk has it.
 //!   After a restart it says `Prepared` again for each transaction that is in doubt. A transaction whose vote was lost
 //!   in a crash is refused then, for good: the resource undoes it, and the prepare request may come a second time.
+//! - A resource is lost together with its member's disk. For any other resource, run the machine of [`external`].
 //! - Members do not lie. Invalid messages are ignored, and nothing panics.
 
 mod compact;
@@ -105,6 +106,7 @@ mod config;
 mod consensus;
 mod coordinator;
 mod durable;
+pub mod external;
 mod id;
 pub mod invariants;
 mod message;
@@ -181,6 +183,9 @@ impl<W: Work> Commit<W> {
             }
             Message::Acknowledged { txn } => self.on_acknowledged(config, from, txn, fx),
             Message::Forget { txn } if from == txn.coordinator => self.on_forget(txn, fx),
+            Message::Inquire { txn } if txn.coordinator == config.id => {
+                self.report_outcome(config, from, txn, fx);
+            }
             Message::Inquire { txn } => self.on_inquire(config, from, txn, fx),
             Message::Answered { txn, decision } if self.participant.shares(txn, from) => {
                 self.on_answered(config, from, txn, decision, fx);

@@ -25,7 +25,8 @@ pub enum Message<W> {
     Acknowledged { txn: TxnId },
     /// Every participant has committed: nobody will ask any more.
     Forget { txn: TxnId },
-    /// A participant that is uncertain asks another one.
+    /// A participant that is uncertain asks another one. A member that has [inherited](crate::external) a transaction asks all
+    /// members, and the coordinator answers with `Decided`.
     Inquire { txn: TxnId },
     /// The answer to an inquiry, from a participant that knows the decision or forces an abort by refusing to vote yes.
     Answered { txn: TxnId, decision: Decision },

@@ -282,7 +282,7 @@ impl<W: Work> Commit<W> {
     }
 
     /// Sees to it that this node never votes yes on a transaction that it has not voted on.
-    fn refuse(&mut self, txn: TxnId, fx: &mut Fx<W>) {
+    pub(crate) fn refuse(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         if !self.participant.is_settled(txn) {
             raise(&mut self.participant.latest, txn);
             fx.persist(Record::Refused(txn));

@@ -5,7 +5,7 @@
 //! reports the decision, and one that has not voted yes gives up its vote. If all that are members have voted yes,
 //! nobody can know any more: then they **commit**, since the coordinator may have reported a commit already. It may
 //! also have aborted in its last moment, for want of a vote that came too late, or because a participant refused that
-//! has left as well.
+//! has left as well. The machine of [`external`](crate::external) does not take this risk.
 //!
 //! Nobody else remembers the decision. So a participant keeps it until all others have decided.
 
@@ -17,7 +17,7 @@ type Fx<W> = Effects<Commit<W>>;
 
 impl<W: Work> Commit<W> {
     /// The other participants that are members and not known to be as far.
-    fn behind(&self, config: &Config, txn: TxnId) -> Vec<NodeId> {
+    pub(crate) fn behind(&self, config: &Config, txn: TxnId) -> Vec<NodeId> {
         let Some(part) = self.participant.part(txn) else {
             return Vec::new();
         };

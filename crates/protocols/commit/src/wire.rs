@@ -3,6 +3,7 @@
 //! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed. A
 //! participant's share of the work is nested as opaque bytes in the resource's own encoding.
 
+use crate::external;
 use crate::{Command, Decision, Message, Mode, Record, RequestId, Timer, TxnId, Vote, Work};
 use bytes::{Bytes, BytesMut};
 use quorate_machine::NodeId;
@@ -321,6 +322,32 @@ impl<W: Wire + Work> Wire for Command<W> {
     }
 }
 
+/// For event logs only. A command of the wrapped machine keeps its bytes.
+impl<W: Wire + Work> Wire for external::Command<W> {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Commit(command) => command.encode(out),
+            Self::Resolve { txn, decision } => {
+                let decided = Some(format::Decided {
+                    txn: Some((*txn).into()),
+                    commit: *decision == Decision::Commit,
+                });
+                write(&format::Resolution { decided }, out);
+            }
+        }
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self, Malformed> {
+        match read::<format::Resolution>(bytes.clone())?.decided {
+            None => Command::decode(bytes).map(Self::Commit),
+            Some(decided) => Ok(Self::Resolve {
+                txn: transaction(decided.txn)?,
+                decision: decision(decided.commit),
+            }),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -449,6 +476,15 @@ mod tests {
             };
             for timer in [Timer::Votes(txn), Timer::Waiting(txn), consensus] {
                 prop_assert_eq!(Timer::decode(encode(&timer)), Ok(timer));
+            }
+        }
+
+        #[test]
+        fn wrapped_commands_keep_their_bytes(command in commands(), txn in txns(), decision in decisions()) {
+            let wrapped = external::Command::Commit(command.clone());
+            prop_assert_eq!(encode(&wrapped), encode(&command));
+            for command in [wrapped, external::Command::Resolve { txn, decision }] {
+                prop_assert_eq!(external::Command::decode(encode(&command)), Ok(command));
             }
         }
 

@@ -1,6 +1,6 @@
 //! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
 
-use crate::{liveness, simulation};
+use crate::{liveness, replacement, simulation};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
 use quorate_simulator::{Simulated, run};
@@ -10,7 +10,11 @@ pub static ENTRY: Entry = Entry {
     name: "commit",
     promise: "a transaction takes effect at every participant or at none, despite crashes",
     tour: "two participants and a crash",
-    configurations: |scope| boxed(crate::scope(scope)),
+    configurations: |scope| {
+        let mut all = boxed(crate::scope(scope));
+        all.extend(boxed(replacement::scope(scope)));
+        all
+    },
     liveness: |scope| liveness_checks(liveness::scope(scope)),
     simulations: &[
         Simulated {

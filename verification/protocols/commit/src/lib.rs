@@ -9,6 +9,8 @@
 //! state. The non-blocking mode decides in the same situation, which is a question of liveness
 //! ([`liveness`]).
 //!
+//! [`replacement`] is a second model, in which a resource outlives its member.
+//!
 //! A resource can vote again on a transaction that it has undone, here and in the specification. Otherwise the mutants
 //! `a-vote-that-a-crash-took-is-not-refused` and `the-resource-hears-of-a-refusal-before-the-disk` would do no harm.
 
@@ -20,6 +22,7 @@ pub mod liveness;
 mod properties;
 #[cfg(feature = "refinement")]
 pub mod refinement;
+pub mod replacement;
 mod scopes;
 pub mod simulation;
 

@@ -173,6 +173,13 @@ pub(crate) struct Command {
     pub(crate) kind: Option<command::Kind>,
 }
 
+/// For event logs: the command of an operator. Its tag follows those of [`Command`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Resolution {
+    #[prost(message, optional, tag = "5")]
+    pub(crate) decided: Option<Decided>,
+}
+
 pub(crate) mod command {
     #[derive(Clone, PartialEq, prost::Oneof)]
     pub(crate) enum Kind {

@@ -1,0 +1,362 @@
+//! Two-phase commit for a resource that can outlive its member, such as a database on another machine.
+//!
+//! [`Commit`] makes two presumptions that hold only if a resource is lost together with its member's disk. [`External`] wraps
+//! it and makes neither. It has the same messages and records, so members of both kinds work together.
+//!
+//! # Inherited transactions
+//!
+//! [`Commit`] aborts a prepared transaction of which it has no record, because its own vote cannot have left. But another member
+//! may have voted for the same resource, and the transaction may be committed. So [`External`] asks all members, and accepts
+//! only answers that cannot be presumptions:
+//!
+//! - the coordinator's decision, which it gives only while it still knows the outcome;
+//! - a commit from any participant. A participant also answers "aborted" if it has forgotten a commit, so that answer is ignored;
+//! - the decision of consensus.
+//!
+//! # Orphaned transactions
+//!
+//! A blocking transaction is *orphaned* if its coordinator has left. [`Commit`] commits it if all remaining participants have voted
+//! yes. But the coordinator may have aborted it, in a resource that still exists. So [`External`] accepts only a decision that
+//! another participant knows. It also keeps a commit instead of forgetting it, because the member that takes over the coordinator's
+//! resource will ask.
+//!
+//! # Resolution
+//!
+//! While no member answers, the transaction stays prepared and is reported as [`Output::Unresolved`]. An operator can then look at
+//! the other resources, and decide it with [`Command::Resolve`]. XA calls this a heuristic decision.
+
+use crate::participant::instruct;
+use crate::{Commit, Decision, Durable, Message, Mode, Phase, Record, Timer, TxnId, Vote, Work};
+use quorate_machine::{Effects, Event, Machine, NodeId, Remains, Repair};
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::identity;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+
+/// The configuration of one node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Config {
+    /// The configuration of the wrapped machine.
+    pub commit: crate::Config,
+    /// Whether this node's resource can outlive it. If not, the machine behaves exactly like [`Commit`].
+    pub outlives_member: bool,
+}
+
+impl Config {
+    /// The configuration for a resource that can outlive its member.
+    pub fn new(commit: crate::Config) -> Self {
+        Config {
+            commit,
+            outlives_member: true,
+        }
+    }
+}
+
+/// A request from a caller, a resource or an operator.
+#[derive(Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Command<W> {
+    /// A command of the wrapped machine.
+    Commit(crate::Command<W>),
+    /// Decides a transaction that was reported as [`Output::Unresolved`]; ignored if its decision has arrived since. The machine
+    /// cannot check the decision, and other participants may adopt it. After a crash the transaction may be reported again.
+    Resolve { txn: TxnId, decision: Decision },
+}
+
+/// An output to a caller, a resource or an operator.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Output<W> {
+    /// An output of the wrapped machine.
+    Commit(crate::Output<W>),
+    /// The resource has prepared this transaction, and no member has answered with its decision. Repeated until the resource is
+    /// instructed to commit or to abort it.
+    Unresolved { txn: TxnId },
+}
+
+/// One node whose resource can outlive it. See the [module](self).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct External<W> {
+    commit: Commit<W>,
+    /// The transactions that this incarnation has asked the resource to prepare, until it votes. They are not inherited.
+    awaited: BTreeSet<TxnId>,
+    /// The inherited transactions, each with its decision once that is known. They need no record, because the resource names
+    /// them again after a restart.
+    inherited: BTreeMap<TxnId, Option<Decision>>,
+}
+
+type Fx<W> = Effects<Commit<W>>;
+
+impl<W: Work> External<W> {
+    /// The wrapped machine.
+    pub fn commit(&self) -> &Commit<W> {
+        &self.commit
+    }
+
+    /// Handles an event for a resource that can outlive its member. Returns a transaction to report as unresolved.
+    fn step_without_presumptions(
+        &mut self,
+        config: &crate::Config,
+        event: Event<Commit<W>>,
+        fx: &mut Fx<W>,
+    ) -> Option<TxnId> {
+        match event {
+            Event::Command(crate::Command::Prepared { txn, vote }) => {
+                let is_own = self.awaited.remove(&txn) || self.phase(txn).is_some();
+                if is_own || vote == Vote::No {
+                    self.commit.step(config, event, fx);
+                } else {
+                    self.inherit(config, txn, fx);
+                }
+            }
+            Event::Command(crate::Command::Done { txn })
+                if matches!(self.inherited.get(&txn), Some(Some(_))) =>
+            {
+                self.inherited.remove(&txn);
+                fx.disarm(Timer::Waiting(txn));
+            }
+            Event::Timeout(Timer::Waiting(txn)) if self.inherited.contains_key(&txn) => {
+                self.pursue(config, txn, fx);
+                return self.is_undecided(txn).then_some(txn);
+            }
+            Event::Timeout(Timer::Waiting(txn)) if self.is_uncertain_orphan(config, txn) => {
+                self.ask_participants(config, txn, fx);
+                fx.arm(Timer::Waiting(txn), config.patience_ticks.clone());
+                return Some(txn);
+            }
+            Event::Timeout(Timer::Waiting(txn)) if self.keeps_commit(config, txn) => {}
+            Event::Receive { from, message } => self.receive(config, from, message, fx),
+            event => self.commit.step(config, event, fx),
+        }
+        None
+    }
+
+    fn receive(
+        &mut self,
+        config: &crate::Config,
+        from: NodeId,
+        message: Message<W>,
+        fx: &mut Fx<W>,
+    ) {
+        let txn = message.txn();
+        let answer = match message {
+            // With these two messages the participants would agree to presume a commit.
+            Message::Voted { .. } | Message::Inquire { .. }
+                if self.is_uncertain_orphan(config, txn) =>
+            {
+                return;
+            }
+            Message::Answered { .. } if self.keeps_commit(config, txn) => return,
+            Message::Decided { decision, .. } if from == txn.coordinator => Some(decision),
+            Message::Answered { decision, .. } if decision == Decision::Commit => Some(decision),
+            _ => None,
+        };
+        let answer = answer.filter(|_| config.is_member(from));
+        let event = Event::Receive { from, message };
+        self.commit.step(config, event, fx);
+        if self.phase(txn) == Some(Phase::Preparing) {
+            self.awaited.insert(txn);
+        }
+        if let Some(decision) = answer.or_else(|| self.agreed(txn)) {
+            self.decide_inherited(txn, decision, fx);
+        }
+    }
+
+    /// The resource has prepared a transaction that this incarnation did not ask for, and of which it has no record.
+    fn inherit(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
+        // A delayed prepare request must not get a yes vote for work that the resource has undone by then.
+        self.commit.refuse(txn, fx);
+        self.inherited.entry(txn).or_default();
+        self.pursue(config, txn, fx);
+    }
+
+    /// Asks for the decision on an inherited transaction, or repeats it to the resource.
+    fn pursue(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
+        // Only a non-blocking transaction has an instance of consensus, and its coordinator can no longer complete it.
+        if self.is_undecided(txn) && !config.is_member(txn.coordinator) && self.is_proposed(txn) {
+            self.commit.propose(config, txn, Decision::Abort, fx);
+        }
+        let known = self.inherited.get(&txn).copied().flatten();
+        if let Some(decision) = known.or_else(|| self.agreed(txn)) {
+            self.inherited.insert(txn, Some(decision));
+            instruct(txn, decision, fx);
+            return fx.arm(Timer::Waiting(txn), config.repeat_ticks.clone());
+        }
+        let is_asked = |node: &&NodeId| **node != config.id || **node == txn.coordinator;
+        for node in config.members.iter().filter(is_asked) {
+            fx.send(*node, Message::Inquire { txn });
+        }
+        fx.arm(Timer::Waiting(txn), config.patience_ticks.clone());
+    }
+
+    fn decide_inherited(&mut self, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
+        if self.is_undecided(txn) {
+            self.inherited.insert(txn, Some(decision));
+            instruct(txn, decision, fx);
+        }
+    }
+
+    fn resolve(&mut self, config: &crate::Config, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
+        self.decide_inherited(txn, decision, fx);
+        if self.is_uncertain_orphan(config, txn) {
+            self.commit.on_decided(txn, decision, fx);
+        }
+    }
+
+    fn ask_participants(&self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
+        for node in self.commit.behind(config, txn) {
+            fx.send(node, Message::Inquire { txn });
+        }
+    }
+
+    fn phase(&self, txn: TxnId) -> Option<Phase> {
+        self.commit.participant.phase(txn)
+    }
+
+    /// Whether `txn` is inherited, and its decision is not known.
+    fn is_undecided(&self, txn: TxnId) -> bool {
+        self.inherited.get(&txn) == Some(&None)
+    }
+
+    fn is_proposed(&self, txn: TxnId) -> bool {
+        let consensus = self.commit.consensus.get(&txn.coordinator);
+        consensus.is_some_and(|known| known.state().instances.contains_key(&txn))
+    }
+
+    /// The decision of consensus, if this node knows it.
+    fn agreed(&self, txn: TxnId) -> Option<Decision> {
+        let consensus = self.commit.consensus.get(&txn.coordinator)?;
+        consensus.decided(&txn).copied()
+    }
+
+    /// The phase of `txn` at this node, if it is orphaned.
+    fn orphan_phase(&self, config: &crate::Config, txn: TxnId) -> Option<Phase> {
+        let part = self.commit.participant.part(txn)?;
+        let is_orphaned = part.mode == Mode::Blocking && !config.is_member(txn.coordinator);
+        is_orphaned.then_some(part.phase)
+    }
+
+    fn is_uncertain_orphan(&self, config: &crate::Config, txn: TxnId) -> bool {
+        self.orphan_phase(config, txn) == Some(Phase::Uncertain)
+    }
+
+    /// Whether `txn` is an orphaned commit that this node keeps. It keeps no more of them than a coordinator remembers, so that
+    /// they cannot use up the room for new transactions.
+    fn keeps_commit(&self, config: &crate::Config, txn: TxnId) -> bool {
+        let done = Phase::Decided {
+            decision: Decision::Commit,
+            done: true,
+        };
+        self.orphan_phase(config, txn) == Some(done)
+            && self.commit.participant.joined().len() <= config.remembered
+    }
+}
+
+impl<W: Work> Machine for External<W> {
+    type Config = Config;
+    type Command = Command<W>;
+    type Message = Message<W>;
+    type Timer = Timer;
+    type Record = Record;
+    type Durable = Durable;
+    type Output = Output<W>;
+
+    fn apply(durable: &mut Durable, record: &Record) {
+        Commit::<W>::apply(durable, record);
+    }
+
+    fn start(config: &Config, durable: &Durable, fx: &mut Effects<Self>) -> Self {
+        let mut inner = Effects::new();
+        let node = External {
+            commit: Commit::start(&config.commit, durable, &mut inner),
+            awaited: BTreeSet::new(),
+            inherited: BTreeMap::new(),
+        };
+        // The first timeout reports an orphaned transaction, so the other participants are asked before that.
+        for txn in durable.votes.keys() {
+            if config.outlives_member && node.is_uncertain_orphan(&config.commit, *txn) {
+                node.ask_participants(&config.commit, *txn, &mut inner);
+            }
+        }
+        fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
+        node
+    }
+
+    fn step(&mut self, config: &Config, event: Event<Self>, fx: &mut Effects<Self>) {
+        let mut inner = Effects::new();
+        let event = match event {
+            Event::Command(Command::Resolve { txn, decision }) => {
+                self.resolve(&config.commit, txn, decision, &mut inner);
+                None
+            }
+            Event::Command(Command::Commit(command)) => Some(Event::Command(command)),
+            Event::Receive { from, message } => Some(Event::Receive { from, message }),
+            Event::Timeout(timer) => Some(Event::Timeout(timer)),
+        };
+        let unresolved = event.and_then(|event| {
+            if config.outlives_member {
+                return self.step_without_presumptions(&config.commit, event, &mut inner);
+            }
+            self.commit.step(&config.commit, event, &mut inner);
+            None
+        });
+        fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
+        if let Some(txn) = unresolved {
+            // Instructions do not wait for the disk, so a report that did could arrive after the decision.
+            fx.output_before_sync(Output::Unresolved { txn });
+        }
+    }
+
+    fn compact(&self, config: &Config, last: Option<&Record>) -> Vec<Record> {
+        self.commit.compact(&config.commit, last)
+    }
+
+    fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
+        Commit::backed(to, message, sender)
+    }
+
+    fn repair(
+        config: &Config,
+        own: Remains<'_, Record>,
+        peers: Vec<Remains<'_, Record>>,
+    ) -> Repair<Record> {
+        Commit::<W>::repair(&config.commit, own, peers)
+    }
+}
+
+/// [`take_over`](crate::take_over) for this machine's configuration.
+pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Record> {
+    crate::take_over(&config.commit, durable, peer)
+}
+
+/// An output of the wrapped machine keeps its hash, so that [`Commit`] can replay the event log of a node whose resource does
+/// not outlive it.
+impl<W: Hash> Hash for Output<W> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            Output::Commit(output) => output.hash(state),
+            Output::Unresolved { txn } => ("unresolved", txn).hash(state),
+        }
+    }
+}
+
+impl<W: fmt::Debug> fmt::Debug for Output<W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Output::Commit(output) => output.fmt(f),
+            Output::Unresolved { txn } => write!(f, "Unresolved {{ txn: {txn} }}"),
+        }
+    }
+}
+
+impl<W: fmt::Debug> fmt::Debug for Command<W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Command::Commit(command) => command.fmt(f),
+            Command::Resolve { txn, decision } => {
+                write!(f, "Resolve {{ txn: {txn}, decision: {decision:?} }}")
+            }
+        }
+    }
+}

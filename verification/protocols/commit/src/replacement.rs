@@ -1,0 +1,453 @@
+//! A resource that outlives its member: two-phase commit while a member is replaced in front of its database.
+//!
+//! Nodes 1 and 2 found the cluster, and node 1 coordinates one transaction. At any moment one of them is lost, and node 3 replaces
+//! it and takes over its resource. The nodes run [`External`] within [`Views`], as in production. An operator resolves what the nodes
+//! report, and commits only if the caller or a resource has received a commit.
+
+use crate::{CALLERS, Surroundings, resource_of};
+use quorate_commit::external::{self, External};
+use quorate_commit::invariants::{self, AC1, AC3};
+use quorate_commit::{self as commit, Decision, Mode, Phase, RequestId, Timer, TxnId, Vote};
+use quorate_machine::NodeId;
+use quorate_model::{Bound, Bounds, Property, Protocol, Request, Scope, State, Up, ensure};
+use quorate_views::{self as views, View, Views};
+use std::collections::BTreeSet;
+
+/// The machine under test.
+pub type Member = Views<External<()>>;
+
+type Found = State<ReplacementModel>;
+
+const COORDINATOR: NodeId = NodeId(1);
+const OTHER: NodeId = NodeId(2);
+const SUCCESSOR: NodeId = NodeId(3);
+const NODES: [NodeId; 3] = [COORDINATOR, OTHER, SUCCESSOR];
+
+/// The client number of the operator, after those of the resources.
+const OPERATOR: u8 = 4;
+
+/// No further view follows, so the members need not learn that theirs has settled. This bound excludes every delivery of
+/// `Entered` that has an effect.
+const SETTLED: &str = "settled views";
+
+/// The role of the lost member in the transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Participant,
+    Coordinator,
+    Both,
+}
+
+/// The choices of one configuration.
+#[derive(Clone, Copy)]
+struct Plan {
+    lost: Role,
+    mode: Mode,
+    /// The ended transactions that a coordinator remembers.
+    remembered: usize,
+    refusals: u8,
+    crashes: u8,
+    duplications: u8,
+}
+
+/// The configurations of a scope.
+pub fn scope(scope: Scope) -> Vec<ReplacementModel> {
+    let calm = |lost| Plan {
+        lost,
+        mode: Mode::Blocking,
+        remembered: 1,
+        refusals: 0,
+        crashes: 0,
+        duplications: 0,
+    };
+    let quick = [
+        ("a participant", calm(Role::Participant)),
+        ("a coordinator that takes part", calm(Role::Both)),
+    ];
+    let ci = [
+        (
+            "a coordinator that takes no part, and a duplicate",
+            Plan {
+                duplications: 1,
+                ..calm(Role::Coordinator)
+            },
+        ),
+        (
+            "a participant, and no outcomes retained",
+            Plan {
+                remembered: 0,
+                ..calm(Role::Participant)
+            },
+        ),
+        (
+            "a coordinator that takes part, a vote against and a crash",
+            Plan {
+                refusals: 1,
+                crashes: 1,
+                ..calm(Role::Both)
+            },
+        ),
+        (
+            "a coordinator that takes part, and consensus",
+            Plan {
+                mode: Mode::NonBlocking,
+                ..calm(Role::Both)
+            },
+        ),
+    ];
+    let plans = match scope {
+        Scope::Quick => quick.to_vec(),
+        Scope::Ci => [&quick[..], &ci].concat(),
+        Scope::Deep => Vec::new(),
+    };
+    let model = |(name, plan)| ReplacementModel::new(name, plan);
+    plans.into_iter().map(model).collect()
+}
+
+/// A model of one transaction and the replacement of one member.
+pub struct ReplacementModel {
+    name: String,
+    plan: Plan,
+    configs: [views::Config<External<()>>; 3],
+    bounds: Bounds,
+}
+
+/// The caller, the resources and the operator. A resource is known by its first member.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct World {
+    surroundings: Surroundings,
+    is_replaced: bool,
+    /// The members that have reported the transaction as unresolved, and have not instructed their resource since.
+    unresolved: BTreeSet<(NodeId, TxnId)>,
+    has_resolved: bool,
+    has_settled: bool,
+    /// The decision that the successor has passed to its resource.
+    inherited: Option<Decision>,
+}
+
+impl ReplacementModel {
+    fn new(name: &str, plan: Plan) -> Self {
+        let config = |id: NodeId| {
+            let within = move |view: &View| {
+                let config = commit::Config {
+                    remembered: plan.remembered,
+                    ..commit::Config::new(id, view.names())
+                };
+                external::Config::new(config.after_changes(view.number))
+            };
+            let founders = [COORDINATOR, OTHER].into_iter();
+            views::Config {
+                learn: external::take_over,
+                ..views::Config::new(id, founders.filter(|_| id != SUCCESSOR), within)
+            }
+        };
+        let mut own = vec![
+            ("transactions", 1),
+            ("replaced members", 1),
+            (SETTLED, 0),
+            ("votes against", plan.refusals.into()),
+            ("ended transactions remembered", plan.remembered as u64),
+            ("retransmissions before the replacement", 0),
+            ("events during a sync", 0),
+            ("requests and timeouts during the replacement", 0),
+        ];
+        own.extend((plan.mode == Mode::NonBlocking).then_some(("consensus retransmissions", 0)));
+        ReplacementModel {
+            name: format!("a resource outlives {name}"),
+            plan,
+            configs: NODES.map(config),
+            bounds: Bounds {
+                crashes: plan.crashes,
+                duplications: plan.duplications,
+                in_flight: 2,
+                // A busy node takes no event, but its messages to itself can add batches.
+                unsynced: 6,
+                own,
+            },
+        }
+    }
+
+    /// The member that is lost, and the founder that stays.
+    fn lost_and_kept(&self) -> (NodeId, NodeId) {
+        match self.plan.lost {
+            Role::Participant => (OTHER, COORDINATOR),
+            Role::Coordinator | Role::Both => (COORDINATOR, OTHER),
+        }
+    }
+
+    fn lost(&self) -> NodeId {
+        self.lost_and_kept().0
+    }
+
+    fn participants(&self) -> &'static [NodeId] {
+        match self.plan.lost {
+            Role::Coordinator => &[OTHER],
+            Role::Participant | Role::Both => &[COORDINATOR, OTHER],
+        }
+    }
+
+    /// The first member of the resource that `node` serves.
+    fn first_member(&self, node: NodeId) -> NodeId {
+        if node == SUCCESSOR { self.lost() } else { node }
+    }
+
+    /// The lost member leaves first, which erases its state and so saves states. Then the successor enters, and its request for
+    /// records announces the view to the founder that stays.
+    fn next_change(&self, state: &Found) -> Option<Request<Member>> {
+        let (lost, kept) = self.lost_and_kept();
+        let has_heard = |id| node(state, id).durable().heard_of() > 0;
+        let node = match state.clients().is_replaced {
+            false => lost,
+            true if has_heard(lost) && !has_heard(SUCCESSOR) => SUCCESSOR,
+            true => return None,
+        };
+        Some(Request {
+            client: OPERATOR,
+            node,
+            command: views::Command::Enter(View::new(1, [kept, SUCCESSOR])),
+        })
+    }
+
+    fn resource_requests(&self, state: &Found, out: &mut Vec<Request<Member>>) {
+        let world = state.clients();
+        let repeats = world.is_replaced || state.spent().crashes > 0;
+        let refuses = world.surroundings.refusals() < self.plan.refusals;
+        for (first, txn, resource) in world.surroundings.resources() {
+            let is_taken_over = world.is_replaced && first == self.lost();
+            let node = if is_taken_over { SUCCESSOR } else { first };
+            let Some(machine) = machine(state, node) else {
+                continue;
+            };
+            let phase = machine.commit().participant().phase(txn);
+            let awaited = matches!(phase, Some(Phase::Decided { done: false, .. }));
+            let commands = resource.commands(txn, repeats, refuses, awaited);
+            let request = |command| part(resource_of(first), node, command);
+            out.extend(commands.map(external::Command::Commit).map(request));
+        }
+    }
+
+    fn reachable(&self) -> Vec<Property<Self>> {
+        let inherits = |decision| {
+            move |state: &Found, _: &Self| {
+                let world = state.clients();
+                world.inherited == Some(decision) && !world.has_resolved
+            }
+        };
+        let Plan { lost, mode, .. } = self.plan;
+        let mut all = Vec::new();
+        if lost != Role::Coordinator {
+            let name = "the successor learns of a commit from another member";
+            all.push(Property::sometimes(name, inherits(Decision::Commit)));
+        }
+        if lost == Role::Participant || mode == Mode::NonBlocking {
+            let name = "the successor learns of an abort from another member";
+            all.push(Property::sometimes(name, inherits(Decision::Abort)));
+        } else {
+            let name = "the operator resolves a transaction";
+            all.push(Property::sometimes(name, |state: &Found, _| {
+                state.clients().has_resolved && state.clients().unresolved.is_empty()
+            }));
+        }
+        all
+    }
+}
+
+fn node(state: &Found, id: NodeId) -> &quorate_model::Node<Member> {
+    let mut nodes = state.nodes();
+    nodes.nth(id.0 as usize - 1).expect("the node exists")
+}
+
+/// The machine within the view of `id`, if that node is up and a member.
+fn machine(state: &Found, id: NodeId) -> Option<&External<()>> {
+    node(state, id).machine()?.machine()
+}
+
+/// Whether the replacement is complete.
+fn has_successor(state: &Found) -> bool {
+    node(state, SUCCESSOR).durable().number() > 0
+}
+
+fn part(client: u8, node: NodeId, command: external::Command<()>) -> Request<Member> {
+    Request {
+        client,
+        node,
+        command: views::Command::Part(command),
+    }
+}
+
+fn is_committed(world: &World) -> bool {
+    let mut told = world.surroundings.told();
+    told.any(|(_, decision)| decision == Decision::Commit)
+}
+
+impl Protocol for ReplacementModel {
+    type Machine = Member;
+    type Clients = World;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn nodes(&self) -> &[NodeId] {
+        &NODES
+    }
+
+    fn config(&self, node: NodeId) -> &views::Config<External<()>> {
+        &self.configs[node.0 as usize - 1]
+    }
+
+    fn bounds(&self) -> &Bounds {
+        &self.bounds
+    }
+
+    fn is_dead(
+        &self,
+        message: &views::Message<External<()>>,
+        receiver: &views::Durable<External<()>>,
+    ) -> bool {
+        match message {
+            views::Message::Entered { .. } => true,
+            views::Message::Part { view, .. } => *view < receiver.number(),
+            views::Message::Piece(_) => receiver.number() > 0,
+            views::Message::Fetch { .. } => false,
+        }
+    }
+
+    fn clients(&self) -> World {
+        World {
+            surroundings: Surroundings::new(1),
+            is_replaced: false,
+            unresolved: BTreeSet::new(),
+            has_resolved: false,
+            has_settled: false,
+            inherited: None,
+        }
+    }
+
+    fn requests(&self, state: &Found, out: &mut Vec<Request<Member>>) {
+        let world = state.clients();
+        if !world.surroundings.callers()[0].asked {
+            let begin = commit::Command::Begin {
+                request: RequestId(0),
+                mode: self.plan.mode,
+                work: self.participants().iter().map(|node| (*node, ())).collect(),
+            };
+            return out.push(part(CALLERS, COORDINATOR, external::Command::Commit(begin)));
+        }
+        out.extend(self.next_change(state));
+        if world.is_replaced && !has_successor(state) {
+            return;
+        }
+        self.resource_requests(state, out);
+        // The operator waits as long as a coordinator or consensus can still decide.
+        if self.lost() == COORDINATOR && self.plan.mode == Mode::Blocking {
+            let decision = match is_committed(world) {
+                true => Decision::Commit,
+                false => Decision::Abort,
+            };
+            out.extend(world.unresolved.iter().map(|&(node, txn)| {
+                part(OPERATOR, node, external::Command::Resolve { txn, decision })
+            }));
+        }
+    }
+
+    fn requested(&self, world: &mut World, request: &Request<Member>) {
+        match &request.command {
+            views::Command::Enter(_) => world.is_replaced = true,
+            views::Command::Part(external::Command::Commit(command)) => {
+                let first = self.first_member(request.node);
+                world.surroundings.says(first, command);
+            }
+            views::Command::Part(_) => world.has_resolved = true,
+        }
+    }
+
+    fn output(&self, world: &mut World, from: NodeId, output: &views::Output<External<()>>) {
+        if world.is_replaced && from == self.lost() {
+            return;
+        }
+        match output {
+            views::Output::Settled(_) => world.has_settled = true,
+            views::Output::Part(external::Output::Unresolved { txn }) => {
+                world.unresolved.insert((from, *txn));
+            }
+            views::Output::Part(external::Output::Commit(output)) => {
+                world.surroundings.hears(self.first_member(from), output);
+                let (txn, decision) = match *output {
+                    commit::Output::Commit { txn } => (txn, Decision::Commit),
+                    commit::Output::Abort { txn } => (txn, Decision::Abort),
+                    _ => return,
+                };
+                world.unresolved.remove(&(from, txn));
+                if from == SUCCESSOR {
+                    world.inherited = Some(decision);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn is_busy(&self, node: &Up<Member>) -> bool {
+        !node.unsynced.is_empty()
+    }
+
+    fn fires(&self, state: &Found, _: NodeId, timer: views::Timer<Timer>) -> bool {
+        match timer {
+            views::Timer::Part(Timer::Votes(_)) => !state.clients().is_replaced,
+            views::Timer::Part(Timer::Waiting(_)) => has_successor(state),
+            views::Timer::Part(Timer::Consensus { .. }) | views::Timer::Fetch => false,
+        }
+    }
+
+    fn omitted(&self) -> Vec<&'static str> {
+        vec!["message Entered", "timer Consensus", "timer Fetch"]
+    }
+
+    fn exceeded(&self, state: &Found) -> Option<&'static str> {
+        state.clients().has_settled.then_some(SETTLED)
+    }
+
+    fn set_bound(&mut self, name: &str, limit: u64) -> bool {
+        let listed = self.bounds.own.iter_mut().find(|own| own.0 == name);
+        match listed {
+            Some(own) if name == "votes against" => {
+                Bound::assign(&mut self.plan.refusals, limit) && Bound::assign(&mut own.1, limit)
+            }
+            _ => false,
+        }
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let mut all = vec![
+            Property::always_because(AC1, |state: &Found, _| {
+                let surroundings = &state.clients().surroundings;
+                let mut resources = surroundings.resources();
+                let changed = resources.find(|(.., resource)| resource.contradicted);
+                let split = invariants::disagreement(surroundings.told());
+                let split = split.or(changed.map(|(_, txn, _)| txn));
+                split.map_or(Ok(()), |txn| {
+                    Err(format!("{txn} is both committed and aborted"))
+                })
+            }),
+            Property::always_because(AC3, |state: &Found, model: &Self| {
+                let resources = state.clients().surroundings.resources();
+                let votes = resources.filter(|(.., resource)| resource.voted == Some(Vote::Yes));
+                let is_unanimous = votes.count() == model.participants().len();
+                ensure(is_unanimous || !is_committed(state.clients()), || {
+                    "the transaction is committed without the yes of every resource".to_owned()
+                })
+            }),
+        ];
+        all.extend(self.reachable());
+        all
+    }
+
+    fn about(&self) -> String {
+        let lost = self.lost();
+        format!("During a transaction, {SUCCESSOR} replaces {lost} and takes over its resource.")
+    }
+
+    fn display_clients(&self, world: &World) -> String {
+        world.surroundings.display()
+    }
+}
