@@ -3,7 +3,7 @@
 mod compared;
 mod data_loss;
 
-use crate::follow::{From, News};
+use crate::follow::{From, News, Reader};
 use crate::kept::Fate;
 use crate::members;
 use crate::outputs::{Ends, Outputs, Shared, Waiting};
@@ -217,6 +217,34 @@ impl Feed {
     ///
     /// If the options cannot work, or the log cannot be read.
     pub fn start(node: &Node, group: GroupId, options: &Options) -> Result<Self, StartError> {
+        Self::spawn(node, group, options, None, watch::Sender::new(0))
+    }
+
+    /// Like [`Feed::start`], with a [`Reader`] that misses no message. It begins after `saved`: the [clock](Reader::seen) that
+    /// the program has stored with its state, or an empty clock at the first start.
+    ///
+    /// # Errors
+    ///
+    /// See [`Feed::start`].
+    pub fn start_with_reader(
+        node: &Node,
+        group: GroupId,
+        options: &Options,
+        saved: Clock,
+    ) -> Result<(Self, Reader), StartError> {
+        let consume = watch::Sender::new(0);
+        let feed = Self::spawn(node, group, options, Some(saved.clone()), consume.clone())?;
+        let reader = Reader::new(feed.follow(From::After(saved)), consume);
+        Ok((feed, reader))
+    }
+
+    fn spawn(
+        node: &Node,
+        group: GroupId,
+        options: &Options,
+        acknowledged: Option<Clock>,
+        consume: watch::Sender<u64>,
+    ) -> Result<Self, StartError> {
         let founders = match node.has_joined() {
             true => Vec::new(),
             false => node.founders(),
@@ -231,14 +259,15 @@ impl Feed {
             return Err(StartError::Kept);
         }
         let config = member_config(node.id(), founders.iter().copied());
-        let (consume, consumable) = watch::channel(0);
+        let consumable = consume.subscribe();
         let (entered, has_entered) = watch::channel(0);
         let mut shared = None;
         let handle = node.spawn_recovered::<Member, _>(group, config, |durable| {
             let first = View::new(0, founders);
             let view = durable.view.clone().unwrap_or(first);
             let ends = Ends { consume, entered };
-            let mut outputs = Outputs::new(node.id(), view, &durable.part, options, ends);
+            let mut outputs =
+                Outputs::new(node.id(), view, &durable.part, options, acknowledged, ends);
             shared = Some(outputs.shared());
             move |output| outputs.take(output)
         })?;
@@ -388,7 +417,7 @@ impl Feed {
     /// The messages of all members, in this member's order.
     ///
     /// A reader has no buffer of its own: it reads the retained messages at its own pace. If messages are discarded
-    /// before it reads them, it gets their number as an error and continues after them.
+    /// before it reads them, it gets their number as an error and continues after them. [`Feed::start_with_reader`] prevents that.
     pub fn follow(&self, from: From) -> News {
         News::new(self.0.shared.clone(), from)
     }

@@ -1,6 +1,6 @@
 //! Reading the feed.
 
-use crate::outputs::Shared;
+use crate::outputs::{Shared, report_consumed};
 use crate::post::Post;
 use bytes::Bytes;
 use quorate::NodeId;
@@ -115,6 +115,45 @@ impl News {
         self.seen.set(sender, last);
         let first = batch.first.max(seen.saturating_add(1));
         Some(MessageBatch { delivery, first })
+    }
+}
+
+/// A reader that acknowledges; see [`Feed::start_with_reader`](crate::Feed::start_with_reader).
+///
+/// Its member keeps every message until the reader has acknowledged it, also across restarts. So a reader that stops
+/// acknowledging, or is dropped, eventually stops all members from publishing, as a member that is down does.
+pub struct Reader {
+    news: News,
+    consume: watch::Sender<u64>,
+}
+
+impl Reader {
+    pub(crate) fn new(news: News, consume: watch::Sender<u64>) -> Self {
+        Reader { news, consume }
+    }
+
+    /// The next messages, as soon as there are any; `None` once the group has stopped.
+    ///
+    /// # Errors
+    ///
+    /// If the member no longer had some messages after the saved clock when it started. That happens to a member that has
+    /// joined later or was restored, unless it starts with a recent copy of another member's state and clock. Reading
+    /// continues after those messages.
+    pub async fn next(&mut self) -> Option<Result<Vec<MessageBatch>, Missed>> {
+        self.news.next().await
+    }
+
+    /// The vector clock of the messages that this reader has read or missed. Store it atomically with the state that results
+    /// from them.
+    pub fn seen(&self) -> &Clock {
+        self.news.seen()
+    }
+
+    /// Allows the member to discard all messages that were read so far. Call it once their effect is durable.
+    pub fn acknowledge(&self) {
+        let kept = &mut self.news.shared.state.lock().kept;
+        kept.acknowledge(self.seen());
+        report_consumed(kept, &self.consume);
     }
 }
 

@@ -20,6 +20,9 @@ pub(crate) struct Kept {
     delivered: Clock,
     /// The position of the last.
     position: u64,
+    /// If a reader acknowledges, the messages that it has acknowledged. All others are kept beyond the limits; the machine's
+    /// window bounds them.
+    acknowledged: Option<Clock>,
 }
 
 impl Kept {
@@ -28,6 +31,7 @@ impl Kept {
         ledger: &Ledger<Post>,
         most_messages: usize,
         most_bytes: usize,
+        acknowledged: Option<Clock>,
     ) -> Self {
         let mut gone = ledger.delivered().clone();
         for delivery in ledger.unconsumed() {
@@ -44,6 +48,7 @@ impl Kept {
             delivered: gone.clone(),
             gone,
             position: ledger.consumed(),
+            acknowledged,
         };
         for delivery in ledger.unconsumed() {
             kept.push(delivery.clone());
@@ -68,9 +73,26 @@ impl Kept {
         true
     }
 
+    /// The messages that the acknowledging reader has acknowledged, if there is such a reader.
+    pub(crate) fn acknowledged(&self) -> Option<&Clock> {
+        self.acknowledged.as_ref()
+    }
+
+    /// Allows the messages that `seen` covers to be discarded.
+    pub(crate) fn acknowledge(&mut self, seen: &Clock) {
+        if let Some(acknowledged) = &mut self.acknowledged {
+            acknowledged.merge(seen);
+        }
+        self.let_go();
+    }
+
     fn let_go(&mut self) {
+        let may_go = |delivery: &mut Arc<Delivery<Post>>| {
+            let (batch, acknowledged) = (&delivery.batch, self.acknowledged.as_ref());
+            acknowledged.is_none_or(|seen| batch.last() <= Some(seen.get(batch.sender)))
+        };
         while (self.messages > self.most_messages || self.bytes > self.most_bytes)
-            && let Some(first) = self.deliveries.pop_front()
+            && let Some(first) = self.deliveries.pop_front_if(may_go)
         {
             self.messages -= first.batch.payloads.len();
             self.bytes -= first.batch.size_bytes();
@@ -247,7 +269,7 @@ mod tests {
     #[test]
     fn the_oldest_go_first_and_who_has_not_seen_them_has_missed_them() {
         let ledger = ledger(&[batch(ONE, 1, 2), batch(TWO, 1, 3), batch(ONE, 3, 2)], 0);
-        let mut kept = Kept::recovered(&Ledger::default(), 6, 1_000);
+        let mut kept = Kept::recovered(&Ledger::default(), 6, 1_000, None);
         for delivery in ledger.unconsumed() {
             assert!(kept.push(delivery.clone()));
         }
@@ -268,7 +290,7 @@ mod tests {
     #[test]
     fn what_is_kept_survives_a_restart_and_what_is_gone_stays_known() {
         let batches = [batch(ONE, 1, 2), batch(TWO, 1, 3), batch(ONE, 3, 2)];
-        let kept = Kept::recovered(&ledger(&batches, 5), 100, 1_000);
+        let kept = Kept::recovered(&ledger(&batches, 5), 100, 1_000, None);
         assert_eq!((kept.position(), kept.gone_to()), (7, 5));
         assert_eq!(positions(&kept, 0, 100), [6]);
         assert_eq!(

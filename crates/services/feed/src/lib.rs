@@ -43,6 +43,9 @@
 //! one that falls too far behind gets the number of messages it [missed](Missed). A reader's position is the clock of
 //! the messages it has [seen](News::seen), and is valid at every member.
 //!
+//! A replicated data type needs every message. [`Feed::start_with_reader`] gives it a [`Reader`], for which the member retains
+//! each message until it is acknowledged.
+//!
 //! # Resource limits
 //!
 //! There are limits on the length of a message and the messages per request; on waiting requests, in number and bytes
@@ -68,7 +71,7 @@ pub use feed::{
     Feed, Machine, Member, Options, PublishError, Published, Request, StartError, Status, config,
     member_config,
 };
-pub use follow::{From, Message, MessageBatch, Missed, News};
+pub use follow::{From, Message, MessageBatch, Missed, News, Reader};
 pub use post::{
     AUTHOR_BYTES_MAX, BODIES_MAX, BODY_BYTES_MAX, Invalid, Origin, Post, REQUEST_BYTES_MAX,
 };

@@ -5,7 +5,7 @@ use crate::kept::{Kept, Requests};
 use crate::post::{Invalid, Origin, Post};
 use parking_lot::Mutex;
 use quorate::{NodeId, Pending, View, views};
-use quorate_broadcast::{Delivery, Ledger, Output, Refusal};
+use quorate_broadcast::{Clock, Delivery, Ledger, Output, Refusal};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -96,9 +96,16 @@ impl Outputs {
         view: View,
         ledger: &Ledger<Post>,
         options: &Options,
+        acknowledged: Option<Clock>,
         ends: Ends,
     ) -> Self {
-        let kept = Kept::recovered(ledger, options.kept_messages, options.kept_bytes);
+        let kept = Kept::recovered(
+            ledger,
+            options.kept_messages,
+            options.kept_bytes,
+            acknowledged,
+        );
+        repeat_consumed(&kept, &ends.consume);
         let requests = Requests::recovered(view.name(me), ledger, options.remembered);
         let (told, position) = watch::channel(kept.position());
         let state = State {
@@ -146,6 +153,7 @@ impl Outputs {
                 if is_new {
                     self.begin(&learned);
                 }
+                repeat_consumed(&self.shared.state.lock().kept, &self.ends.consume);
                 self.ends.entered.send_replace(number);
             }
             views::Output::Settled(view) => {
@@ -174,7 +182,8 @@ impl Outputs {
         } = self.options;
         let position = {
             let mut state = self.shared.state.lock();
-            state.kept = Kept::recovered(&ledger, kept_messages, kept_bytes);
+            let acknowledged = state.kept.acknowledged().cloned();
+            state.kept = Kept::recovered(&ledger, kept_messages, kept_bytes, acknowledged);
             state.requests = Requests::recovered(state.name(), &ledger, remembered);
             state.kept.position()
         };
@@ -218,19 +227,29 @@ impl Outputs {
     }
 
     fn deliver(&self, delivery: Arc<Delivery<Post>>) {
-        let (position, gone_to) = {
+        let position = {
             let mut state = self.shared.state.lock();
             if !state.kept.push(delivery) {
                 return; // known since the start
             }
-            (state.kept.position(), state.kept.gone_to())
+            report_consumed(&state.kept, &self.ends.consume);
+            state.kept.position()
         };
         self.told.send_replace(position);
-        self.ends.consume.send_if_modified(|told| {
-            let more = gone_to > *told;
-            *told = gone_to;
-            more
-        });
+    }
+}
+
+/// Lets the machine discard the messages that are no longer kept. The lock around `kept` keeps the reports in order.
+pub(crate) fn report_consumed(kept: &Kept, consume: &watch::Sender<u64>) {
+    let gone_to = kept.gone_to();
+    consume.send_if_modified(|reported| gone_to > std::mem::replace(reported, gone_to));
+}
+
+/// Repeats the latest report after a restart or a change of members, which may have lost it. An acknowledging reader can fill the
+/// window, and then no further delivery causes a report.
+fn repeat_consumed(kept: &Kept, consume: &watch::Sender<u64>) {
+    if kept.acknowledged().is_some() {
+        consume.send_replace(kept.gone_to());
     }
 }
 

@@ -31,7 +31,12 @@ pub fn saved_messages(
     durable: &<Member as Machine>::Durable,
     options: &Options,
 ) -> Vec<(String, Bytes)> {
-    let kept = Kept::recovered(&durable.part, options.kept_messages, options.kept_bytes);
+    let kept = Kept::recovered(
+        &durable.part,
+        options.kept_messages,
+        options.kept_bytes,
+        None,
+    );
     let deliveries = kept.after(0, usize::MAX, usize::MAX);
     let posts = deliveries.iter().flat_map(|one| &one.batch.payloads);
     posts

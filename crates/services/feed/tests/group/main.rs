@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod reader;
+
 use bytes::Bytes;
 use quorate::task;
 use quorate::{GroupId, Node, NodeId, NodeOptions, serve_clients};
