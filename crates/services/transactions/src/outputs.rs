@@ -1,11 +1,13 @@
 //! The machine's outputs: outcomes for callers, instructions for the participant, and membership changes.
 
 use crate::callers::{Callers, Outcome, RunError};
+use crate::findings::Findings;
 use crate::members::Members;
-use crate::participant::{Instruction, Instructions, Machine};
+use crate::participant::{Instruction, Instructions};
 use crate::reasons::Reasons;
 use bytes::Bytes;
 use quorate::views;
+use quorate_commit::external::{self, External};
 use quorate_commit::{self as commit, Output, Reason, Rejection, TxnId};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -16,6 +18,7 @@ pub(crate) struct Outputs {
     pub(crate) callers: Arc<Callers>,
     pub(crate) instructions: Instructions,
     pub(crate) reasons: Arc<Reasons>,
+    pub(crate) findings: Arc<Findings>,
     /// The number of the latest view that this member has entered.
     pub(crate) entered: watch::Sender<u64>,
     /// The number of the latest view that a majority has entered.
@@ -23,9 +26,14 @@ pub(crate) struct Outputs {
 }
 
 impl Outputs {
-    pub(crate) fn take(&self, output: views::Output<Machine>) {
+    pub(crate) fn take(&self, output: views::Output<External<Bytes>>) {
         match output {
-            views::Output::Part(output) => self.take_part(output),
+            views::Output::Part(external::Output::Commit(output)) => self.take_part(output),
+            views::Output::Part(output) => {
+                if let external::Output::Unresolved { txn } = output {
+                    self.findings.add_unresolved(txn);
+                }
+            }
             views::Output::Entered { view, is_new, .. } => {
                 tracing::info!(?view, "transactions have entered a new membership view");
                 let number = view.number;
@@ -41,6 +49,7 @@ impl Outputs {
             views::Output::Left(view) => {
                 self.members.follow(view);
                 self.callers.leave();
+                self.findings.clear_unresolved();
             }
         }
     }
@@ -50,8 +59,14 @@ impl Outputs {
             Output::Prepare { txn, work } => {
                 self.instructions.give(Instruction::Prepare { txn, work });
             }
-            Output::Commit { txn } => self.instructions.give(Instruction::Commit(txn)),
-            Output::Abort { txn } => self.instructions.give(Instruction::Abort(txn)),
+            Output::Commit { txn } => {
+                self.findings.remove_unresolved(txn);
+                self.instructions.give(Instruction::Commit(txn));
+            }
+            Output::Abort { txn } => {
+                self.findings.remove_unresolved(txn);
+                self.instructions.give(Instruction::Abort(txn));
+            }
             Output::Begun { txn, .. } => self.callers.begun(txn),
             Output::Rejected { request, rejection } => {
                 let why = match rejection {

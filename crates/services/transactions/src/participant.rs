@@ -1,17 +1,19 @@
 //! The participant in transactions: a store of any kind, on a thread of its own.
 
+use crate::findings::Findings;
 use crate::reasons::Reasons;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::driver::{Handle, TrySubmitError};
 use quorate::task::{self, SpawnBoxed};
 use quorate::views::{self, Views};
+use quorate_commit::external::{self, External};
 use quorate_commit::{Command, Commit, TxnId, Vote};
 use std::collections::{BTreeSet, HashSet};
 use std::error::Error;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// Two-phase commit over work that is opaque to it.
@@ -19,6 +21,13 @@ pub type Machine = Commit<Bytes>;
 
 /// The state machine of one member, with support for membership changes.
 pub type Member = Views<Machine>;
+
+/// The machine that a member runs. It has the messages and records of [`Member`], and takes the same steps unless the
+/// participant [outlives its member](Participant::outlives_member).
+pub(crate) type Running = Views<External<Bytes>>;
+
+/// The time between two attempts to list a participant's prepared transactions.
+const LISTING_RETRY: Duration = Duration::from_secs(1);
 
 /// Questions that may wait for a participant. One that finds no room is answered with no.
 const QUESTIONS_MAX: usize = 16 << 10;
@@ -58,12 +67,39 @@ pub type ParticipantError = Box<dyn Error + Send + Sync>;
 /// store that cannot apply it must retry by itself, or fail. For an unknown transaction the store does nothing and
 /// reports done. `prepare` is called once; it can be called again only after a no vote, an abort or a restart, if the
 /// network duplicates the prepare request.
+///
+/// # A store that outlives its member
+///
+/// A new member may take over the store of one that was lost. It asks the other members about the transactions in doubt,
+/// and never guesses: a transaction whose decision no member knows stays prepared, and is
+/// [unresolved](crate::Transactions::unresolved).
 pub trait Participant: Send + 'static {
-    /// The prepared transactions whose outcome the store does not know. Called once, before any other method.
+    /// Whether the store can survive the loss of its member's data directory, as a database on another machine does.
+    ///
+    /// With `false` the member needs no operator: it aborts a prepared transaction of which it has no record, and commits one
+    /// whose coordinator was removed if all remaining participants have voted yes. The latter is wrong if that coordinator has
+    /// aborted it in a store that still exists.
+    fn outlives_member(&self) -> bool {
+        true
+    }
+
+    /// The prepared transactions whose outcome the store does not know. Only the default of
+    /// [`try_in_doubt`](Participant::try_in_doubt) calls this method.
     fn in_doubt(&mut self) -> Vec<TxnId>;
 
+    /// [`in_doubt`](Participant::in_doubt) for a store that may be unreachable. Called at the start, before any instruction.
+    ///
+    /// # Errors
+    ///
+    /// If the list cannot be read. The call is repeated every second, and until it succeeds the member votes no and reports
+    /// the finding `participant_unready`.
+    fn try_in_doubt(&mut self) -> Result<Vec<TxnId>, ParticipantError> {
+        Ok(self.in_doubt())
+    }
+
     /// Checks that `work` can be committed, locks the data that must not change until then, and votes: now or later, on
-    /// any thread. `work` is the caller's input for this member, see [`Work`](crate::Work).
+    /// any thread. `work` is the caller's input for this member: an encoded [`Work`](crate::Work), or the bytes that were
+    /// given to [`run_opaque`](crate::Transactions::run_opaque).
     ///
     /// A store should not wait for the locks of another transaction: the two might deadlock.
     fn prepare(&mut self, txn: TxnId, work: Bytes, vote: Voter);
@@ -89,7 +125,9 @@ pub trait Participant: Send + 'static {
 /// The way back to the machine.
 #[derive(Clone)]
 struct Answers {
-    handle: Handle<Member>,
+    /// `None` if the member has lost its records, and runs no machine.
+    handle: Option<Handle<Running>>,
+    findings: Arc<Findings>,
     runtime: tokio::runtime::Handle,
     /// The transactions that the participant has voted yes on and not carried out.
     promised: Arc<Mutex<BTreeSet<TxnId>>>,
@@ -121,9 +159,17 @@ impl Answers {
 
     /// Hands over without waiting, whatever thread this is.
     fn submit(&self, command: Command<Bytes>) {
-        let command = views::Command::Part(command);
-        if let Err(TrySubmitError::Full) = self.handle.try_submit(command.clone()) {
-            let handle = self.handle.clone();
+        let Some(handle) = &self.handle else {
+            // Without a machine, only an operator can decide what the store has prepared.
+            return match command {
+                Command::Prepared { txn, .. } => self.findings.add_unresolved(txn),
+                Command::Done { txn } => self.findings.remove_unresolved(txn),
+                Command::Begin { .. } | Command::Ask { .. } => {}
+            };
+        };
+        let command = views::Command::Part(external::Command::Commit(command));
+        if let Err(TrySubmitError::Full) = handle.try_submit(command.clone()) {
+            let handle = handle.clone();
             // An error means that the node has stopped: it asks again at its next start.
             self.runtime
                 .spawn_boxed(async move { handle.submit(command).await });
@@ -312,13 +358,15 @@ impl Instructed {
 pub(crate) fn run(
     mut participant: impl Participant,
     instructions: Instructed,
-    handle: Handle<Member>,
+    handle: Option<Handle<Running>>,
     reasons: Arc<Reasons>,
+    findings: Arc<Findings>,
     entered: watch::Receiver<u64>,
 ) -> std::io::Result<watch::Receiver<()>> {
     let (running, ended) = watch::channel(());
     let answers = Answers {
         handle,
+        findings,
         runtime: tokio::runtime::Handle::current(),
         promised: Arc::default(),
     };
@@ -330,17 +378,54 @@ pub(crate) fn run(
     let thread = std::thread::Builder::new().name("participant".to_owned());
     thread.spawn(move || {
         let _running = running;
-        for txn in participant.in_doubt() {
-            answers.vote(txn, Vote::Yes);
-        }
-        let served = serve(&mut participant, &instructions, &answers, &reasons);
-        if let Err(error) = served {
+        let mut list = || participant.try_in_doubt();
+        if recover(&mut list, &instructions, &answers, &reasons)
+            && let Err(error) = serve(&mut participant, &instructions, &answers, &reasons)
+        {
             tracing::error!(error, "the participant has stopped after an error");
         }
         // First: a file that it has open is free once it has ended.
         drop(participant);
     })?;
     Ok(ended)
+}
+
+/// Repeats the votes on the transactions that `list` names, once it succeeds. Returns false if the machine stops before that.
+fn recover(
+    list: &mut dyn FnMut() -> Result<Vec<TxnId>, ParticipantError>,
+    instructions: &Instructed,
+    answers: &Answers,
+    reasons: &Arc<Reasons>,
+) -> bool {
+    let in_doubt = loop {
+        let error = match list() {
+            Ok(in_doubt) => break in_doubt,
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!(
+            error,
+            "the participant cannot list its prepared transactions"
+        );
+        let reason = format!("its store is not ready: {error}");
+        answers.findings.set_listing_error(Some(error));
+        let retry_at = Instant::now() + LISTING_RETRY;
+        while let Some(wait) = retry_at.checked_duration_since(Instant::now()) {
+            match instructions.next(Some(wait)) {
+                Ok(Instruction::Prepare { txn, .. }) => {
+                    Voter::new(txn, answers, reasons).no(&reason)
+                }
+                // The machine repeats the decision on every transaction that the store has prepared.
+                Ok(Instruction::Commit(_) | Instruction::Abort(_)) => {}
+                Err(RecvTimeoutError::Timeout) => break,
+                Err(RecvTimeoutError::Disconnected) => return false,
+            }
+        }
+    };
+    for txn in in_doubt {
+        answers.vote(txn, Vote::Yes);
+    }
+    answers.findings.set_listing_error(None);
+    true
 }
 
 fn serve(

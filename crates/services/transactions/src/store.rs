@@ -30,11 +30,12 @@ mod state;
 use crate::participant::{Done, Participant, ParticipantError, Voter};
 use crate::{TransactionId, Work, proto};
 use bytes::Bytes;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{Database, Keyspace, PersistMode};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use quorate::storage::{
-    AppendError, HintFile, ReadError, RecordLog, open_fjall, sync_keyspaces, write_journal_anew,
+    AppendError, HintFile, ReadError, RecordLog, keyspace_options, open_database, open_fjall,
+    sync_keyspaces, write_journal_anew,
 };
 use quorate::{GroupId, Malformed, Node};
 use quorate_commit::{Decision, TxnId};
@@ -163,15 +164,16 @@ impl Store {
         node: &Node,
         group: GroupId,
     ) -> Result<(Self, EmbeddedStore), StoreError> {
-        let db = Database::builder(dir)
-            .cache_size(CACHE_BYTES)
-            .worker_threads(1)
-            .max_cached_files(Some(OPEN_FILES_MAX))
-            .open()?;
+        let db = open_database(dir, &|builder| {
+            builder
+                .cache_size(CACHE_BYTES)
+                .worker_threads(1)
+                .max_cached_files(Some(OPEN_FILES_MAX))
+        })?;
         write_journal_anew(dir).map_err(fjall::Error::from)?;
-        let files = db.keyspace("values", KeyspaceCreateOptions::default)?;
+        let files = db.keyspace("values", keyspace_options)?;
         sync_keyspaces(dir).map_err(fjall::Error::from)?;
-        let own = db.keyspace("own", KeyspaceCreateOptions::default)?;
+        let own = db.keyspace("own", keyspace_options)?;
         sync_keyspaces(dir).map_err(fjall::Error::from)?;
         let mut state = State::new(files.clone());
         let checkpoint = own
@@ -621,6 +623,10 @@ impl EmbeddedStore {
 }
 
 impl Participant for EmbeddedStore {
+    fn outlives_member(&self) -> bool {
+        false
+    }
+
     fn in_doubt(&mut self) -> Vec<TxnId> {
         self.store.state().prepared.keys().copied().collect()
     }

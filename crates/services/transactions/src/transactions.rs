@@ -1,16 +1,19 @@
 //! Transactions on one member: two-phase commit, the local participant, and the callers.
 
 use crate::callers::{Admission, Callers, Outcome, RunError, TransactionStatus};
+use crate::findings::{Findings, ResolveError};
 use crate::members::Members;
 use crate::outputs::Outputs;
-use crate::participant::{self, Instructions, Machine, Member, Participant};
+use crate::participant::{self, Instruction, Instructions, Machine, Participant, Running};
 use crate::reasons::Reasons;
-use crate::{Share, TransactionId, Work};
+use crate::{Options, Share, TransactionId, WORK_BYTES_MAX, Work};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::driver::{Handle, TrySubmitError};
 use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, View, views};
-use quorate_commit::{self as commit, Command, Config, Mode, RequestId};
+use quorate_commit::external::{self, External};
+use quorate_commit::{self as commit, Command, Config, Decision, Mode, RequestId, TxnId};
 use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
@@ -50,12 +53,29 @@ struct Inner {
     callers: Arc<Callers>,
     /// Held from the moment in which a request counts as open until the machine has it.
     handing: Arc<Mutex<()>>,
-    handle: Handle<Member>,
+    engine: Engine,
+    findings: Arc<Findings>,
     settled: watch::Sender<u64>,
     participant: watch::Receiver<()>,
 }
 
-/// The configuration of a member's [machine](Member), as needed for a replay of its event log. `founders` is empty for
+/// The source of the participant's instructions.
+enum Engine {
+    Running(Handle<Running>),
+    /// The member has lost its records, so only an operator instructs the participant. Empty once the node has stopped.
+    Lost(Arc<Mutex<Option<Instructions>>>),
+}
+
+impl Engine {
+    fn handle(&self) -> Option<&Handle<Running>> {
+        match self {
+            Engine::Running(handle) => Some(handle),
+            Engine::Lost(_) => None,
+        }
+    }
+}
+
+/// The configuration of a member's [machine](crate::Member), as needed for a replay of its event log. `founders` is empty for
 /// a member that joined later.
 pub fn member_config(
     id: NodeId,
@@ -73,6 +93,27 @@ pub fn config(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Config {
     Config::new(id, members)
 }
 
+/// The configuration of the machine that `node` runs.
+fn running_config(
+    node: &Node,
+    founders: &[NodeId],
+    options: &Options,
+    outlives_member: bool,
+) -> views::Config<External<Bytes>> {
+    let (id, tick, options) = (node.id(), node.options().tick, options.clone());
+    let plain = member_config(id, founders.iter().copied()).within;
+    let within = move |view: &View| {
+        let mut config = external::Config::new(plain(view));
+        options.apply(tick, &mut config.commit);
+        config.outlives_member = outlives_member;
+        config
+    };
+    views::Config {
+        learn: external::take_over,
+        ..views::Config::new(id, founders.iter().copied(), within)
+    }
+}
+
 /// The interval at which a member that stops looks whether its open transactions have ended.
 const FINISH_POLL: std::time::Duration = std::time::Duration::from_millis(5);
 
@@ -80,24 +121,44 @@ impl Transactions {
     /// Starts this member's part, with `participant` for the work that is for this member. Must be called within a
     /// tokio runtime, and before [`Node::connect`].
     ///
+    /// A member that has [lost](Node::has_lost) its records of transactions, as in a restore, takes no part in them. If the
+    /// participant [outlives its member](Participant::outlives_member), it starts nevertheless: the member reports the finding
+    /// `transactions_lost`, and all transactions in doubt are [unresolved](Transactions::unresolved).
+    ///
     /// # Errors
     ///
-    /// If the group's records cannot be read.
+    /// If the group's records cannot be read, or are lost together with the participant's store.
     pub fn start(
         node: &Node,
         groups: Groups,
         participant: impl Participant,
     ) -> Result<Self, StartError> {
+        Self::start_with(node, groups, participant, &Options::default())
+    }
+
+    /// [`Transactions::start`] with other time limits.
+    ///
+    /// # Errors
+    ///
+    /// See [`Transactions::start`].
+    pub fn start_with(
+        node: &Node,
+        groups: Groups,
+        participant: impl Participant,
+        options: &Options,
+    ) -> Result<Self, StartError> {
         let founders = match node.has_joined() {
             true => Vec::new(),
             false => node.founders(),
         };
-        let config = member_config(node.id(), founders.iter().copied());
+        let outlives_member = participant.outlives_member();
+        let config = running_config(node, &founders, options, outlives_member);
         let members = Arc::new(Members::new(node.id(), View::new(0, founders)));
         let reasons = Reasons::new(node.transport().clone(), groups.reasons, members.clone());
         let reasons = Arc::new(reasons);
         node.transport().register(groups.reasons, reasons.clone());
-        let (instructions, instructed) = Instructions::new();
+        let findings = Arc::new(Findings::new(node.id()));
+        let (instructions, mut instructed) = Instructions::new();
         let callers = Arc::new(Callers::default());
         let (entered, has_entered) = watch::channel(0);
         let settled = watch::Sender::new(0);
@@ -106,40 +167,46 @@ impl Transactions {
             callers: callers.clone(),
             instructions,
             reasons: reasons.clone(),
+            findings: findings.clone(),
             entered,
             settled: settled.clone(),
         };
-        let recovered = |durable: &views::Durable<Machine>| {
+        let recovered = |durable: &views::Durable<External<Bytes>>| {
             outputs.callers.recover(&durable.part);
             if let Some(view) = durable.view.clone() {
                 outputs.members.follow(view);
             }
             move |output| outputs.take(output)
         };
-        let handle = node.spawn_recovered::<Member, _>(groups.commit, config, recovered)?;
-        let finishing = (members.clone(), callers.clone());
-        node.finish_first(groups.commit, move || {
-            let (members, callers) = finishing.clone();
-            Box::pin(async move {
-                // New transactions go to other members. An open one would keep its keys locked until this member returns.
-                members.hand_over();
-                while callers.open() > 0 {
-                    tokio::time::sleep(FINISH_POLL).await;
-                }
-            })
-        });
         let handing = Arc::default();
-        task::spawn(end_lost(
-            handle.clone(),
-            callers.clone(),
-            Arc::clone(&handing),
-            has_entered.clone(),
-        ));
+        let engine = match node.spawn_recovered::<Running, _>(groups.commit, config, recovered) {
+            Ok(handle) => {
+                finish_before_shutdown(node, groups.commit, &members, &callers);
+                task::spawn(end_lost(
+                    handle.clone(),
+                    callers.clone(),
+                    Arc::clone(&handing),
+                    has_entered.clone(),
+                ));
+                Engine::Running(handle)
+            }
+            // A restored member finds out whether the group is lost only by starting it.
+            Err(_) if outlives_member && node.has_lost(groups.commit) => {
+                let instructions;
+                (instructions, instructed) = Instructions::new();
+                findings.set_lost();
+                Engine::Lost(keep_until_shutdown(node, groups.commit, instructions))
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let listed = findings.clone();
+        node.add_findings(Box::new(move || listed.list()));
         let participant = participant::run(
             participant,
             instructed,
-            handle.clone(),
+            engine.handle().cloned(),
             reasons,
+            findings.clone(),
             has_entered,
         )?;
         Ok(Transactions(Arc::new(Inner {
@@ -147,7 +214,8 @@ impl Transactions {
             members,
             callers,
             handing,
-            handle,
+            engine,
+            findings,
             settled,
             participant,
         })))
@@ -160,7 +228,7 @@ impl Transactions {
 
     /// Whether this member coordinates nothing: callers have to ask another one.
     pub(crate) fn is_away(&self) -> bool {
-        self.0.members.is_away()
+        self.0.engine.handle().is_none() || self.0.members.is_away()
     }
 
     /// A new id for a transaction that this member will coordinate.
@@ -184,9 +252,42 @@ impl Transactions {
         shares: Vec<Share>,
         mode: Mode,
     ) -> Result<Outcome, RunError> {
+        let encode = |Share { member, operations }| (member, Work { id, operations }.encode());
+        let work = shares.into_iter().map(encode).collect();
+        self.run_encoded(id, work, mode).await
+    }
+
+    /// Like [`Transactions::run`], for work in your own encoding: each member's [`Participant::prepare`] gets exactly the bytes
+    /// that `work` has for it.
+    ///
+    /// # Errors
+    ///
+    /// See [`RunError`]. More than [`WORK_BYTES_MAX`] bytes in all are [`RunError::Invalid`].
+    pub async fn run_opaque(
+        &self,
+        id: TransactionId,
+        work: Vec<(NodeId, Bytes)>,
+        mode: Mode,
+    ) -> Result<Outcome, RunError> {
+        if work.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > WORK_BYTES_MAX {
+            return Err(RunError::Invalid);
+        }
+        self.run_encoded(id, work, mode).await
+    }
+
+    async fn run_encoded(
+        &self,
+        id: TransactionId,
+        work: Vec<(NodeId, Bytes)>,
+        mode: Mode,
+    ) -> Result<Outcome, RunError> {
         if id.coordinator != self.0.node.id() {
             return Err(RunError::NotMine);
         }
+        let Some(handle) = self.0.engine.handle() else {
+            // The transaction may have run before the records were lost, and its id does not show that.
+            return Err(RunError::Forgotten);
+        };
         if self.0.members.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
         }
@@ -196,7 +297,7 @@ impl Transactions {
                 Admission::Ended(outcome) => return Ok(outcome),
                 Admission::Waiting(outcome) => outcome,
                 Admission::New(outcome) => {
-                    self.begin(id, shares, mode);
+                    self.begin(handle, id, work, mode);
                     outcome
                 }
             }
@@ -205,17 +306,22 @@ impl Transactions {
         outcome.await.unwrap_or(Err(RunError::Unknown))
     }
 
-    fn begin(&self, id: TransactionId, shares: Vec<Share>, mode: Mode) {
-        let work = shares.into_iter().map(|Share { member, operations }| {
-            let work = Work { id, operations };
-            (self.0.members.name(member), work.encode())
-        });
+    fn begin(
+        &self,
+        handle: &Handle<Running>,
+        id: TransactionId,
+        mut work: Vec<(NodeId, Bytes)>,
+        mode: Mode,
+    ) {
+        for (member, _) in &mut work {
+            *member = self.0.members.name(*member);
+        }
         let begin = Command::Begin {
             request: id.request(),
             mode,
-            work: work.collect(),
+            work,
         };
-        match self.0.handle.try_submit(views::Command::Part(begin)) {
+        match handle.try_submit(views::Command::Part(external::Command::Commit(begin))) {
             Ok(()) => {}
             Err(TrySubmitError::Full) => self.0.callers.refused(id.request(), RunError::Busy),
             // Waiting callers are notified when the driver's end is dropped.
@@ -228,6 +334,7 @@ impl Transactions {
     /// The status of a transaction that this member coordinates.
     pub fn transaction_status(&self, id: TransactionId) -> TransactionStatus {
         match id.coordinator == self.0.node.id() {
+            true if self.0.engine.handle().is_none() => TransactionStatus::Forgotten,
             true => self.0.callers.transaction_status(id),
             false => TransactionStatus::NotKnown,
         }
@@ -238,14 +345,64 @@ impl Transactions {
         self.0.callers.open()
     }
 
+    /// The transactions that this member's store has prepared, and whose decision no reachable member knows. The finding
+    /// `transaction_unresolved` of [`Node::findings`] names them too.
+    ///
+    /// This can happen only to a store that [outlives its member](Participant::outlives_member), after a member was lost or
+    /// while a coordinator is down. The member keeps asking, unless it has lost its own records.
+    pub fn unresolved(&self) -> Vec<TxnId> {
+        self.0.findings.unresolved()
+    }
+
+    /// Decides an [unresolved](Transactions::unresolved) transaction: this member's participant commits or aborts it.
+    ///
+    /// The decision cannot be checked, and a wrong one breaks atomicity. So first start all members that are down, replace those
+    /// that report `transactions_lost` if you can, and look at the other stores. Commit if one of them has committed, or if the
+    /// caller was told so; otherwise abort. Other members may adopt the decision; give the same one to those that still report
+    /// the transaction.
+    ///
+    /// The call returns before the participant is instructed. Repeat it if the transaction stays unresolved, as it does if the
+    /// members change at that moment.
+    ///
+    /// # Errors
+    ///
+    /// See [`ResolveError`].
+    pub async fn resolve(&self, txn: TxnId, decision: Decision) -> Result<(), ResolveError> {
+        if !self.0.findings.is_unresolved(txn) {
+            return Err(ResolveError::NotUnresolved);
+        }
+        tracing::warn!(%txn, ?decision, "the program resolves a transaction");
+        match &self.0.engine {
+            Engine::Running(handle) => {
+                let resolve = views::Command::Part(external::Command::Resolve { txn, decision });
+                handle
+                    .submit(resolve)
+                    .await
+                    .map_err(|_| ResolveError::Stopped)
+            }
+            Engine::Lost(instructions) => {
+                let instructions = instructions.lock();
+                let instructions = instructions.as_ref().ok_or(ResolveError::Stopped)?;
+                instructions.give(match decision {
+                    Decision::Commit => Instruction::Commit(txn),
+                    Decision::Abort => Instruction::Abort(txn),
+                });
+                Ok(())
+            }
+        }
+    }
+
     /// Prepares the removal of this member: for ten seconds it begins no transaction. Returns the number of
     /// transactions that it coordinates and that are not finished at all participants; repeat until that is zero.
     ///
     /// Returns `None` if the group has stopped.
     pub async fn hand_over(&self) -> Option<u64> {
         self.0.members.hand_over();
-        let open = self.0.handle.look(|member| {
-            let machine = member.machine();
+        let Some(handle) = self.0.engine.handle() else {
+            return Some(0);
+        };
+        let open = handle.look(|member| {
+            let machine = member.machine().map(External::commit);
             machine.map_or(0, |machine| machine.coordinator().open().len() as u64)
         });
         open.await.ok()
@@ -253,7 +410,10 @@ impl Transactions {
 
     /// How many messages this member has sent to others because of transactions.
     pub fn messages_sent(&self) -> u64 {
-        self.0.handle.stats().sent
+        self.0
+            .engine
+            .handle()
+            .map_or(0, |handle| handle.stats().sent)
     }
 
     /// The node that it runs on.
@@ -264,17 +424,19 @@ impl Transactions {
     /// Returns once the member's part has stopped: with its node, or because of a fault, such as a participant that
     /// cannot go on.
     pub async fn stopped(&self) {
-        let mut participant = self.0.participant.clone();
+        let Some(handle) = self.0.engine.handle() else {
+            return self.participant_ended().await;
+        };
         tokio::select! {
-            () = self.0.handle.stopped() => {}
-            // Nothing is ever sent: it ends with the thread.
-            _ = participant.changed() => {}
+            () = handle.stopped() => {}
+            () = self.participant_ended() => {}
         }
     }
 
     /// Returns once the participant has ended, which it does when the node was shut down: its files are closed then.
     pub async fn participant_ended(&self) {
         let mut participant = self.0.participant.clone();
+        // Nothing is ever sent: the channel closes with the thread.
         let _ = participant.changed().await;
     }
 }
@@ -285,7 +447,11 @@ impl quorate::MembersListener for Transactions {
     }
 
     fn enter(&self, view: View) {
-        let handle = self.0.handle.clone();
+        let Some(handle) = self.0.engine.handle().cloned() else {
+            // This member cannot see whether the others have entered, and its replacement must not wait for that.
+            self.0.settled.send_replace(view.number);
+            return;
+        };
         task::spawn(async move {
             // An error means that the member has stopped.
             let _ = handle.submit(views::Command::Enter(view)).await;
@@ -297,12 +463,47 @@ impl quorate::MembersListener for Transactions {
     }
 }
 
+/// Lets the open transactions of this member finish before its node stops.
+fn finish_before_shutdown(
+    node: &Node,
+    group: GroupId,
+    members: &Arc<Members>,
+    callers: &Arc<Callers>,
+) {
+    let finishing = (members.clone(), callers.clone());
+    node.finish_first(group, move || {
+        let (members, callers) = finishing.clone();
+        Box::pin(async move {
+            // New transactions go to other members. An open one would keep its keys locked until this member returns.
+            members.hand_over();
+            while callers.open() > 0 {
+                tokio::time::sleep(FINISH_POLL).await;
+            }
+        })
+    });
+}
+
+/// Drops `instructions` when the node stops, which ends the participant's thread.
+fn keep_until_shutdown(
+    node: &Node,
+    group: GroupId,
+    instructions: Instructions,
+) -> Arc<Mutex<Option<Instructions>>> {
+    let kept = Arc::new(Mutex::new(Some(instructions)));
+    let dropped = kept.clone();
+    node.finish_first(group, move || {
+        dropped.lock().take();
+        Box::pin(async {})
+    });
+    kept
+}
+
 /// Ends transactions of callers that were lost with a change of the members: a machine that has stopped for it takes none, and forgets those
 /// that it had not decided to commit. `entered` changes whenever the member has followed a change.
 ///
 /// The machine is looked at once it has stepped everything that it was handed before. So what it does not know then, it will never commit.
 async fn end_lost(
-    handle: Handle<Member>,
+    handle: Handle<Running>,
     callers: Arc<Callers>,
     handing: Arc<Mutex<()>>,
     mut entered: watch::Receiver<u64>,
@@ -321,8 +522,10 @@ async fn end_lost(
 }
 
 /// The requests that the machine knows.
-fn requests(member: &Member) -> HashSet<RequestId> {
-    let coordinator = member.machine().map(|machine| machine.coordinator());
+fn requests(member: &Running) -> HashSet<RequestId> {
+    let coordinator = member
+        .machine()
+        .map(|machine| machine.commit().coordinator());
     let open = coordinator
         .into_iter()
         .flat_map(|one| one.open().map(|(_, open)| open.request));

@@ -3,6 +3,8 @@
 // What helpers of tests unwrap fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
+mod databases;
+
 use bytes::Bytes;
 use quorate::task;
 use quorate::{GroupId, Node, NodeId, NodeOptions};

@@ -1,0 +1,300 @@
+//! Transactions over databases that run elsewhere, and so outlive the members in front of them.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate::testing::{Cluster, simulate};
+use quorate::{GroupId, Index, NodeId, Replica, StateMachine, Tuning};
+use quorate_transactions::{
+    Decision, Done, Mode, Options, Outcome, Participant, ParticipantError, ResolveError, RunError,
+    Transactions, TxnId, Voter, WORK_BYTES_MAX,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const ONE: NodeId = NodeId(1);
+const TWO: NodeId = NodeId(2);
+
+#[derive(Default)]
+struct Contents {
+    prepared: BTreeMap<TxnId, Bytes>,
+    decided: Vec<(Bytes, Decision)>,
+    prepare_time: Duration,
+    /// Whether decisions are lost on their way to the database.
+    is_cut_off: bool,
+    is_down: bool,
+}
+
+#[derive(Clone, Default)]
+struct Database(Arc<Mutex<Contents>>);
+
+impl Database {
+    fn decide(&self, txn: TxnId, decision: Decision, done: Done) {
+        let mut contents = self.0.lock();
+        if !contents.is_cut_off {
+            let work = contents.prepared.remove(&txn);
+            contents.decided.extend(work.map(|work| (work, decision)));
+            done.say();
+        }
+    }
+}
+
+impl Participant for Database {
+    fn in_doubt(&mut self) -> Vec<TxnId> {
+        self.0.lock().prepared.keys().copied().collect()
+    }
+
+    fn try_in_doubt(&mut self) -> Result<Vec<TxnId>, ParticipantError> {
+        if self.0.lock().is_down {
+            return Err("connection refused".into());
+        }
+        Ok(self.in_doubt())
+    }
+
+    fn prepare(&mut self, txn: TxnId, work: Bytes, vote: Voter) {
+        let time = self.0.lock().prepare_time;
+        std::thread::sleep(time);
+        self.0.lock().prepared.insert(txn, work);
+        vote.yes();
+    }
+
+    fn commit(&mut self, txn: TxnId, done: Done) {
+        self.decide(txn, Decision::Commit, done);
+    }
+
+    fn abort(&mut self, txn: TxnId, done: Done) {
+        self.decide(txn, Decision::Abort, done);
+    }
+}
+
+/// The state of the replica that decides the members.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Nothing(u64);
+
+impl StateMachine for Nothing {
+    type Command = ();
+    type Query = ();
+    type Response = ();
+
+    fn apply(&mut self, _: Index, (): &()) {}
+
+    fn query(&self, (): &()) {}
+}
+
+struct Bank {
+    cluster: Cluster<(Replica<Nothing>, Transactions)>,
+    /// The database of each member, including the members that will be added.
+    databases: Arc<Mutex<BTreeMap<NodeId, Database>>>,
+}
+
+impl Bank {
+    async fn start(options: Options) -> Self {
+        let databases = Arc::<Mutex<BTreeMap<NodeId, Database>>>::default();
+        let shared = databases.clone();
+        let cluster = Cluster::start(3, move |node, _| {
+            let members = Replica::start(node, GroupId(10), Tuning::default(), Nothing(0))?;
+            let database = shared.lock().entry(node.id()).or_default().clone();
+            let transactions = Transactions::start_with(node, super::GROUPS, database, &options)?;
+            members.share_members_with(transactions.clone());
+            Ok((members, transactions))
+        });
+        let cluster = cluster.await.unwrap();
+        cluster.leader_of(|member| &member.0).await.unwrap();
+        Bank { cluster, databases }
+    }
+
+    fn database(&self, id: NodeId) -> Arc<Mutex<Contents>> {
+        self.databases.lock()[&id].0.clone()
+    }
+
+    fn at(&self, id: NodeId) -> &Transactions {
+        &self.cluster[id].1
+    }
+
+    /// Runs a transfer, which `from` coordinates.
+    async fn transfer(&self, from: NodeId, to: NodeId, mode: Mode) -> Outcome {
+        let (at, work) = (
+            self.at(from),
+            [(from, "debit".into()), (to, "credit".into())],
+        );
+        at.run_opaque(at.new_id(), work.into(), mode).await.unwrap()
+    }
+
+    /// Commits a transfer from member 1 to member 2, and crashes `lost` before its database has the decision.
+    async fn commit_and_crash(&mut self, lost: NodeId, mode: Mode) {
+        self.database(lost).lock().is_cut_off = true;
+        assert_eq!(self.transfer(ONE, TWO, mode).await, Outcome::Committed);
+        let (other, work) = [(TWO, "credit"), (ONE, "debit")][usize::from(lost == TWO)];
+        self.expect(other, work, Decision::Commit).await;
+        self.cluster.crash(lost).await.unwrap();
+        // The thread of a crashed member still carries out the instructions that it has received.
+        sleep(Duration::from_secs(1)).await;
+        self.database(lost).lock().is_cut_off = false;
+    }
+
+    async fn remove(&mut self, id: NodeId) {
+        let removed = self.cluster.remove_member_from(id, |member| &member.0);
+        removed.await.unwrap();
+    }
+
+    /// Adds member 4 in front of the database of `lost`.
+    async fn add_successor(&mut self, lost: NodeId) -> NodeId {
+        let database = Database(self.database(lost));
+        self.databases.lock().insert(NodeId(4), database);
+        let added = self.cluster.add_member_to(|member| &member.0);
+        added.await.unwrap()
+    }
+
+    /// Waits until the database of `id` has decided its transactions, and checks the latest one.
+    async fn expect(&self, id: NodeId, work: &'static str, decision: Decision) {
+        let database = self.database(id);
+        let is_decided = async || database.lock().prepared.is_empty();
+        let decided = self.cluster.wait_until("nothing is prepared", is_decided);
+        decided.await.unwrap();
+        assert_eq!(
+            database.lock().decided.last(),
+            Some(&(work.into(), decision))
+        );
+    }
+
+    fn finding(&self, id: NodeId, kind: &str) -> Option<String> {
+        let mut findings = self.cluster.node(id).findings().into_iter();
+        Some(findings.find(|finding| finding.kind == kind)?.message)
+    }
+
+    /// Waits until a finding of `id` names the one transaction that its database has prepared.
+    async fn unresolved(&self, id: NodeId) -> TxnId {
+        let finding = async || self.finding(id, "transaction_unresolved");
+        let message = self.cluster.wait_for("a finding", finding).await.unwrap();
+        let prepared = Database(self.database(id)).in_doubt();
+        assert_eq!(self.at(id).unresolved(), prepared);
+        assert!(message.contains(&prepared[0].to_string()), "{message}");
+        prepared[0]
+    }
+}
+
+async fn replace_after_commit(lost: NodeId, work: &'static str, mode: Mode) {
+    let mut bank = Bank::start(Options::default()).await;
+    bank.commit_and_crash(lost, mode).await;
+    bank.remove(lost).await;
+    // This is long enough for the other members to forget what they may forget.
+    sleep(Duration::from_secs(4)).await;
+    let successor = bank.add_successor(lost).await;
+    bank.expect(successor, work, Decision::Commit).await;
+    assert_eq!(bank.finding(successor, "transaction_unresolved"), None);
+}
+
+#[test]
+fn the_successor_of_a_participant_commits() {
+    simulate(1, async || {
+        replace_after_commit(TWO, "credit", Mode::Blocking).await
+    });
+}
+
+#[test]
+fn the_successor_of_a_coordinator_commits() {
+    simulate(1, async || {
+        replace_after_commit(ONE, "debit", Mode::Blocking).await
+    });
+}
+
+#[test]
+fn the_successor_of_a_coordinator_commits_what_consensus_has_decided() {
+    simulate(1, async || {
+        replace_after_commit(ONE, "debit", Mode::NonBlocking).await
+    });
+}
+
+#[test]
+fn a_transaction_that_a_lost_coordinator_has_aborted_is_reported_and_not_committed() {
+    simulate(1, async || {
+        let mut bank = Bank::start(Options::default()).await;
+        bank.database(TWO).lock().prepare_time = Duration::from_millis(500);
+        let cut = async {
+            sleep(Duration::from_millis(250)).await;
+            bank.cluster.isolate(ONE);
+        };
+        let (outcome, ()) = tokio::join!(bank.transfer(ONE, TWO, Mode::Blocking), cut);
+        assert!(matches!(outcome, Outcome::Aborted { .. }), "{outcome:?}");
+        bank.expect(ONE, "debit", Decision::Abort).await;
+        bank.cluster.crash(ONE).await.unwrap();
+        bank.remove(ONE).await;
+
+        let txn = bank.unresolved(TWO).await;
+        bank.at(TWO).resolve(txn, Decision::Abort).await.unwrap();
+        bank.expect(TWO, "credit", Decision::Abort).await;
+        assert_eq!(bank.finding(TWO, "transaction_unresolved"), None);
+        let again = bank.at(TWO).resolve(txn, Decision::Commit).await;
+        assert_eq!(again, Err(ResolveError::NotUnresolved));
+    });
+}
+
+#[test]
+fn a_restored_member_starts_so_that_its_transactions_can_be_resolved() {
+    simulate(1, async || {
+        let mut bank = Bank::start(Options::default()).await;
+        bank.commit_and_crash(TWO, Mode::Blocking).await;
+        bank.cluster.lose_disk(TWO).await.unwrap();
+        bank.cluster.restart(TWO).await.unwrap();
+        assert!(bank.finding(TWO, "transactions_lost").is_some());
+        let txn = bank.unresolved(TWO).await;
+        bank.at(TWO).resolve(txn, Decision::Commit).await.unwrap();
+        bank.expect(TWO, "credit", Decision::Commit).await;
+        assert_eq!(bank.finding(TWO, "transaction_unresolved"), None);
+
+        let restored = bank.at(TWO).clone();
+        bank.cluster.stop(TWO).await.unwrap();
+        restored.stopped().await;
+        bank.cluster.restart(TWO).await.unwrap();
+        bank.remove(TWO).await;
+        let successor = bank.add_successor(TWO).await;
+        // A member that has not entered the new view yet does not vote.
+        sleep(Duration::from_secs(2)).await;
+        let outcome = bank.transfer(ONE, successor, Mode::Blocking).await;
+        assert_eq!(outcome, Outcome::Committed);
+    });
+}
+
+#[test]
+fn a_slow_database_commits_within_the_vote_timeout() {
+    simulate(1, async || {
+        let mut options = Options::default();
+        options.vote_timeout = Some(Duration::from_secs(3));
+        let bank = Bank::start(options).await;
+        bank.database(TWO).lock().prepare_time = Duration::from_secs(2);
+        for mode in [Mode::Blocking, Mode::NonBlocking] {
+            assert_eq!(bank.transfer(ONE, TWO, mode).await, Outcome::Committed);
+        }
+        bank.database(TWO).lock().prepare_time = Duration::from_secs(5);
+        let outcome = bank.transfer(ONE, TWO, Mode::Blocking).await;
+        assert_eq!(
+            outcome,
+            super::aborted("not every participant has voted in time")
+        );
+
+        let (at, large) = (bank.at(ONE), Bytes::from(vec![0; WORK_BYTES_MAX]));
+        let work = vec![(ONE, large), (TWO, "x".into())];
+        let refused = at.run_opaque(at.new_id(), work, Mode::Blocking).await;
+        assert_eq!(refused, Err(RunError::Invalid));
+    });
+}
+
+#[test]
+fn a_member_votes_no_until_its_database_lists_its_transactions() {
+    simulate(1, async || {
+        let mut bank = Bank::start(Options::default()).await;
+        bank.commit_and_crash(TWO, Mode::Blocking).await;
+        bank.database(TWO).lock().is_down = true;
+        bank.cluster.restart(TWO).await.unwrap();
+        let outcome = bank.transfer(TWO, ONE, Mode::Blocking).await;
+        let reason = "member 2: its store is not ready: connection refused";
+        assert_eq!(outcome, super::aborted(reason));
+        let finding = bank.finding(TWO, "participant_unready").unwrap();
+        assert!(finding.contains("connection refused"), "{finding}");
+
+        bank.database(TWO).lock().is_down = false;
+        bank.expect(TWO, "credit", Decision::Commit).await;
+        assert_eq!(bank.finding(TWO, "participant_unready"), None);
+    });
+}
