@@ -27,6 +27,8 @@ const HTTP2_FRAME: u32 = 32 << 10;
 /// alone would take a quarter of an hour.
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// Clients are many and mostly idle, and no election depends on noticing that one has vanished.
+const CLIENT_PING_EVERY: Duration = Duration::from_secs(20);
 /// A client sends nothing while it reads a long answer, and the ping waits behind that answer. The kernel buffers up
 /// to 4 MiB of it, which take 34 s at 1 Mbit/s.
 const CLIENT_PING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,10 +48,12 @@ pub fn server() -> Server {
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
 }
 
-/// Like [`server`], for a port that only clients connect to: it waits a minute for a client that reads a long answer
-/// over a slow link.
+/// Like [`server`], for a port that only clients connect to: it pings an idle client every 20 seconds, and waits a
+/// minute for a client that reads a long answer over a slow link.
 pub fn server_for_clients() -> Server {
-    server().http2_keepalive_timeout(Some(CLIENT_PING_TIMEOUT))
+    server()
+        .http2_keepalive_interval(Some(CLIENT_PING_EVERY))
+        .http2_keepalive_timeout(Some(CLIENT_PING_TIMEOUT))
 }
 
 /// The connections of clients that `listener` accepts, for `serve_with_incoming`. They are refused before the process
