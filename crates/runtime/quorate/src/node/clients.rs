@@ -1,7 +1,13 @@
 //! The port on which a program serves its clients.
 
 use super::Tls;
+use std::convert::Infallible;
+use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::codegen::http::{HeaderMap, Request, Response, StatusCode, header};
+use tonic::codegen::{BoxFuture, Bytes, Context, Poll, Service, StdError};
 use tonic::service::Routes;
 
 /// Requests that a client's connection may have under way; more wait at the client.
@@ -47,10 +53,71 @@ pub async fn serve_clients_with(
     accepts_http1: bool,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
+    let services = HttpTimeouts(services.prepare());
+    let services = Routes::default()
+        .into_axum_router()
+        .fallback_service(services);
     let router = quorate_transport::server_for_clients()
         .accept_http1(accepts_http1)
         .max_concurrent_streams(Some(STREAMS_MAX))
-        .add_routes(services);
+        .add_routes(services.into());
     let incoming = quorate_transport::incoming(listener);
     quorate_transport::serve(router, incoming, tls, stop).await
+}
+
+/// The time after which a request that is not gRPC must be answered with an error, if it has a valid header `grpc-timeout`.
+///
+/// tonic's server applies that header to every request, and answers with gRPC's form of an error, which a client of plain
+/// HTTP sees as status 200. That cannot be turned off, so this time is up to a tenth shorter than the header says.
+pub fn http_timeout(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let kind = headers.get(header::CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return None;
+    }
+    let (number, unit) = text.split_at(text.len().checked_sub(1)?);
+    let number: u64 = number.parse().ok()?;
+    let time = match unit {
+        "H" => Duration::from_secs(number.saturating_mul(3600)),
+        "M" => Duration::from_secs(number.saturating_mul(60)),
+        "S" => Duration::from_secs(number),
+        "m" => Duration::from_millis(number),
+        "u" => Duration::from_micros(number),
+        "n" => Duration::from_nanos(number),
+        _ => return None,
+    };
+    // Timers have a resolution of one millisecond.
+    let margin = (time / 10).clamp(Duration::from_millis(2), Duration::from_millis(100));
+    Some(time.saturating_sub(margin))
+}
+
+/// Answers with status 504 after a request's [`http_timeout`].
+#[derive(Clone)]
+struct HttpTimeouts(Routes);
+
+impl<B> Service<Request<B>> for HttpTimeouts
+where
+    B: tonic::codegen::Body<Data = Bytes, Error: Into<StdError>> + Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Service::<Request<B>>::poll_ready(&mut self.0, cx)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let Some(time) = http_timeout(request.headers()) else {
+            return Box::pin(self.0.call(request));
+        };
+        let response = timeout(time, self.0.call(request));
+        Box::pin(async {
+            response.await.unwrap_or_else(|_| {
+                let mut response = Response::default();
+                *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
+                Ok(response)
+            })
+        })
+    }
 }
