@@ -194,7 +194,7 @@ impl<'a> Access<'a> {
     }
 }
 
-/// The text with which etcd refuses a watcher. Go's client recognises it, and renews its token.
+/// The text with which etcd refuses a watcher. If the watcher is new, Go's client recognises it and renews its token.
 pub(crate) fn cancel_reason(refusal: Refusal) -> String {
     let code = match refusal {
         Refusal::InvalidToken => "Unauthenticated",
@@ -205,4 +205,11 @@ pub(crate) fn cancel_reason(refusal: Refusal) -> String {
         "rpc error: code = {code} desc = {}",
         Error::Refused(refusal)
     )
+}
+
+/// Whether a watcher was canceled with this reason only because its client has no valid proof of its name.
+pub fn asks_for_login(reason: &str) -> bool {
+    [Refusal::UserEmpty, Refusal::InvalidToken, Refusal::OldToken]
+        .into_iter()
+        .any(|refusal| reason == cancel_reason(refusal))
 }

@@ -99,7 +99,8 @@ pub fn write<F: Write + Seek>(view: &View<'_>, file: F) -> Result<F> {
             file.put(name, &encode_position(Position { revision, step: 0 }))?;
         }
     }
-    file.put(b"storageVersion", b"3.7.0")?;
+    // etcd refuses a version above its own, and the file has nothing that needs 3.7.
+    file.put(b"storageVersion", b"3.6.0")?;
     file.end_bucket("meta")?;
     write_accounts(view.accounts()?, &mut file)?;
     for empty in ["alarm", "cluster", "members", "members_removed"] {

@@ -3,8 +3,9 @@
 //! A member has the alarm `NOSPACE` while it has no room, and `CORRUPT` while its store is damaged or differs from the
 //! others. These affect only that member, and are not stored. An alarm that an operator raises is stored, and affects all.
 
+use crate::errors::{Reply, etcd_error};
 use crate::identity::member_id;
-use crate::server::{Reply, Server, etcd_error};
+use crate::server::Server;
 use quorate::stored::Damaged;
 use quorate_etcd_core::pb::{AlarmMember, AlarmType};
 use std::sync::atomic::Ordering;

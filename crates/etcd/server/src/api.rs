@@ -10,11 +10,12 @@ mod http;
 mod kv;
 mod lease;
 mod maintenance;
-mod watch;
+pub(crate) mod watch;
 
 pub(crate) use grpc::{Grpc, Metered};
 
-use crate::server::{Reply, Server};
+use crate::errors::Reply;
+use crate::server::Server;
 use axum::Router;
 use axum::http::{Request, Response, header};
 use futures_util::future::BoxFuture;

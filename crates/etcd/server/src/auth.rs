@@ -6,8 +6,9 @@ pub(crate) mod tokens;
 
 pub(crate) use tokens::Tokens;
 
+use crate::errors::{Reply, status_of};
 use crate::ports::Client;
-use crate::server::{Reply, Server, status_of};
+use crate::server::Server;
 use quorate_etcd_core::access::Access;
 use quorate_etcd_core::log::caller::Proof;
 use quorate_etcd_core::log::{Caller, Refusal};

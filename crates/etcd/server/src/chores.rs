@@ -2,8 +2,9 @@
 
 use crate::config::Retention;
 use crate::disk::Disk;
+use crate::errors::Reply;
 use crate::identity::member_id;
-use crate::server::{Reply, Server};
+use crate::server::Server;
 use futures_util::future::join_all;
 use quorate::MembersChange;
 use quorate::stored::StoredReplica;

@@ -92,6 +92,8 @@ pub(crate) struct Config {
     pub(crate) origins: Vec<String>,
     pub(crate) hosts: Vec<String>,
     pub(crate) streams_max: Option<u32>,
+    /// The interval and the timeout of pings to clients, unless they are off.
+    pub(crate) pings: Option<(Duration, Duration)>,
     pub(crate) tokens: Tokens,
     pub(crate) bcrypt_cost: u32,
     /// Whether the common name of a client's certificate is a user's name.
@@ -154,9 +156,7 @@ impl Config {
             tracing::warn!("clients of {url} need no certificate, because it is not an https URL");
         }
         let (tuning, discovery) = (tuning(flags)?, Discovery::new(flags)?);
-        let data = flags
-            .optional("data-dir")
-            .map_or_else(|| format!("{name}.etcd").into(), PathBuf::from);
+        let data = flags.data_directory();
         let is_alone = initial_cluster.len() == 1 && discovery.is_none();
         let token_ttl = Duration::from_secs(
             flags
@@ -185,6 +185,7 @@ impl Config {
             origins: flags.list("cors"),
             hosts: flags.list("host-whitelist"),
             streams_max: Some(flags.number("max-concurrent-streams")?).filter(|most| *most > 0),
+            pings: pings(flags)?,
             tokens: Tokens::new(flags.get("auth-token"), token_ttl)
                 .map_err(|why| flags.invalid("auth-token", why))?,
             // As in etcd, a cost that bcrypt does not have is replaced.
@@ -231,7 +232,7 @@ impl Config {
         })
     }
 
-    /// The time after which a request fails as timed out. etcd uses the same.
+    /// The time that a request may wait, after which it fails as timed out. etcd uses the same.
     pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election_timeout
     }
@@ -278,6 +279,25 @@ pub(crate) fn members(list: &str) -> Result<BTreeMap<String, Url>, &'static str>
 
 fn duration(flags: &Flags, name: &str) -> Result<Duration, Fatal> {
     humantime::parse_duration(flags.get(name)).map_err(|why| flags.invalid(name, why))
+}
+
+/// As in etcd, a time that is not positive turns the pings off.
+fn pings(flags: &Flags) -> Result<Option<(Duration, Duration)>, Fatal> {
+    let time = |name| match flags.get(name) {
+        negative if negative.starts_with('-') => Ok(Duration::ZERO),
+        _ => duration(flags, name),
+    };
+    let (interval, timeout) = (
+        time("grpc-keepalive-interval")?,
+        time("grpc-keepalive-timeout")?,
+    );
+    // Longer times could overflow the clock.
+    let year = Duration::from_secs(365 * 24 * 3600);
+    let times = (
+        interval.clamp(Duration::from_secs(1), year),
+        timeout.min(year),
+    );
+    Ok((!interval.is_zero() && !timeout.is_zero()).then_some(times))
 }
 
 fn retention(flags: &Flags) -> Result<Retention, Fatal> {

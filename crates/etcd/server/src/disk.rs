@@ -2,6 +2,7 @@
 
 pub(crate) mod gaps;
 pub(crate) mod lookups;
+mod manifests;
 mod shared;
 pub(crate) mod tree;
 
@@ -39,6 +40,8 @@ const ORIGIN: u8 = 2;
 pub struct Proto<T>(pub T);
 
 impl<T: Message + Default> Wire for Proto<T> {
+    const READ_BACK: bool = false;
+
     fn encode(&self, out: &mut BytesMut) {
         out.reserve(self.0.encoded_len());
         // The only error is a lack of room, and the buffer grows.
@@ -98,6 +101,7 @@ impl Disk {
             fs::rename(self.dir.join(NEXT), self.dir.join(STORE))?;
             File::open(&self.dir)?.sync_all()?;
         }
+        manifests::check(&self.dir.join(STORE))?;
         let tree = Tree::open(&self.dir.join(STORE))?;
         let reader = tree.reader();
         let view = View::open(&reader)?;
@@ -140,7 +144,8 @@ impl Disk {
         fill: impl FnOnce(&mut Transaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let mut entries = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name());
-        if entries.any(|name| name != PARTIAL && name != "lost+found" && name != "fixtures") {
+        let harmless = [PARTIAL, "lost+found", "fixtures", crate::identity::GUARD];
+        if entries.any(|name| harmless.iter().all(|it| name != *it)) {
             return Err(format!("the data directory {} is not empty", dir.display()).into());
         }
         remove_if_present(&dir.join(PARTIAL))?;
@@ -250,6 +255,7 @@ impl Store for Disk {
         state.accounts = writer.accounts().clone();
         state.needs_later_release = writer.view().needs_later_release();
         let changes = writer.take_changes();
+        let compacted_before = state.summary.compacted;
         state.summary = writer.finish();
         for (key, value) in notes {
             let key = [&[NOTE][..], &key.to_be_bytes()].concat();
@@ -260,6 +266,9 @@ impl Store for Disk {
         }
         let began = Instant::now();
         transaction.commit().map_err(for_library)?;
+        if state.summary.compacted != compacted_before {
+            self.tree()?.drop_overwritten().map_err(for_library)?;
+        }
         if is_about_members {
             // After a power failure, a member needs the others' addresses before it can apply its log again.
             self.sync()?;

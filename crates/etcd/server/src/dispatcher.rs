@@ -2,7 +2,8 @@
 //!
 //! The store's thread passes it each batch. Requests, and watchers that are behind, are served by a task of its own.
 
-use crate::server::{Reply, Server, timed_out};
+use crate::errors::{Reply, timed_out};
+use crate::server::Server;
 use prost::Message;
 use quorate_etcd_core::log::{Accounts, Caller};
 use quorate_etcd_core::pb::{self, watch_request};

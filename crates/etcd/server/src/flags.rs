@@ -3,10 +3,13 @@
 //! A flag that is not implemented is ignored with a warning only if that cannot weaken security or durability.
 
 pub(crate) mod file;
+mod yaml;
 
 use crate::Fatal;
+use crate::disk::Disk;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
+use std::path::PathBuf;
 use std::str::FromStr;
 
 /// A flag's name, its default, and its description. A flag whose default is `false` or `true` needs no value.
@@ -63,6 +66,8 @@ pub(crate) const SERVER: &[Flag] = &[
     ("cors", "", "The origins whose pages may use the HTTP paths, or `*`."),
     ("host-whitelist", "", "The host names under which HTTP is served without TLS [default: all]."),
     ("max-concurrent-streams", "0", "The most calls of one connection, and of the whole gateway. 0 is no limit."),
+    ("grpc-keepalive-interval", "2h", "The silence after which a client gets a ping, at least 1s. 0 turns pings off."),
+    ("grpc-keepalive-timeout", "20s", "The time after which a client that has not answered a ping is disconnected."),
     ("auto-compaction-mode", "periodic", "`periodic` or `revision`."),
     ("auto-compaction-retention", "0", "The history to keep: a duration, hours, or revisions. 0 keeps all."),
     ("quota-backend-bytes", "0", "Puts are refused once the history has this length. 0 is 2 GiB; below 0, no limit."),
@@ -99,8 +104,8 @@ const IGNORED: &str = "backend-batch-interval backend-batch-limit backend-bbolt-
     discovery-keepalive-timeout discovery-request-timeout \
     distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate \
     distributed-tracing-service-name downgrade-check-time enable-distributed-tracing? \
-    enable-log-rotation? enable-pprof? feature-gates grpc-keepalive-interval grpc-keepalive-min-time \
-    grpc-keepalive-timeout initial-corrupt-check? initial-election-tick-advance? log-format log-outputs \
+    enable-log-rotation? enable-pprof? feature-gates grpc-keepalive-min-time \
+    initial-corrupt-check? initial-election-tick-advance? log-format log-outputs \
     log-rotation-config-json logger max-snapshots max-wals metrics peer-skip-client-san-verification? pre-vote? \
     raft-read-timeout raft-write-timeout self-signed-cert-validity snapshot-catchup-entries snapshot-count \
     socket-reuse-address? socket-reuse-port? unsafe-no-fsync? v2-deprecation \
@@ -147,7 +152,7 @@ impl Flags {
                 true => format!("--{name} is a flag of the server, not of this command"),
                 false => format!("unknown flag --{name}; see --help"),
             };
-            let (support, is_switch) = flags.support(name).ok_or_else(unknown)?;
+            let (support, is_switch) = support(known, name).ok_or_else(unknown)?;
             let value = value.or_else(|| match is_switch {
                 true => Some("true".to_owned()),
                 false => arguments.next(),
@@ -168,7 +173,7 @@ impl Flags {
                 continue;
             };
             let name = name.to_lowercase().replace('_', "-");
-            match self.support(&name) {
+            match support(self.known, &name) {
                 Some(_) if self.values.contains_key(stable(&name)) => {
                     (self.warnings).push(format!("{variable} is ignored, as --{name} is given"));
                 }
@@ -188,15 +193,17 @@ impl Flags {
         else {
             return Ok(());
         };
-        let read = || file::parse(&std::fs::read_to_string(&path)?);
-        let settings = read().map_err(|why| format!("cannot use {path}: {why}"))?;
+        let unusable = |why: Fatal| format!("cannot use {path}: {why}");
+        let read = || yaml::decode(std::fs::read(&path)?);
+        let text = read().map_err(unusable)?;
+        let settings = file::parse(&text).map_err(unusable)?;
         for name in std::mem::take(&mut self.values).into_keys() {
             (self.warnings).push(format!(
                 "--{name} and its variable are ignored, as --config-file is given"
             ));
         }
         for (name, value) in settings {
-            match self.support(&name) {
+            match support(self.known, &name) {
                 Some((support, _)) => {
                     self.set(&name, value, support, &format!("{name} in {path}"))?
                 }
@@ -205,7 +212,30 @@ impl Flags {
                     .push(format!("unknown setting {name} in {path}")),
             }
         }
-        Ok(())
+        Ok(self.check_directory_of(&text).map_err(unusable)?)
+    }
+
+    /// Releases up to 0.5 ignored a key after a byte order mark or in upper case, and so may have used a default directory.
+    fn check_directory_of(&self, text: &str) -> Result<(), Fatal> {
+        let is_respelled = |key: &&str| self.values.contains_key(*key) && !text.contains(key);
+        let was_misread =
+            text.starts_with(yaml::BYTE_ORDER_MARK) || file::OF_DIRECTORY.iter().any(is_respelled);
+        let defaults = [self.get("name"), "default"].map(default_directory);
+        match defaults.iter().find(|it| Disk::exists(it)) {
+            Some(earlier) if was_misread && !Disk::exists(&self.data_directory()) => Err(format!(
+                "it selects {}, which has no data, but an earlier release may have used {} for this file. Set data-dir to \
+                 that directory, or move it away",
+                self.data_directory().display(),
+                earlier.display()
+            )
+            .into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn data_directory(&self) -> PathBuf {
+        let given = self.optional("data-dir");
+        given.map_or_else(|| default_directory(self.get("name")), PathBuf::from)
     }
 
     /// Two of etcd's defaults refuse calls that release 0.4 accepts. So they apply only to a program that stands in for etcd.
@@ -217,21 +247,6 @@ impl Flags {
         ] {
             (self.values.entry(name.to_owned())).or_insert_with(|| default.to_owned());
         }
-    }
-
-    /// Also returns whether the flag is a switch, which needs no value.
-    fn support(&self, name: &str) -> Option<(Support, bool)> {
-        let name = stable(name);
-        if let Some((_, default, _)) = self.known.iter().find(|flag| flag.0 == name) {
-            return Some((Support::Implemented, matches!(*default, "false" | "true")));
-        }
-        let listed = |list: &str, support| {
-            let mut flags = list.split_whitespace();
-            let flag = flags.find(|flag| flag.trim_end_matches('?') == name)?;
-            Some((support, flag.ends_with('?')))
-        };
-        let found = listed(IGNORED, Support::Ignored).or(listed(REFUSED, Support::Refused));
-        found.filter(|_| self.known == SERVER)
     }
 
     fn set(&mut self, name: &str, value: String, how: Support, source: &str) -> Result<(), Fatal> {
@@ -283,6 +298,25 @@ impl Flags {
             _ => Err(self.invalid(name, "it must be true or false")),
         }
     }
+}
+
+/// Also returns whether the flag is a switch, which needs no value.
+fn support(known: &[Flag], name: &str) -> Option<(Support, bool)> {
+    let name = stable(name);
+    if let Some((_, default, _)) = known.iter().find(|flag| flag.0 == name) {
+        return Some((Support::Implemented, matches!(*default, "false" | "true")));
+    }
+    let listed = |list: &str, support| {
+        let mut flags = list.split_whitespace();
+        let flag = flags.find(|flag| flag.trim_end_matches('?') == name)?;
+        Some((support, flag.ends_with('?')))
+    };
+    let found = listed(IGNORED, Support::Ignored).or(listed(REFUSED, Support::Refused));
+    found.filter(|_| known == SERVER)
+}
+
+fn default_directory(name: &str) -> PathBuf {
+    format!("{name}.etcd").into()
 }
 
 /// etcd 3.5 has some flags only with this prefix.

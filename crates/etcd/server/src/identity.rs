@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `identity.json` | the [`Identity`] |
 //! | `log/` | the node: the Raft log, and images in transfer |
+//! | `member` | a plain file, at which etcd stops |
 //! | `fixtures/` | the certificates of `--auto-tls` and `--peer-auto-tls` |
 //! | `store/` | the [`Disk`](crate::disk::Disk) |
 
@@ -23,6 +24,12 @@ use std::path::Path;
 pub(crate) const FILE: &str = "identity.json";
 pub(crate) const LOG: &str = "log";
 
+/// etcd keeps its data in a directory of this name, and starts with an empty store if it can create that.
+pub(crate) const GUARD: &str = "member";
+
+const GUARD_TEXT: &str = "This directory has data of quorate-etcd, which etcd cannot read. This file keeps etcd from starting here with an \
+    empty store.\nTo go back to etcd, run `quorate-etcd save FILE --data-dir DIR`, and `etcdutl snapshot restore FILE` into a new directory.\n";
+
 /// The id that clients see. `etcdctl` prints it in hexadecimal and the library logs decimal numbers, so it is chosen to
 /// have the same digits in both.
 pub(crate) fn member_id(node: NodeId) -> u64 {
@@ -36,19 +43,50 @@ pub(crate) fn node_id(member: u64) -> Option<NodeId> {
     format!("{member:x}").parse().ok().map(NodeId)
 }
 
+/// Fails if etcd has written to the directory.
+pub(crate) fn check_not_of_etcd(dir: &Path) -> Result<(), Fatal> {
+    let (name, of_etcd) = (dir.display(), ["member/snap", "member/wal", "snap/db"]);
+    if !of_etcd.iter().any(|path| dir.join(path).exists()) {
+        return Ok(());
+    }
+    Err(match Disk::exists(dir) {
+        true => format!(
+            "{name} has data of both quorate-etcd and etcd. etcd was started on it with an empty store, and has in `member` only \
+             what clients wrote since. To continue with the data of quorate-etcd, move `member` out of the directory"
+        ),
+        false => format!(
+            "{name} is a data directory of etcd. To import it, run `etcdctl snapshot save FILE` against etcd, then \
+             `quorate-etcd restore FILE --data-dir NEW` for each member, and start the members on the new directories"
+        ),
+    }
+    .into())
+}
+
+/// Keeps etcd from starting on the directory. All releases of this program ignore the file.
+pub(crate) fn guard_against_etcd(dir: &Path) -> Result<(), Fatal> {
+    let guard = dir.join(GUARD);
+    let write = || {
+        if guard.is_dir() {
+            fs::remove_dir(&guard)?;
+        }
+        if !guard.exists() {
+            let mut file = File::create_new(&guard)?;
+            file.write_all(GUARD_TEXT.as_bytes())?;
+            file.sync_all()?;
+        }
+        File::open(dir)?.sync_all()
+    };
+    Ok(write().map_err(|why| {
+        format!(
+            "cannot create the file {}, which keeps etcd from starting there: {why}",
+            guard.display()
+        )
+    })?)
+}
+
 /// Creates the directory if it is missing, and locks it until the result is dropped.
 pub(crate) fn lock_directory(dir: &Path) -> Result<File, Fatal> {
     let name = dir.display();
-    if ["member/snap", "member/wal", "snap/db"]
-        .iter()
-        .any(|path| dir.join(path).exists())
-    {
-        return Err(format!(
-            "{name} is a data directory of etcd. To import it, run `etcdctl snapshot save FILE` against etcd, then \
-             `quorate-etcd restore FILE --data-dir NEW` for each member, and start the members on the new directories"
-        )
-        .into());
-    }
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     let lock = created.and_then(|()| File::open(dir));
     let lock = lock.map_err(|why| format!("cannot open the data directory {name}: {why}"))?;

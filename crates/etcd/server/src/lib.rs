@@ -6,7 +6,7 @@
 //! | `identity`, `discovery` | the member's number and cluster, which are decided at its first start |
 //! | [`disk`] | the [`Store`](quorate::stored::Store): the core's table in an LSM tree |
 //! | `run`, `role`, `ports` | start and stop a voter or a learner, and its ports |
-//! | `server` | commands and reads, with etcd's errors |
+//! | `server`, `deadline`, `errors` | commands and reads, the time that they may wait, and etcd's errors |
 //! | `api` | the gRPC services, the JSON gateway and the other HTTP paths |
 //! | `auth` | passwords, tokens and certificates |
 //! | `dispatcher`, `renewals` | the events of all watchers, and the keep-alives of all clients |
@@ -36,9 +36,11 @@ mod api;
 mod auth;
 mod chores;
 mod config;
+mod deadline;
 mod discovery;
 pub mod disk;
 mod dispatcher;
+mod errors;
 mod flags;
 mod identity;
 #[doc(hidden)]

@@ -2,13 +2,18 @@
 
 use crate::disk::{Disk, hex};
 use crate::flags::Flags;
+use crate::identity::Identity;
+use crate::refounding::SALVAGED;
+use crate::run::GROUP;
 use crate::{Fatal, identity};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
-use quorate::stored::Store;
-use quorate_etcd_core::View;
+use quorate::SalvageError;
+use quorate::stored::{Salvage, Store};
 use quorate_etcd_core::snapshot::{self, Imported};
-use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Read, Seek, Write, stdout};
+use quorate_etcd_core::{Error, View};
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write, stderr, stdout};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -25,6 +30,7 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
     let mut file = File::open(name).map_err(|why| failed(why.into()))?;
     let digest = verify(&mut file, flags.is_on("skip-hash-check")?).map_err(failed)?;
 
+    identity::check_not_of_etcd(dir)?;
     let _lock = identity::lock_directory(dir)?;
     let origin = format!("{}-bumped-by-{bump}", hex(&digest[..8]));
     let imported = Disk::create(dir, &origin, |table| Ok(snapshot::read(file, table, bump)?));
@@ -34,6 +40,7 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
         users,
         roles,
     } = imported.map_err(failed)?;
+    identity::guard_against_etcd(dir).or_else(warn)?;
     let (keys, revision) = (summary.keys, summary.revision);
     writeln!(
         stdout(),
@@ -48,7 +55,7 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
     Ok(())
 }
 
-/// Saves a snapshot of a member's store. This rescues the data of a member that cannot start, for lack of a majority.
+/// Saves a snapshot of a member's store and log. This rescues the data of a member that cannot start, for lack of a majority.
 pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
     let ([name], Some(dir)) = (&flags.operands[..], flags.optional("data-dir")) else {
         return Err("usage: quorate-etcd save SNAPSHOT --data-dir DIR".into());
@@ -57,7 +64,14 @@ pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
         return Err(format!("{dir} is not a data directory of quorate-etcd").into());
     }
     let _lock = identity::lock_directory(dir.as_ref())?;
-    let mut disk = Disk::open(dir.as_ref())?;
+    if Path::new(name).exists() {
+        return Err(format!("cannot save {name}: it exists").into());
+    }
+    identity::check_not_of_etcd(dir.as_ref()).or_else(warn)?;
+    let directory = std::path::absolute(name)?.with_file_name(".");
+    let scratch = tempfile::tempdir_in(&directory);
+    let scratch = scratch.map_err(|why| format!("cannot save {name}: {why}"))?;
+    let mut disk = rescue(dir.as_ref(), scratch.path())?;
     let reader = disk.reader()?;
     let view = View::open(&reader)?;
     let write = || -> Result<(), Fatal> {
@@ -69,8 +83,7 @@ pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
         let digest = verify(&mut file, true)?;
         file.write_all(&digest)?;
         file.sync_all()?;
-        let directory = std::path::absolute(name)?.with_file_name(".");
-        Ok(File::open(directory)?.sync_all()?)
+        Ok(File::open(&directory)?.sync_all()?)
     };
     write().map_err(|why| format!("cannot save {name}: {why}"))?;
     let (keys, revision) = (view.summary.keys, view.summary.revision);
@@ -78,6 +91,66 @@ pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
         stdout(),
         "saved revision {revision} (keys: {keys})"
     )?)
+}
+
+/// Returns a store with all the data of the member in `dir`. That is a copy in `scratch` if the member has a log.
+fn rescue(dir: &Path, scratch: &Path) -> Result<Disk, Fatal> {
+    let (log, image) = (dir.join(identity::LOG), scratch.join("image"));
+    let open_image = |image: &Path| -> Result<Disk, Fatal> {
+        let mut disk = Disk::open(scratch)?;
+        disk.import(image)?;
+        Ok(disk)
+    };
+    let store_alone = |why: &dyn Display| {
+        warn(format!(
+            "{why}. The snapshot has only the store, which may lack acknowledged writes"
+        ))?;
+        Disk::open(dir)
+    };
+    // An interrupted `--force-new-cluster` may have deleted the log already.
+    if dir.join(SALVAGED).exists() {
+        return open_image(&dir.join(SALVAGED));
+    }
+    if !log.exists() {
+        // Learners have no log, and neither has a restored member before its first start.
+        return match Identity::read(dir) {
+            Ok(
+                None
+                | Some(Identity {
+                    is_learner: true, ..
+                }),
+            ) => Disk::open(dir),
+            _ => store_alone(&format_args!("{} is missing", log.display())),
+        };
+    }
+    let is_io = |error: &Fatal| {
+        error.is::<io::Error>() || matches!(error.downcast_ref(), Some(Error::Io(_)))
+    };
+    match Salvage::new(&log, GROUP, dir).run(Disk::open, &image) {
+        Ok(salvaged) => {
+            salvaged
+                .losses
+                .iter()
+                .try_for_each(|loss| warn(format!("the snapshot may be incomplete: {loss}")))?;
+            let disk = open_image(&image)?;
+            fs::remove_dir_all(image)?;
+            Ok(disk)
+        }
+        // No further attempt could get more: the member has not joined yet, or was waiting for an image.
+        Err(why @ SalvageError::Nothing { .. }) => store_alone(&why),
+        Err(SalvageError::Store(why)) if !is_io(&why) => store_alone(&format_args!(
+            "the log cannot be applied to the store: {why}"
+        )),
+        Err(why) => Err(format!(
+            "{why}. If that cannot be fixed, move {} aside to save the store alone",
+            log.display()
+        )
+        .into()),
+    }
+}
+
+fn warn(warning: impl Display) -> io::Result<()> {
+    writeln!(stderr(), "quorate-etcd: warning: {warning}")
 }
 
 /// Returns the SHA-256 of the database in the file. A snapshot ends with that digest, after a multiple of 512 bytes.

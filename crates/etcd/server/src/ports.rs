@@ -15,6 +15,7 @@ use quorate::task;
 use quorate::transport::Gathering;
 use quorate::transport::tls::{HandshakeError, common_name};
 use quorate::{process, transport};
+use rustix::net::sockopt;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileTypeExt;
 use std::pin::Pin;
@@ -29,6 +30,9 @@ use tonic::transport::server::Connected;
 
 /// A connection that sends nothing is closed after this time.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Pings are rare, so TCP's own probes find the clients whose hosts have vanished. A paused process still answers those.
+const TCP_PROBE_EVERY: Duration = Duration::from_secs(30);
 
 /// The shortest time between two warnings about handshakes.
 const WARN_EVERY: Duration = Duration::from_secs(5);
@@ -79,7 +83,12 @@ pub(crate) async fn bind(urls: &[Url]) -> Result<Vec<Listener>, Fatal> {
 
 async fn open(url: &Url) -> io::Result<Socket> {
     if !url.is_unix {
-        return Ok(Socket::Tcp(process::bind(&url.address).await?.into_std()?));
+        let listener = process::bind(&url.address).await?.into_std()?;
+        // Accepted connections inherit these options.
+        sockopt::set_socket_keepalive(&listener, true)?;
+        sockopt::set_tcp_keepidle(&listener, TCP_PROBE_EVERY)?;
+        sockopt::set_tcp_keepintvl(&listener, TCP_PROBE_EVERY)?;
+        return Ok(Socket::Tcp(listener));
     }
     // The socket of an earlier run is in the way. That of a running server is left alone.
     let is_socket = std::fs::metadata(&url.address).is_ok_and(|it| it.file_type().is_socket());
@@ -132,7 +141,11 @@ impl Listener {
             .map(move |io| task::spawn(greet(handle.clone(), io, modes, Arc::clone(&warned))));
         let connections = (greetings.buffer_unordered(usize::MAX))
             .filter_map(|it| async { it.ok()?.map(Gathering::new).map(io::Result::Ok) });
-        let builder = transport::server_for_clients().accept_http1(true);
+        let (ping_interval, ping_timeout) = server.config.pings.unzip();
+        let builder = transport::server_for_clients()
+            .accept_http1(true)
+            .http2_keepalive_interval(ping_interval)
+            .http2_keepalive_timeout(ping_timeout);
         let (builder, server, port) = (
             builder.max_concurrent_streams(server.config.streams_max),
             server.clone(),

@@ -2,14 +2,16 @@
 
 use crate::disk::{Disk, hex};
 use crate::run::GROUP;
+use crate::server::Server;
 use crate::{Fatal, identity};
 use quorate::stored::Salvage;
+use quorate_etcd_core::log::command::Kind;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
 
 /// The image of the old cluster's data. While it exists, each start repeats the steps after its export.
-const SALVAGED: &str = "salvaged";
+pub(crate) const SALVAGED: &str = "salvaged";
 
 /// Must be called at each start, to complete an attempt that was interrupted.
 pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
@@ -65,4 +67,21 @@ pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
 fn is_alone(dir: &Path) -> Result<bool, Fatal> {
     let members = Disk::open(dir)?.shared.state.lock().members.len();
     Ok(members <= 1 && identity::Identity::read(dir)?.is_some_and(|it| it.peers.len() == 1))
+}
+
+/// Must be called when the member has caught up. [`is_alone`] reads only the store, and the log may have announced more members.
+pub(crate) async fn forget_announced_members(server: &Server) -> Result<(), Fatal> {
+    let is_only_voter = (server.role.voter()).is_some_and(|it| it.node().members().len() == 1);
+    if server.config.forces_new_cluster && is_only_voter {
+        for other in server
+            .state()
+            .members
+            .iter()
+            .filter(|it| it.id != server.id())
+        {
+            let forgotten = server.apply(Kind::Unpublish(other.id)).await;
+            forgotten.map_err(|why| format!("cannot force a new cluster: {}", why.message()))?;
+        }
+    }
+    Ok(())
 }

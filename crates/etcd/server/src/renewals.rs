@@ -1,12 +1,15 @@
 //! Collects the keep-alives of all streams of a member into shared commands.
 
-use crate::server::{Reply, Server, status_of, timed_out};
+use crate::deadline;
+use crate::errors::{Reply, no_leader, status_of, timed_out};
+use crate::server::Server;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Caller, Refusal, Renew};
 use quorate_etcd_core::pb;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
+use tonic::Status;
 
 /// The most keep-alives of one stream that are renewed together.
 pub(crate) const OF_STREAM_MAX: usize = 1024;
@@ -20,6 +23,9 @@ const COMMAND_BYTES: usize = 256 << 10;
 /// The least time between two commands, while keep-alives arrive faster than they are applied.
 const TICK: Duration = Duration::from_millis(10);
 
+/// While a command is pending, the member checks at this interval whether it can commit. A handover usually takes less time.
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+
 /// The keep-alives of one stream.
 pub(crate) struct Renewal {
     caller: Caller,
@@ -28,26 +34,43 @@ pub(crate) struct Renewal {
 }
 
 impl Server {
-    /// Returns a response for each id, or ends with an error.
+    /// Returns a response for each id.
     pub(crate) async fn renew(
         &self,
         caller: Caller,
         ids: Vec<i64>,
-    ) -> Vec<Reply<pb::LeaseResponse>> {
-        if let Err(refusal) = self.require(&caller, |access| access.identified()).await {
-            return vec![Err(refusal)];
-        }
+    ) -> Reply<Vec<Reply<pb::LeaseResponse>>> {
+        self.require(&caller, |access| access.identified()).await?;
         let (answer, answered) = oneshot::channel();
-        // After an error the sender of the answer is dropped.
-        let _ = self
-            .renewals
-            .send(Renewal {
-                caller,
-                ids,
-                answer,
-            })
-            .await;
-        answered.await.unwrap_or_else(|_| vec![Err(timed_out())])
+        let renewal = Renewal {
+            caller,
+            ids,
+            answer,
+        };
+        let renewed = deadline::wait(&self.config, async {
+            self.renewals.send(renewal).await.ok()?;
+            answered.await.ok()
+        });
+        renewed.await?.ok_or_else(timed_out)
+    }
+
+    /// Returns once this member knows that it cannot commit. A client tries another member only after its stream has failed,
+    /// so waiting for the deadline would cost it much of its lease.
+    async fn inability_to_commit(&self) -> Status {
+        loop {
+            sleep(CHECK_EVERY).await;
+            if self.leader().is_none() {
+                return no_leader();
+            }
+            let mut findings = self
+                .role
+                .voter()
+                .into_iter()
+                .flat_map(|it| it.node().findings());
+            if findings.any(|it| it.kind == "disk_stalled") {
+                return timed_out();
+            }
+        }
     }
 
     async fn renew_together(&self, batch: Vec<Renewal>) {
@@ -61,10 +84,12 @@ impl Server {
                     .resize(renew.ids.len(), renewal.caller.clone());
             }
         }
-        let outcome = match self
-            .submit(Some(Caller::default()), Kind::Renew(renew))
-            .await
-        {
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.submit(Some(Caller::default()), Kind::Renew(renew)) => outcome,
+            status = self.inability_to_commit() => Err(status),
+        };
+        let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(status) => {
                 return batch

@@ -58,6 +58,7 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
         }
     });
     process::raise_open_files_limit();
+    identity::check_not_of_etcd(&config.data)?;
     let (_lock, config) = (identity::lock_directory(&config.data)?, Arc::new(config));
     let listeners = [
         ports::bind(&config.listen_clients).await?,
@@ -74,6 +75,10 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
     }
     if let Some(tls) = config.client_tls.clone() {
         task::spawn(async move { tls.watch().await });
+    }
+    // A member must also start on a full disk.
+    if let Err(error) = identity::guard_against_etcd(&config.data) {
+        tracing::warn!("{error}");
     }
     refounding::run(&config.data, config.forces_new_cluster)?;
     let mut is_promoted = false;
@@ -113,6 +118,7 @@ async fn live(
         listen(2)?;
         // A restarted member may be behind what it has answered before. Connections wait until it has caught up.
         catch_up(&server).await?;
+        refounding::forget_announced_members(&server).await?;
         identity.save(&server.config.data)?;
         server.phase.send_replace(Phase::Serving);
         listen(0).and_then(|()| listen(1))?;

@@ -1,25 +1,29 @@
-//! The handle that all services share. It runs commands and reads on the replica, and translates errors into etcd's.
+//! The handle that all services share. It runs commands and reads on the replica.
 
 use crate::config::Config;
+use crate::deadline;
 use crate::disk::{Disk, Reader, Shared, State};
 use crate::dispatcher::Input;
+use crate::errors::{
+    Reply, etcd_error, no_leader, not_for_learners, status_of, stopped, timed_out, unavailable,
+};
 use crate::identity::member_id;
 use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::renewals::Renewal;
 use crate::role::Role;
 use bytes::Bytes;
+use quorate::NodeId;
 use quorate::stored::StoredReplica;
-use quorate::{NodeId, NotReady, RequestError};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Accounts, Caller, Command, Outcome, Refusal, Summary, Sweep};
 use quorate_etcd_core::{Error, Revision, Table, View, Visitor, pb};
 use std::io;
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
-use tokio::time::timeout;
 use tonic::{Code, Status};
 
 /// The reads that run at a time, and those of them that may be scans. So short reads never wait behind lists.
@@ -28,8 +32,6 @@ const SCANS_MAX: usize = 16;
 
 /// The protocol version of the members that know accounts, alarms, learners and `MemberUpdate`.
 const LATER_RELEASE: u32 = 5;
-
-pub(crate) type Reply<T> = Result<T, Status>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -77,64 +79,6 @@ pub(crate) struct Queues {
     pub(crate) renewals: mpsc::Receiver<Renewal>,
 }
 
-/// Makes an error with etcd's prefix. Clients recognise the errors by their code and text.
-pub(crate) fn etcd_error(code: Code, text: &str) -> Status {
-    Status::new(code, format!("etcdserver: {text}"))
-}
-
-/// The error after which a write may or may not take effect.
-pub(crate) fn timed_out() -> Status {
-    etcd_error(Code::Unavailable, "request timed out")
-}
-
-pub(crate) fn no_leader() -> Status {
-    etcd_error(Code::Unavailable, "no leader")
-}
-
-fn stopped() -> Status {
-    etcd_error(Code::Unavailable, "server stopped")
-}
-
-pub(crate) fn not_for_learners() -> Status {
-    etcd_error(Code::FailedPrecondition, "rpc not supported for learner")
-}
-
-pub(crate) fn status_of(error: impl Into<Error>) -> Status {
-    use Refusal::*;
-    let error = error.into();
-    let code = match &error {
-        Error::Refused(refusal) => match refusal {
-            Compacted | FutureRevision => Code::OutOfRange,
-            LeaseNotFound | MemberNotFound => Code::NotFound,
-            PermissionDenied => Code::PermissionDenied,
-            InvalidToken => Code::Unauthenticated,
-            AccountsFull => Code::ResourceExhausted,
-            LeaseExists | UserNotFound | UserExists | RoleNotFound | RoleExists
-            | RoleNotGranted | PermissionNotGranted | NoRootUser | NoRootRole => {
-                Code::FailedPrecondition
-            }
-            None | KeyNotFound | UserEmpty | OldToken | RoleEmpty | PermissionNotGiven
-            | InvalidManagement => Code::InvalidArgument,
-        },
-        Error::Invalid(_) | Error::KeyTooLong(_) => Code::InvalidArgument,
-        Error::Unsupported(_) => Code::Unimplemented,
-        _ if error.is_damage() => Code::DataLoss,
-        _ => Code::Internal,
-    };
-    Status::new(code, error.to_string())
-}
-
-/// etcd's clients try another member only after `Unavailable`, and end a watch for good after other codes.
-fn unavailable(error: RequestError) -> Status {
-    tracing::debug!(%error, "a request has failed");
-    match error {
-        RequestError::TooLong { .. } => etcd_error(Code::InvalidArgument, "request is too large"),
-        RequestError::Stopped => stopped(),
-        RequestError::NotReady(NotReady::NoLeader { .. }) => no_leader(),
-        _ => timed_out(),
-    }
-}
-
 /// A table whose reads fail once their caller has gone.
 struct Abandonable<'a>(&'a Reader, &'a AtomicBool);
 
@@ -165,11 +109,18 @@ impl Table for Abandonable<'_> {
     }
 }
 
-struct SetOnDrop(Arc<AtomicBool>);
+/// The state that a read shares with its caller.
+#[derive(Default)]
+struct Progress {
+    has_begun: AtomicBool,
+    is_abandoned: AtomicBool,
+}
 
-impl Drop for SetOnDrop {
+struct AbandonOnDrop(Arc<Progress>);
+
+impl Drop for AbandonOnDrop {
     fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.is_abandoned.store(true, Ordering::Relaxed);
     }
 }
 
@@ -303,11 +254,12 @@ impl Server {
     pub(crate) async fn submit(&self, caller: Option<Caller>, command: Kind) -> Reply<Outcome> {
         let kind = Some(command);
         let _pending = self.metrics.begin_command();
-        let applied = self.role.apply(Command { kind, caller }).await;
-        let outcome = applied.map_err(|error| {
-            self.metrics.failed_commands.fetch_add(1, Ordering::Relaxed);
-            unavailable(error)
-        })?;
+        let applied = deadline::wait(&self.config, self.role.apply(Command { kind, caller })).await;
+        let outcome = applied
+            .and_then(|it| it.map_err(unavailable))
+            .inspect_err(|_| {
+                self.metrics.failed_commands.fetch_add(1, Ordering::Relaxed);
+            })?;
         match outcome.refusal() {
             Refusal::None => Ok(outcome),
             refusal => Err(status_of(refusal)),
@@ -320,17 +272,22 @@ impl Server {
         is_linearizable: bool,
         read: impl FnOnce(&View<'_>, &Accounts) -> Result<T, Error> + Send + 'static,
     ) -> Reply<T> {
-        let (shared, is_gone) = (self.shared.clone(), Arc::<AtomicBool>::default());
-        let _caller = SetOnDrop(is_gone.clone());
-        let result = self.role.read(is_linearizable, move |_| {
+        let (shared, progress) = (self.shared.clone(), Arc::<Progress>::default());
+        let caller = AbandonOnDrop(progress.clone());
+        let mut reading = pin!(self.role.read(is_linearizable, move |_| {
+            progress.has_begun.store(true, Ordering::Relaxed);
             let (reader, state) = shared.latest.lock().clone()?;
-            let table = Abandonable(&reader, &is_gone);
+            let table = Abandonable(&reader, &progress.is_abandoned);
             Some(read(
                 &View::with_summary(&table, state.summary),
                 &state.accounts,
             ))
-        });
-        let result = result.await.map_err(unavailable)?.ok_or_else(stopped)?;
+        }));
+        let result = match deadline::wait(&self.config, &mut reading).await {
+            Err(_) if caller.0.has_begun.load(Ordering::Relaxed) => reading.await,
+            result => result?,
+        };
+        let result = result.map_err(unavailable)?.ok_or_else(stopped)?;
         result.map_err(|error| self.failed_read(error))
     }
 
@@ -351,8 +308,8 @@ impl Server {
                 if is_linearizable {
                     self.catch_up().await?;
                 }
-                let turn = timeout(self.config.request_timeout(), self.scans.acquire()).await;
-                (turn.ok().and_then(Result::ok).ok_or_else(timed_out)?, false)
+                let turn = deadline::wait(&self.config, self.scans.acquire()).await?;
+                (turn.map_err(|_| stopped())?, false)
             }
         };
         self.read(is_linearizable, read).await
@@ -360,7 +317,8 @@ impl Server {
 
     /// Waits until this member has applied every command that was answered before.
     pub(crate) async fn catch_up(&self) -> Reply<()> {
-        self.role.read(true, |_| ()).await.map_err(unavailable)
+        let read = deadline::wait(&self.config, self.role.read(true, |_| ()));
+        read.await?.map_err(unavailable)
     }
 
     /// Translates the error of a read, and begins the repair of any damage.

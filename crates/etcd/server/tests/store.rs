@@ -17,10 +17,17 @@ mod internals;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/members.rs"]
 mod members;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[path = "store/rescue.rs"]
+mod rescue;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[path = "store/timeouts.rs"]
+mod timeouts;
 
 use bytes::Bytes;
 use quorate::GroupId;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica, check_store};
+use quorate::testing::Cluster;
 use quorate_etcd::disk::{Disk, Proto, Reader};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Command, Sweep};
@@ -148,20 +155,67 @@ fn a_saved_snapshot_and_a_restored_directory_survive_a_power_failure() {
     });
 }
 
+async fn single_member(log_bytes: u64) -> Cluster<StoredReplica<Disk>> {
+    let cluster = Cluster::start(1, move |node, dir| {
+        let mut options = StoreOptions::default();
+        options.log_bytes = log_bytes;
+        Ok(StoredReplica::start(
+            node,
+            GroupId(1),
+            options,
+            Disk::open(dir)?,
+        )?)
+    });
+    cluster.await.unwrap()
+}
+
+/// This is not simulated, because one of fjall's workers spins after a flush until another one runs.
+#[tokio::test]
+async fn a_compaction_drops_the_overwritten_entries_that_scans_would_step_over() {
+    let cluster = single_member(16 << 20).await;
+    let member = &cluster[cluster.leader().await.unwrap()];
+    let apply = async |kind| {
+        member
+            .apply(Proto(Command {
+                kind: Some(kind),
+                caller: None,
+            }))
+            .await
+            .unwrap()
+    };
+    let put = |key: u8| pb::RequestOp {
+        request: Some(Request::Put(pb::PutRequest {
+            key: vec![key].into(),
+            value: vec![0; 1500].into(),
+            ..Default::default()
+        })),
+    };
+    let success = Vec::from_iter((0..50).map(put));
+    for _ in 0..40 {
+        apply(Kind::Txn(pb::TxnRequest {
+            success: success.clone(),
+            ..Default::default()
+        }))
+        .await;
+    }
+    // Each of the 2 000 puts writes two entries of the history, and overwrites that of its key.
+    let entries = async || member.query_local(Reader::stored_entries).await.unwrap();
+    assert!(entries().await > 5_900);
+    apply(Kind::Compact(41)).await;
+    let dropped = async {
+        while entries().await > 4_300 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), dropped)
+        .await
+        .expect("the overwritten entries are dropped");
+}
+
 #[test]
 fn keys_survive_a_power_failure_after_the_log_was_cut() {
     quorate::testing::simulate(3, async || {
-        let cluster = quorate::testing::Cluster::start(1, |node, dir| {
-            let mut options = StoreOptions::default();
-            options.log_bytes = 1024;
-            Ok(StoredReplica::start(
-                node,
-                GroupId(1),
-                options,
-                Disk::open(dir)?,
-            )?)
-        });
-        let mut cluster = cluster.await.unwrap();
+        let mut cluster = single_member(1024).await;
         let id = cluster.leader().await.unwrap();
         for _ in 0..10 {
             let kind = Some(put("abc", 0));

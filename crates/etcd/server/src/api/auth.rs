@@ -3,7 +3,8 @@
 use super::Answer;
 use super::services::auth_server::Auth;
 use crate::auth::passwords;
-use crate::server::{Reply, Server, etcd_error, status_of};
+use crate::errors::{Reply, etcd_error, status_of};
+use crate::server::Server;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -18,6 +19,36 @@ fn command(change: Change) -> Kind {
     Kind::Accounts(AccountsChange { kind: Some(change) })
 }
 
+/// Describes a change for the log, without its secrets.
+fn describe(change: &Change) -> String {
+    match change {
+        Change::Enable(true) => "enabled authentication".to_owned(),
+        Change::Enable(false) => "disabled authentication".to_owned(),
+        Change::SetSecret(_) => "set the secret of tokens".to_owned(),
+        Change::AddUser(user) => format!("added the user {:?}", user.name),
+        Change::DeleteUser(name) => format!("deleted the user {name:?}"),
+        Change::ChangePassword(user) => format!("changed the password of {:?}", user.name),
+        Change::GrantRole(it) => format!("granted the role {:?} to {:?}", it.role, it.user),
+        Change::RevokeRole(it) => format!("revoked the role {:?} from {:?}", it.role, it.name),
+        Change::AddRole(name) => format!("added the role {name:?}"),
+        Change::DeleteRole(name) => format!("deleted the role {name:?}"),
+        Change::GrantPermission(it) => {
+            let granted = it.perm.clone().unwrap_or_default();
+            let (kind, role) = (granted.perm_type().as_str_name(), &it.name);
+            format!(
+                "granted {kind} on {:?}..{:?} to the role {role:?}",
+                granted.key, granted.range_end
+            )
+        }
+        Change::RevokePermission(it) => {
+            format!(
+                "revoked {:?}..{:?} from the role {:?}",
+                it.key, it.range_end, it.role
+            )
+        }
+    }
+}
+
 impl Server {
     async fn change_for(&self, caller: &Caller, change: Change) -> Answer<pb::Done> {
         let is_futile = change == Change::Enable(false) && !self.state().needs_later_release;
@@ -27,7 +58,9 @@ impl Server {
         }
         self.check_upgraded()?;
         self.check_length(change.encoded_len())?;
+        let description = describe(&change);
         let outcome = self.apply_for(caller, command(change)).await?;
+        tracing::info!(caller = ?caller.name, "{description}");
         let header = self.header(outcome.revision);
         Ok(Response::new(pb::Done { header }))
     }

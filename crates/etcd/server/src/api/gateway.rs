@@ -6,8 +6,9 @@
 
 use super::grpc::REQUEST_SLACK_BYTES;
 use super::{DESCRIPTORS, Grpc, methods, path_of};
+use crate::errors::Reply;
 use crate::ports::Client;
-use crate::server::{Reply, Server};
+use crate::server::Server;
 use axum::Router;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
@@ -22,11 +23,13 @@ use prost::Message;
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
+use quorate::node::http_timeout;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
 /// A gRPC message follows a byte for compression and four for its length.
@@ -81,7 +84,7 @@ impl Gateway {
         }
         let mut responses = match self.begin(&method, request).await {
             Ok(responses) => responses,
-            Err(status) => return respond(http_status(&status), error(&status).to_string().into()),
+            Err(status) => return refuse(&status),
         };
         let first = responses.next().await;
         let code = first.as_ref().map_or_else(http_status, |_| StatusCode::OK);
@@ -119,6 +122,12 @@ impl Gateway {
 
     async fn begin(&self, method: &MethodDescriptor, request: Request) -> Reply<Responses> {
         let (parts, body) = request.into_parts();
+        let time = http_timeout(&parts.headers);
+        if time.is_none() && (parts.headers.get("grpc-timeout")).is_some_and(|it| !it.is_empty()) {
+            let why = "invalid grpc-timeout: use a number and one of the units H, M, S, m, u and n";
+            return Err(Status::invalid_argument(why));
+        }
+        let deadline = time.and_then(|time| Instant::now().checked_add(time));
         let mut requests = Requests {
             body: body.into_data_stream(),
             buffer: BytesMut::new(),
@@ -153,6 +162,7 @@ impl Gateway {
             body: response.into_body(),
             buffer: BytesMut::new(),
             descriptor: method.output(),
+            deadline,
             _turn: turn,
         })
     }
@@ -224,6 +234,8 @@ struct Responses {
     buffer: BytesMut,
     status: Option<Status>,
     descriptor: MessageDescriptor,
+    /// Ends a stream. Until the first response, the router applies the same time.
+    deadline: Option<Instant>,
     _turn: Option<OwnedSemaphorePermit>,
 }
 
@@ -249,7 +261,12 @@ impl Responses {
             if let Some(status) = self.status.take().filter(|it| it.code() != Code::Ok) {
                 return Err(status);
             }
-            let Some(frame) = self.body.frame().await.transpose()? else {
+            let frame = match self.deadline {
+                Some(deadline) => (timeout_at(deadline, self.body.frame()).await)
+                    .map_err(|_| deadline_exceeded())?,
+                None => self.body.frame().await,
+            };
+            let Some(frame) = frame.transpose()? else {
                 return Ok(None);
             };
             self.status = frame.trailers_ref().and_then(Status::from_header_map);
@@ -264,6 +281,14 @@ impl Responses {
             .serialize_with_options(&mut json, &options)?;
         Ok(json.into_inner())
     }
+}
+
+pub(super) fn deadline_exceeded() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
+}
+
+pub(super) fn refuse(status: &Status) -> Response {
+    respond(http_status(status), error(status).to_string().into())
 }
 
 fn respond(code: StatusCode, body: Body) -> Response {

@@ -7,13 +7,15 @@ use super::services::kv_server::KvServer;
 use super::services::lease_server::LeaseServer;
 use super::services::lock_server::LockServer;
 use super::services::maintenance_server::MaintenanceServer;
-use super::services::watch_server::WatchServer;
-use super::{methods, path_of};
+use super::services::watch_server;
+use super::{methods, path_of, watch};
+use crate::deadline;
+use crate::errors::{no_leader, not_for_learners};
 use crate::metrics::Call;
-use crate::server::{Server, no_leader, not_for_learners};
+use crate::server::Server;
 use axum::http::{HeaderMap, Request, Response};
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{self, BoxFuture};
 use http_body::{Frame, SizeHint};
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -40,6 +42,20 @@ const OF_PEERS: [&str; 5] = [
     "Status",
 ];
 
+/// The calls that wait for other clients or do long work between their steps. Each step has a deadline of its own.
+const WITH_STEPS: [&str; 10] = [
+    "Lock",
+    "Campaign",
+    "Compact",
+    "Defragment",
+    "MoveLeader",
+    "MemberPromote",
+    "MemberRemove",
+    "Authenticate",
+    "UserAdd",
+    "UserChangePassword",
+];
+
 type Pending<B> = BoxFuture<'static, Result<Response<B>, Infallible>>;
 type Handler = Arc<dyn Fn(Request<Body>) -> Pending<Body> + Send + Sync>;
 
@@ -55,6 +71,17 @@ struct Method {
     handler: Handler,
     /// The method's place in the metrics. Calls of peers and health checks are not counted.
     number: Option<usize>,
+    has_steps: bool,
+}
+
+impl Method {
+    fn new(name: &str, handler: Handler, number: Option<usize>) -> Self {
+        Method {
+            handler,
+            number,
+            has_steps: WITH_STEPS.contains(&name),
+        }
+    }
 }
 
 /// The gRPC services of a port. Cheap to clone.
@@ -78,9 +105,12 @@ where
 
 fn services(server: &Server) -> HashMap<&'static str, Handler> {
     let bytes_max = server.config.request_bytes_max + REQUEST_SLACK_BYTES;
+    let handle = server.clone();
+    let watch: Handler =
+        Arc::new(move |request| Box::pin(future::ok(watch::call(&handle, request))));
     HashMap::from([
         named(KvServer::new(server.clone()).max_decoding_message_size(bytes_max)),
-        named(WatchServer::new(server.clone())),
+        (watch_server::SERVICE_NAME, watch),
         named(LeaseServer::new(server.clone())),
         named(ClusterServer::new(server.clone())),
         named(MaintenanceServer::new(server.clone())),
@@ -110,14 +140,18 @@ impl Grpc {
                     true => services[method.parent_service().full_name()].clone(),
                     false => refusal.clone(),
                 };
-            let number = Some(number);
-            (path_of(&method), Method { handler, number })
+            (
+                path_of(&method),
+                Method::new(method.name(), handler, Some(number)),
+            )
         };
         let mut methods: HashMap<_, _> = methods().enumerate().map(method).collect();
         let (name, health) = named(tonic_health::server::health_reporter().1);
         for method in ["Check", "Watch"] {
-            let (handler, number) = (health.clone(), None);
-            methods.insert(format!("/{name}/{method}"), Method { handler, number });
+            methods.insert(
+                format!("/{name}/{method}"),
+                Method::new(method, health.clone(), None),
+            );
         }
         Grpc(Arc::new((server.clone(), methods)))
     }
@@ -132,8 +166,7 @@ impl Grpc {
                     request.extensions_mut().insert(FromPeer);
                     service(request)
                 });
-                let number = None;
-                (path_of(&method), Method { handler, number })
+                (path_of(&method), Method::new(method.name(), handler, None))
             });
         Grpc(Arc::new((server.clone(), methods.collect())))
     }
@@ -151,8 +184,12 @@ impl Grpc {
             true => Box::pin(async { Ok(no_leader().into_http()) }),
             false => (method.handler)(request),
         };
+        let has_steps = method.has_steps;
         Box::pin(async move {
-            let response = response.await?;
+            let response = match has_steps {
+                true => response.await?,
+                false => deadline::shared(response).await?,
+            };
             conclude(&mut call, response.headers());
             Ok(response.map(|body| Metered { body, call }))
         })

@@ -1,6 +1,7 @@
 //! The health checks `/health`, `/livez` and `/readyz`.
 
-use crate::server::{Phase, Server, timed_out};
+use crate::errors::timed_out;
+use crate::server::{Phase, Server};
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;

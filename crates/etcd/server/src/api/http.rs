@@ -11,7 +11,9 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use quorate::node::http_timeout;
 use serde_json::json;
+use tokio::time::timeout;
 
 /// With `grpc`, the router has the JSON gateway.
 pub(super) fn router(server: &Server, grpc: Option<&Grpc>) -> Router {
@@ -46,7 +48,8 @@ async fn variables(State(server): State<Server>) -> impl IntoResponse {
     Json(json!({ "raft.status": { "id": id, "term": term, "lead": leader, "applied": applied } }))
 }
 
-/// Applies `--host-whitelist`, which keeps pages from reaching a port without TLS through a name of their own, and `--cors`.
+/// Applies `--host-whitelist`, which keeps pages from reaching a port without TLS through a name of their own, `--cors`,
+/// and the header `Grpc-Timeout`.
 async fn guard(State(server): State<Server>, request: Request, next: Next) -> Response {
     let allows = |list: &[String], name: &str| list.iter().any(|it| it == "*" || it == name);
     let (config, headers) = (&server.config, request.headers());
@@ -78,9 +81,11 @@ async fn guard(State(server): State<Server>, request: Request, next: Next) -> Re
     if is_from_page && origin.is_none() && request.method() == Method::POST {
         return (StatusCode::FORBIDDEN, "the origin is not in --cors\n").into_response();
     }
-    let mut response = match request.method() == Method::OPTIONS {
-        true => StatusCode::OK.into_response(),
-        false => next.run(request).await,
+    let mut response = match http_timeout(headers) {
+        _ if request.method() == Method::OPTIONS => StatusCode::OK.into_response(),
+        Some(time) => (timeout(time, next.run(request)).await)
+            .unwrap_or_else(|_| gateway::refuse(&gateway::deadline_exceeded())),
+        None => next.run(request).await,
     };
     if let Some(origin) = origin {
         response.headers_mut().extend([

@@ -2,7 +2,8 @@
 
 use super::services::kv_server::Kv;
 use super::{Answer, Responses};
-use crate::server::{Reply, Server, not_for_learners, status_of, timed_out};
+use crate::errors::{Reply, not_for_learners, status_of, timed_out};
+use crate::server::Server;
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use quorate_etcd_core::log::Caller;

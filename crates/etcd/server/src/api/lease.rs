@@ -5,15 +5,16 @@ use super::services::lease_client::LeaseClient;
 use super::services::lease_server::Lease;
 use super::{Answer, Responses, requires_leader};
 use crate::auth::Credentials;
+use crate::deadline;
+use crate::errors::{Reply, etcd_error, timed_out};
 use crate::renewals::OF_STREAM_MAX;
-use crate::server::{Reply, Server, etcd_error, timed_out};
+use crate::server::Server;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd_core::access::Access;
 use quorate_etcd_core::log::Caller;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::snapshot::TTL_MAX;
 use quorate_etcd_core::{KeyRange, pb};
-use tokio::time::timeout;
 use tonic::{Code, Request, Response, Streaming};
 
 impl Server {
@@ -108,9 +109,16 @@ impl Lease for Server {
                     .into_iter()
                     .map(|request| Ok(request?.id))
                     .collect::<Reply<_>>()?;
-                let responses = server
-                    .renew(server.identify(&credentials).await?, ids)
-                    .await;
+                let renewed = deadline::shared(async {
+                    server
+                        .renew(server.identify(&credentials).await?, ids)
+                        .await
+                });
+                let responses = tokio::select! {
+                    biased;
+                    responses = renewed => responses?,
+                    status = server.interruption(requires_leader) => return Err(status),
+                };
                 Ok(Some((
                     stream::iter(responses),
                     (server, credentials, requests),
@@ -134,16 +142,8 @@ impl Lease for Server {
             None => self.time_to_live(asked).await?,
             Some((leader, request)) => {
                 let mut leader = LeaseClient::new(leader).max_decoding_message_size(usize::MAX);
-                let answer = timeout(
-                    self.config.request_timeout(),
-                    leader.lease_time_to_live(request),
-                )
-                .await;
-                answer
-                    .ok()
-                    .and_then(Result::ok)
-                    .ok_or_else(timed_out)?
-                    .into_inner()
+                let answer = deadline::wait(&self.config, leader.lease_time_to_live(request));
+                answer.await?.map_err(|_| timed_out())?.into_inner()
             }
         };
         if is_from_client && !response.keys.is_empty() {

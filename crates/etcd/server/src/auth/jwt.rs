@@ -2,7 +2,7 @@
 
 use super::tokens::since_epoch;
 use crate::Fatal;
-use crate::server::Reply;
+use crate::errors::Reply;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use quorate_etcd_core::log::Caller;
 use quorate_etcd_core::log::caller::Proof;

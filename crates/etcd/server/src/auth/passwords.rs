@@ -1,6 +1,6 @@
 //! Password hashes. They take tens of milliseconds by design, so few are computed at a time.
 
-use crate::server::{Reply, etcd_error};
+use crate::errors::{Reply, etcd_error};
 use bytes::Bytes;
 use quorate::task;
 use std::sync::{Arc, LazyLock};

@@ -5,7 +5,7 @@
 
 use super::jwt::Jwt;
 use crate::Fatal;
-use crate::server::{Reply, etcd_error};
+use crate::errors::{Reply, etcd_error};
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;

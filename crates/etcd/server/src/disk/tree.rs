@@ -5,11 +5,13 @@ use super::lookups::Lookups;
 use bytes::Bytes;
 use fjall::config::CompressionPolicy;
 use fjall::{
-    AbstractTree, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, LsmError,
-    PersistMode, Readable, Slice, Snapshot,
+    AbstractTree, Database, Keyspace, KvSeparationOptions, LsmError, PersistMode, Readable, Slice,
+    Snapshot,
 };
 use parking_lot::Mutex;
-use quorate::storage::{open_fjall, sync_keyspaces, write_journal_anew};
+use quorate::storage::{
+    keyspace_options, open_database, open_fjall, sync_keyspaces, write_journal_anew,
+};
 use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor, is_present};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -66,18 +68,20 @@ impl Tree {
     }
 
     fn open_once(dir: &Path) -> Result<Self> {
-        let database = Database::builder(dir)
-            .cache_size(CACHE_BYTES)
-            .max_journaling_size(JOURNAL_BYTES)
-            // The first worker only flushes. It spins while a request for compaction finds no other worker idle.
-            .worker_threads(3);
-        let database = database.open().map_err(failed)?;
+        let database = open_database(dir, &|builder| {
+            builder
+                .cache_size(CACHE_BYTES)
+                .max_journaling_size(JOURNAL_BYTES)
+                // The first worker only flushes. It spins while a request for compaction finds no other worker idle.
+                .worker_threads(3)
+        });
+        let database = database.map_err(failed)?;
         write_journal_anew(dir)?;
         let options = || {
             let separation = KvSeparationOptions::default()
                 .separation_threshold(SEPARATED_BYTES)
                 .age_cutoff(1.0);
-            KeyspaceCreateOptions::default()
+            keyspace_options()
                 .data_block_compression_policy(CompressionPolicy::disabled())
                 .with_kv_separation(Some(separation))
         };
@@ -103,6 +107,15 @@ impl Tree {
 
     pub(super) fn sync(&self) -> Result<()> {
         (self.database.persist(PersistMode::SyncData)).map_err(failed)
+    }
+
+    /// The memtable keeps every value that an entry has had, and scans step over them all. This begins a flush, which drops
+    /// them, unless they are too few to be worth a file.
+    pub(super) fn drop_overwritten(&self) -> Result<()> {
+        if self.keyspace.tree.active_memtable().size() > MEMTABLE_BYTES / 4 {
+            self.keyspace.rotate_memtable().map_err(failed)?;
+        }
+        Ok(())
     }
 
     /// Fills an empty tree with the entries that `next` returns, in ascending order.
@@ -133,6 +146,12 @@ impl Reader {
     #[doc(hidden)]
     pub fn generation(&self) -> u64 {
         self.0.generation
+    }
+
+    /// The number of entries in the tree now, including overwritten ones.
+    #[doc(hidden)]
+    pub fn stored_entries(&self) -> usize {
+        self.0.tree.keyspace.approximate_len()
     }
 
     /// Must be called on the latest reader.

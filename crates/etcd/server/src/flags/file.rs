@@ -1,61 +1,111 @@
-//! `--config-file`: etcd's flags in YAML.
+//! `--config-file`: etcd's flags in YAML, some of them in sections.
 
+use super::yaml::{self, Node};
+use super::{SERVER, Support, stable, support};
 use crate::Fatal;
-use yaml_rust2::{Yaml, YamlLoader};
+use yaml_rust2::Yaml;
+
+/// The settings that decide the data directory.
+pub(super) const OF_DIRECTORY: [&str; 2] = ["data-dir", "name"];
+
+/// Each section of etcd's `embed.Config` as a path, and the prefix that the flags of its keys have.
+const SECTIONS: [(&str, &str); 8] = [
+    ("", ""),
+    ("/client-transport-security", ""),
+    ("/peer-transport-security", "peer-"),
+    ("/socket-options", "socket-"),
+    ("/discovery-config", "discovery-"),
+    ("/discovery-config/client", "discovery-"),
+    ("/discovery-config/client/secure", "discovery-"),
+    ("/discovery-config/client/auth", "discovery-auth-"),
+];
+
+/// Go writes a duration as a number of nanoseconds.
+const DURATIONS: [&str; 3] = [
+    "watch-progress-notify-interval",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+];
 
 /// Returns the flags that `text` sets, with their values.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, Fatal> {
-    let document = YamlLoader::load_from_str(text)?.into_iter().next();
     let mut flags = Vec::new();
-    for (name, value) in entries(&document.unwrap_or(Yaml::Null))? {
-        let flag: fn(&str) -> String = match name {
-            "client-transport-security" => |name| match name {
-                "allowed-cn" | "allowed-hostname" => format!("client-cert-{name}"),
-                _ => name.to_owned(),
-            },
-            "peer-transport-security" => |name| match name {
-                "allowed-cn" | "allowed-hostname" => format!("peer-cert-{name}"),
-                _ => format!("peer-{name}"),
-            },
-            _ => {
-                flags.push((name.to_owned(), scalar(name, value)?));
-                continue;
-            }
-        };
-        for (name, value) in entries(value)? {
-            flags.push((flag(name), scalar(name, value)?));
-        }
-    }
+    add_section(&*yaml::parse(text)?, SECTIONS[0], &mut flags)?;
     flags.retain(|(_, value)| !value.is_empty());
     Ok(flags)
 }
 
-fn entries(map: &Yaml) -> Result<Vec<(&str, &Yaml)>, Fatal> {
-    let entries = match map {
-        Yaml::Null => Some(Vec::new()),
-        Yaml::Hash(map) => map
-            .iter()
-            .map(|(name, value)| Some((name.as_str()?, value)))
-            .collect(),
-        _ => None,
+fn add_section(
+    section: &Node,
+    (path, prefix): (&str, &str),
+    flags: &mut Vec<(String, String)>,
+) -> Result<(), Fatal> {
+    let entries = match section {
+        Node::Null => return Ok(()),
+        Node::Map(entries) => entries,
+        _ => return Err("it must map the names of flags to their values".into()),
     };
-    Ok(entries.ok_or("it must map the names of flags to their values")?)
+    for (written, node) in entries {
+        // etcd ignores the case of a key, but prefers the one in lower case.
+        let key = written.to_lowercase();
+        if key != *written && entries.iter().any(|(other, _)| *other == key) {
+            continue;
+        }
+        let inner = format!("{path}/{key}");
+        if let Some(inner) = SECTIONS.into_iter().find(|it| it.0 == inner) {
+            add_section(node, inner, flags)?;
+            continue;
+        }
+        if !path.is_empty() && OF_DIRECTORY.contains(&key.as_str()) {
+            return Err(format!("{key} must not be in the section {}", &path[1..]).into());
+        }
+        let name = match (prefix, key.as_str()) {
+            ("", "allowed-cn" | "allowed-hostname") if !path.is_empty() => {
+                format!("client-cert-{key}")
+            }
+            ("peer-", "allowed-cn" | "allowed-hostname") => format!("peer-cert-{key}"),
+            ("discovery-auth-", "username") => "discovery-user".to_owned(),
+            ("discovery-auth-", "password" | "token") => "discovery-password".to_owned(),
+            _ => format!("{prefix}{key}"),
+        };
+        let value = value(&name, node)?;
+        flags.push((name, value));
+    }
+    Ok(())
 }
 
-fn scalar(name: &str, value: &Yaml) -> Result<String, Fatal> {
-    Ok(match value {
-        Yaml::Null => String::new(),
-        Yaml::String(text) | Yaml::Real(text) => text.clone(),
-        Yaml::Boolean(flag) => flag.to_string(),
-        // Go writes a duration as a number of nanoseconds.
-        Yaml::Integer(nanos) if name.ends_with("watch-progress-notify-interval") => {
-            format!("{nanos}ns")
-        }
-        Yaml::Integer(number) => number.to_string(),
-        Yaml::Array(items) => {
-            let items: Result<Vec<_>, _> = items.iter().map(|item| scalar(name, item)).collect();
+/// The value of the flag `name`, as it would be written on the command line.
+fn value(name: &str, node: &Node) -> Result<String, Fatal> {
+    let support = support(SERVER, name);
+    Ok(match node {
+        Node::Null => String::new(),
+        Node::Quoted(text) => text.clone(),
+        Node::Plain(text) => plain(stable(name), text, support.is_some_and(|it| it.1)),
+        Node::List(items) => {
+            let items: Result<Vec<_>, _> = items.iter().map(|item| value(name, item)).collect();
             items?.join(",")
         }
-        _ => return Err(format!("the value of {name} must be a text, a number or a list").into()),
+        // The value is not used. It must not be empty, so that the setting gets its warning.
+        Node::Map(_) if matches!(support, None | Some((Support::Ignored, _))) => "{}".to_owned(),
+        Node::Map(_) => {
+            return Err(format!("the value of {name} must be a text, a number or a list").into());
+        }
     })
+}
+
+fn plain(name: &str, text: &str, is_switch: bool) -> String {
+    let is_number = |flag: &super::Flag| flag.0 == name && flag.1.parse::<u64>().is_ok();
+    match (yaml::truth(text), yaml::integer(text)) {
+        (Some(truth), _) if is_switch => truth.to_string(),
+        (_, Some(nanos)) if DURATIONS.contains(&name) => format!("{nanos}ns"),
+        (_, Some(number)) if name == "max-learners" || SERVER.iter().any(is_number) => {
+            number.to_string()
+        }
+        // etcd refuses these in place of a text. They are read by YAML 1.2, so that a member called `007` keeps its directory.
+        _ => match Yaml::from_str(text) {
+            Yaml::Integer(number) => number.to_string(),
+            Yaml::Boolean(truth) => truth.to_string(),
+            _ => text.to_owned(),
+        },
+    }
 }

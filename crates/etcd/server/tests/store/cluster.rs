@@ -184,3 +184,45 @@ fn a_token_works_at_every_member_and_after_a_restart_until_its_right_is_revoked(
         members.iter_mut().for_each(kill);
     });
 }
+
+#[test]
+fn enabling_authentication_lets_watchers_resume_and_is_logged() {
+    simulate(1, async || {
+        let (mut member, anybody) = (start(1, 1, &[]), Client(1, ""));
+        let root = json!({ "name": "root", "password": "secret" });
+        anybody.call("auth/user/add", root.clone()).await;
+        anybody
+            .call("auth/user/grant", json!({ "user": "root", "role": "root" }))
+            .await;
+        let mut token = String::new();
+        // The first watcher has no token, and the second one has an outdated token.
+        for revision in [2, 3] {
+            let mut watch = Client(1, &token).watch("key", 0).await;
+            anybody.call("auth/enable", json!({})).await;
+            let login = anybody.call("auth/authenticate", root.clone()).await;
+            token = login["token"].as_str().unwrap().to_owned();
+            let client = Client(1, &token);
+            client.put("key", "value").await;
+            assert_eq!(watch.json().await["error"]["code"], 14);
+            let event = client.watch("key", revision).await.json().await;
+            assert_eq!(event["result"]["events"][0]["kv"]["value"], base64("value"));
+
+            let create = json!({ "create_request": { "key": base64("key") } });
+            assert_eq!(
+                anybody.ask("watch", create).await["result"]["canceled"],
+                true
+            );
+            client.call("auth/disable", json!({})).await;
+        }
+        let log = log(1);
+        assert!(
+            log.contains(r#"disabled authentication caller="root""#),
+            "{log}"
+        );
+        assert!(
+            log.contains(r#"added the user "root""#) && !log.contains("secret"),
+            "{log}"
+        );
+        kill(&mut member);
+    });
+}

@@ -79,8 +79,18 @@ impl Lines {
 pub(crate) struct Client<'a>(pub(crate) usize, pub(crate) &'a str);
 
 impl Client<'_> {
-    /// Sends a request as soon as the member listens. With HTTP/1.0, the response has no chunks.
     pub(crate) async fn open(self, method: &str, path: &str, body: Value) -> Lines {
+        self.send(method, path, "", body).await.1
+    }
+
+    /// Sends a request as soon as the member listens, and returns the status and the body. With HTTP/1.0, that has no chunks.
+    pub(crate) async fn send(
+        self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: Value,
+    ) -> (u16, Lines) {
         let (Client(member, token), body) = (self, body.to_string());
         let mut stream = None;
         eventually("the member listens", async || {
@@ -96,13 +106,16 @@ impl Client<'_> {
             format!("authorization: {token}\r\n")
         };
         let request = format!(
-            "{method} {path} HTTP/1.0\r\n{token}content-length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.0\r\n{token}{headers}content-length: {}\r\n\r\n{body}",
             body.len()
         );
         let mut lines = Lines(BufReader::new(stream.unwrap()));
         lines.0.write_all(request.as_bytes()).await.unwrap();
+        let status = lines.line().await;
         while !lines.line().await.trim().is_empty() {}
-        lines
+        // A member that has stopped sends no status.
+        let status = status.split(' ').nth(1).map_or(0, |it| it.parse().unwrap());
+        (status, lines)
     }
 
     /// The first line of a page.

@@ -2,6 +2,7 @@
 
 mod authority;
 mod config_file;
+mod frames;
 mod gaps;
 mod lookups;
 mod tokens;

@@ -1,7 +1,10 @@
-//! Scans of the tree on disk.
+//! The tree on disk: its scans, and the files that list its tables.
 
+use quorate::stored::{Damaged, Store};
+use quorate_etcd::disk::Disk;
 use quorate_etcd::internals::Tree;
 use quorate_etcd_core::{Table, TableMut, Visitor};
+use std::fs;
 
 fn present(table: &dyn Table) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
@@ -35,4 +38,36 @@ fn scans_seek_over_deleted_keys_and_find_those_that_are_added_later() {
     transaction.commit().unwrap();
     assert_eq!(present(&tree.reader()), [key(0), key(7)]);
     assert_eq!(present(&before), [key(0)]);
+}
+
+#[test]
+fn a_missing_or_changed_file_current_is_damage_and_costs_no_other_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
+    let mut transaction = Tree::open(&store).unwrap().reader().begin();
+    transaction.put(b"a".to_vec(), b"");
+    transaction.commit().unwrap();
+    drop(transaction);
+    let open = || Disk::open(dir.path()).unwrap().reader();
+    for keyspace in ["0", "1"] {
+        let current = store.join("keyspaces").join(keyspace).join("current");
+        let intact = fs::read(&current).unwrap();
+        let flipped = |at: usize| {
+            let mut bytes = intact.clone();
+            bytes[at] ^= 1;
+            Some(bytes)
+        };
+        for damaged in [None, Some(Vec::new()), flipped(0), flipped(1), flipped(8)] {
+            match &damaged {
+                None => fs::remove_file(&current).unwrap(),
+                Some(bytes) => fs::write(&current, bytes).unwrap(),
+            }
+            assert!(
+                open().is_err_and(|it| it.is::<Damaged>()),
+                "{keyspace}: {damaged:?}"
+            );
+            fs::write(&current, &intact).unwrap();
+        }
+    }
+    assert_eq!(present(&open().unwrap()), [b"a"]);
 }

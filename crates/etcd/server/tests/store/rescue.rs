@@ -1,0 +1,123 @@
+//! The data directory of a stopped member: `save`, `--force-new-cluster`, and etcd's view of it.
+
+use crate::members::{Client, kill, log, start, url};
+use quorate::testing::simulate;
+use quorate_lockstep::Host;
+use serde_json::json;
+use std::fs;
+use std::process::Command;
+
+/// Runs a command that must succeed, and returns its output and its warnings.
+fn run(line: &str) -> (String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+    let output = command.args(line.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (text(output.stdout), text(output.stderr))
+}
+
+/// Leaves member 1 with one key in its store, and with two more keys and a learner only in its log.
+async fn lose_unsynced_writes() {
+    let (mut member, client) = (start(1, 1, &[]), Client(1, ""));
+    client.put("stored", "").await;
+    kill(&mut member);
+    let [store, synced] = ["m1/store", "synced"].map(|it| std::path::absolute(it).unwrap());
+    Host::TEST.copy_files(&store, &synced, false);
+    member = start(1, 1, &[]);
+    client.put("logged", "").await;
+    client.put("last", "value").await;
+    let learner = json!({ "peerURLs": [url(2, 2380)], "isLearner": true });
+    client.call("cluster/member/add", learner).await;
+    kill(&mut member);
+    fs::remove_dir_all(&store).unwrap();
+    fs::rename(synced, store).unwrap();
+}
+
+#[test]
+fn save_includes_the_log_or_warns_that_it_cannot() {
+    simulate(1, async || {
+        lose_unsynced_writes().await;
+        let (output, warnings) = run("save all --data-dir m1");
+        assert_eq!((&*output, &*warnings), ("saved revision 4 (keys: 3)\n", ""));
+        let for_etcd_3_6 = b"storageVersion3.6.0";
+        let file = fs::read("all").unwrap();
+        assert!(
+            file.windows(for_etcd_3_6.len())
+                .any(|it| it == for_etcd_3_6)
+        );
+
+        fs::remove_dir_all("m1/log").unwrap();
+        let (output, warnings) = run("save some --data-dir m1");
+        assert_eq!(output, "saved revision 2 (keys: 1)\n");
+        assert!(
+            warnings.contains("may lack acknowledged writes"),
+            "{warnings}"
+        );
+    });
+}
+
+#[test]
+fn a_forced_cluster_forgets_a_learner_that_only_the_log_has() {
+    simulate(1, async || {
+        lose_unsynced_writes().await;
+        let (mut member, client) = (start(1, 1, &["--force-new-cluster"]), Client(1, ""));
+        client.assert_has("last", "value").await;
+        let list = client.call("cluster/member/list", json!({})).await;
+        assert_eq!(list["members"].as_array().unwrap().len(), 1, "{list}");
+        kill(&mut member);
+    });
+}
+
+#[test]
+fn etcd_cannot_create_its_files_in_a_data_directory() {
+    simulate(1, async || {
+        let start_etcd = |dir| fs::create_dir_all(format!("{dir}/member/snap"));
+        let (mut member, client) = (start(1, 1, &[]), Client(1, ""));
+        client.put("key", "value").await;
+        kill(&mut member);
+        assert!(start_etcd("m1").is_err());
+
+        // Releases up to 0.5 leave the directory unprotected.
+        fs::remove_file("m1/member").unwrap();
+        start_etcd("m1").unwrap();
+        assert!(!start(1, 1, &[]).wait().unwrap().success());
+        assert!(log(1).contains("data of both"), "{}", log(1));
+        assert!(run("save file --data-dir m1").0.contains("keys: 1"));
+        run("restore file --data-dir restored");
+        assert!(start_etcd("restored").is_err());
+
+        fs::rename("m1/member", "of-etcd").unwrap();
+        member = start(1, 1, &[]);
+        client.assert_has("key", "value").await;
+        kill(&mut member);
+        assert!(start_etcd("m1").is_err());
+    });
+}
+
+#[test]
+fn a_file_that_earlier_releases_misread_does_not_leave_their_data_behind() {
+    simulate(1, async || {
+        let mut member = start(1, 1, &["--data-dir=default.etcd"]);
+        Client(1, "").put("key", "value").await;
+        kill(&mut member);
+        let urls = format!(
+            "listen-client-urls: {}\nlisten-peer-urls: {}\n",
+            url(1, 2379),
+            url(1, 2380)
+        );
+        let start_with = |bytes: Vec<u8>| {
+            fs::write("etcd.yml", bytes).unwrap();
+            start(1, 1, &["--config-file=etcd.yml"])
+        };
+        for first in ["\u{feff}data-dir: new", "Data-Dir: new", "NAME: new"] {
+            let mut refused = start_with(format!("{first}\n{urls}").into());
+            assert!(!refused.wait().unwrap().success());
+            assert!(log(1).contains("may have used default.etcd"), "{}", log(1));
+        }
+        fs::rename("default.etcd", "new").unwrap();
+        let text = format!("\u{feff}data-dir: new\n{urls}");
+        member = start_with(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        Client(1, "").assert_has("key", "value").await;
+        kill(&mut member);
+    });
+}
