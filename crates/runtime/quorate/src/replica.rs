@@ -199,14 +199,14 @@ fn declared_length<S: StateMachine>(command: &S::Command) -> Option<usize> {
     (is_whole || bytes != size_of_val(command)).then_some(bytes)
 }
 
-/// The [`length`] of a new command, if the other members will decode an equal one. One encoding serves both purposes.
+/// The [`length`] of a new command, if the other members can decode it. One encoding serves both purposes.
 fn checked_length<S: StateMachine<Command: Wire>>(
     command: &S::Command,
 ) -> Result<usize, Unreadable> {
     if !S::Command::READ_BACK {
         return Ok(length::<_, S>(command));
     }
-    let encoded = quorate_wire::read_back::encode_equal(command)?;
+    let encoded = quorate_wire::read_back::encode_command(command)?;
     Ok(declared_length::<S>(command).unwrap_or(encoded.len()))
 }
 

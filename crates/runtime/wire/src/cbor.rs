@@ -43,6 +43,8 @@ const MISMATCH: &str = "a field that is new, or has `#[serde(skip_serializing_if
 macro_rules! wire_by_cbor {
     ($($type:ty),+ $(,)?) => {$(
         impl $crate::Wire for $type {
+            const IS_EXACT: bool = true;
+
             fn encode(&self, out: &mut $crate::BytesMut) {
                 $crate::encode_cbor(self, out);
             }

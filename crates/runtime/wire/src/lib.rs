@@ -37,6 +37,11 @@ pub trait Wire: Sized {
     /// [unreadable](Unreadable). Set it to `false` only if tests show that every value can be decoded.
     const READ_BACK: bool = true;
 
+    /// Whether a command must also decode to an equal value. Programs with other encodings than CBOR have always been able to
+    /// skip a field that only its sender uses.
+    #[doc(hidden)]
+    const IS_EXACT: bool = false;
+
     /// Appends the encoding of `self` to `out`.
     fn encode(&self, out: &mut BytesMut);
 

@@ -48,10 +48,11 @@ pub fn encode<T: Wire>(value: &T, out: BytesMut) -> Result<Bytes, Unreadable> {
     encode_and_compare(value, out, |_, _| true)
 }
 
-/// Returns the encoding of `value` if it decodes to an equal value.
-pub fn encode_equal<T: Wire + PartialEq>(value: &T) -> Result<Bytes, Unreadable> {
+/// Returns the encoding of a command if it can be decoded, and gives an equal value where its encoding promises that.
+pub fn encode_command<T: Wire + PartialEq>(value: &T) -> Result<Bytes, Unreadable> {
+    let is_equal = |value: &T, decoded: &T| !T::IS_EXACT || value == decoded;
     // Most commands fit, so that the buffer does not grow.
-    encode_and_compare(value, BytesMut::with_capacity(128), T::eq)
+    encode_and_compare(value, BytesMut::with_capacity(128), is_equal)
 }
 
 fn encode_and_compare<T: Wire>(

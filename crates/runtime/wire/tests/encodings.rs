@@ -1,7 +1,7 @@
 //! Ordinary serde types in both encodings: what is read back, and what the errors say.
 
 use proptest::prelude::*;
-use quorate_wire::read_back::{self, encode_equal};
+use quorate_wire::read_back::{self, encode_command};
 use quorate_wire::{BytesMut, Wire, decode_cbor, protobuf::encode, wire_by_cbor, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -80,7 +80,7 @@ fn shapes() -> [(Shape, &'static str); 5] {
 #[test]
 fn postcard_errors_name_the_type_and_the_attribute() {
     for (shape, part) in shapes() {
-        let error = encode_equal(&Compact(shape)).unwrap_err().to_string();
+        let error = encode_command(&Compact(shape)).unwrap_err().to_string();
         assert!(
             error.contains("::Compact`") && error.contains(part),
             "{error}"
@@ -103,9 +103,14 @@ fn an_omitted_field_is_found_even_if_the_bytes_decode() {
 
 #[test]
 fn a_value_that_decodes_to_another_is_unreadable() {
-    assert!(encode_equal(&Shape::Cached(1, 0)).is_ok());
-    let error = encode_equal(&Shape::Cached(1, 2)).unwrap_err();
+    assert!(encode_command(&Shape::Cached(1, 0)).is_ok());
+    let error = encode_command(&Shape::Cached(1, 2)).unwrap_err();
     assert!(error.to_string().contains("#[serde(skip)]"), "{error}");
+}
+
+#[test]
+fn a_postcard_command_may_skip_a_field() {
+    assert!(encode_command(&Compact(Shape::Cached(1, 2))).is_ok());
 }
 
 #[test]
@@ -127,7 +132,7 @@ fn the_reason_is_recovered_from_a_decoder_that_discards_it() {
 fn cbor_reads_back_all_shapes() {
     let keyed = Shape::Keyed([((1, i128::MIN), "x".into())].into());
     for shape in shapes().map(|(shape, _)| shape).into_iter().chain([keyed]) {
-        let bytes = encode_equal(&shape).unwrap();
+        let bytes = encode_command(&shape).unwrap();
         assert_eq!(encode(&Shape::decode(bytes.clone()).unwrap()), bytes);
     }
 }

@@ -15,7 +15,7 @@ use crate::replica::snapshots::read_back::load;
 use crate::replica::stored::panic_text;
 use crate::{Index, StateMachine, Unreadable, Wire};
 use quorate_raft::{Output, Payload, Replicated};
-use quorate_wire::read_back::{encode_equal, guard};
+use quorate_wire::read_back::{encode_command, guard};
 use std::any::type_name;
 use std::hash::{DefaultHasher, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,7 +34,7 @@ pub(super) type Transmit<C> = fn(&C) -> Result<C, Unreadable>;
 
 /// Unlike a replica, this also checks the types that have turned [`Wire::READ_BACK`] off.
 pub(super) fn transmit<C: Wire + Eq>(command: &C) -> Result<C, Unreadable> {
-    let bytes = encode_equal(command)?;
+    let bytes = encode_command(command)?;
     let decoded = guard(type_name::<C>(), || C::decode(bytes))?;
     (decoded == *command)
         .then_some(decoded)

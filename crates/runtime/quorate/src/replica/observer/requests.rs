@@ -266,7 +266,7 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
 }
 
 fn encode(command: &(impl Wire + Eq)) -> Result<Bytes, ObserverError> {
-    let encoded = quorate_wire::read_back::encode_equal(command)?;
+    let encoded = quorate_wire::read_back::encode_command(command)?;
     let (bytes, most) = (encoded.len(), command_bytes_max());
     match bytes > most {
         true => Err(ObserverError::TooLong { bytes, most }),

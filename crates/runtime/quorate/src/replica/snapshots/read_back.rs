@@ -1,4 +1,4 @@
-//! A snapshot replaces the log only after this member has loaded it once, and has got the same state.
+//! A snapshot replaces the log only after this member has loaded it once.
 //!
 //! That happens on the thread that saves the snapshot. A snapshot is taken at most once for its own length of log, so
 //! loading it adds a constant share to the cost of each command.
@@ -13,6 +13,9 @@ use std::hash::{Hash, Hasher};
 ///
 /// States are compared by their hashes, so that the copy can be dropped before the loaded state takes its memory. The
 /// responses that sessions keep only have to be loadable, because a format may save a part of them.
+///
+/// A format may also omit a part of the state on purpose, such as a cache. So another state is accepted, with a warning, if
+/// its snapshot has the same bytes.
 pub(super) fn save<S: StateMachine>(
     copy: Box<Replicated<S>>,
     part_bytes: usize,
@@ -23,10 +26,16 @@ pub(super) fn save<S: StateMachine>(
     }
     let expected = hash(&copy.state);
     drop(copy);
-    match hash(&load::<S>(&parts)?.state) == expected {
-        true => Ok(parts),
-        false => Err(Unreadable::changed::<S>()),
+    let loaded = load::<S>(&parts)?;
+    if hash(&loaded.state) == expected {
+        return Ok(parts);
     }
+    let changed = Unreadable::changed::<S>();
+    if guard(type_name::<S>(), || Ok(loaded.save(part_bytes)))? != parts {
+        return Err(changed);
+    }
+    tracing::warn!("the snapshot omits a part of the state: {changed}");
+    Ok(parts)
 }
 
 /// Like [`Replicated::load`], with the reason for a failure.

@@ -201,29 +201,37 @@ async fn an_unreadable_command_is_refused_without_effect() {
 
 #[simulated(flavor = "current_thread")]
 async fn an_unreadable_snapshot_never_replaces_the_log() {
-    for (command, attribute) in [
-        (Command::PushOwnedBy(None), "skip_serializing_if"),
-        (Command::SetUnsaved(7), "#[serde(skip)]"),
-    ] {
-        let mut cluster = cluster(1).await;
-        let id = cluster.leader().await.unwrap();
-        cluster[id].ready(DEADLINE).await.unwrap();
-        cluster[id].apply(command).await.unwrap();
-        pad(&cluster, async |jobs| snapshot_finding(jobs).is_some()).await;
-        assert_names(snapshot_finding(&cluster[id]).unwrap(), "Jobs", attribute);
-        assert!(!has_snapshot(&cluster[id]).await);
-        cluster[id].ready(DEADLINE).await.unwrap();
+    let mut cluster = cluster(1).await;
+    let id = cluster.leader().await.unwrap();
+    cluster[id].ready(DEADLINE).await.unwrap();
+    cluster[id].apply(Command::PushOwnedBy(None)).await.unwrap();
+    pad(&cluster, async |jobs| snapshot_finding(jobs).is_some()).await;
+    assert_names(
+        snapshot_finding(&cluster[id]).unwrap(),
+        "Jobs",
+        "skip_serializing_if",
+    );
+    assert!(!has_snapshot(&cluster[id]).await);
+    cluster[id].ready(DEADLINE).await.unwrap();
 
-        let (before, _) = cluster[id].latest_state().await.unwrap();
-        cluster.restart(id).await.unwrap();
-        cluster[id].ready(DEADLINE).await.unwrap();
-        assert_eq!(cluster[id].latest_state().await.unwrap().0, before);
+    let (before, _) = cluster[id].latest_state().await.unwrap();
+    cluster.restart(id).await.unwrap();
+    cluster[id].ready(DEADLINE).await.unwrap();
+    assert_eq!(cluster[id].latest_state().await.unwrap().0, before);
 
-        // Snapshots resume once the state is readable.
-        cluster[id].apply(Command::Clear).await.unwrap();
-        pad(&cluster, has_snapshot).await;
-        assert_eq!(snapshot_finding(&cluster[id]), None);
-    }
+    // Snapshots resume once the state is readable.
+    cluster[id].apply(Command::Clear).await.unwrap();
+    pad(&cluster, has_snapshot).await;
+    assert_eq!(snapshot_finding(&cluster[id]), None);
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_field_that_is_skipped_on_purpose_does_not_stop_snapshots() {
+    let cluster = cluster(1).await;
+    let jobs = &cluster[cluster.leader().await.unwrap()];
+    jobs.apply(Command::SetUnsaved(7)).await.unwrap();
+    pad(&cluster, has_snapshot).await;
+    assert_eq!(snapshot_finding(jobs), None);
 }
 
 #[simulated(flavor = "current_thread")]
