@@ -44,6 +44,7 @@ mod error;
 mod event;
 mod findings;
 mod health;
+mod migration;
 mod monitoring;
 mod recording;
 mod repairing;

@@ -287,10 +287,7 @@ impl Server {
 
     /// Checks that a program may start `group`.
     pub(crate) fn check_group(&self, group: GroupId) -> Result<(), Error> {
-        // The highest bit marks the requests that replicas forward to their leader.
-        if group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
-            return Err(Error::ReservedGroup(group));
-        }
+        check_user_group(group)?;
         match self.node().has_lost(group) {
             true => Err(self.not_restored(group)),
             false => Ok(()),
@@ -358,6 +355,14 @@ impl Server {
             group.0,
             self.config.node.data.display()
         ))
+    }
+}
+
+pub(crate) fn check_user_group(group: GroupId) -> Result<(), Error> {
+    // The highest bit marks the requests that replicas forward to their leader.
+    match group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
+        true => Err(Error::ReservedGroup(group)),
+        false => Ok(()),
     }
 }
 

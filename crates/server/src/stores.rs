@@ -24,7 +24,9 @@ fn group_dir(config: &Config, group: GroupId) -> PathBuf {
     config.node.data.join(format!("group-{}", group.0))
 }
 
-const STORE: &str = "store";
+pub(crate) fn store_dir(config: &Config, group: GroupId) -> PathBuf {
+    group_dir(config, group).join("store")
+}
 
 /// The damaged copies of one store that are kept.
 const DAMAGED_MAX: usize = 3;
@@ -32,7 +34,7 @@ const DAMAGED_MAX: usize = 3;
 impl Config {
     /// Prepares the [salvage](Salvage) of the store that [`Server::replicate_stored`] has kept for `group` on this member.
     pub fn salvage(&self, group: GroupId) -> Salvage {
-        Salvage::new(&self.node.data, group, group_dir(self, group).join(STORE))
+        Salvage::new(&self.node.data, group, store_dir(self, group))
     }
 }
 
@@ -82,7 +84,7 @@ impl Server {
         };
         let dir = group_dir(&self.config, group);
         image::remove_leftovers(&dir).map_err(|error| failed(error.into()))?;
-        let mut store = open_or_replace(&dir.join(STORE), open).map_err(failed)?;
+        let mut store = open_or_replace(&store_dir(&self.config, group), open).map_err(failed)?;
         if let Some(file) = options.backup.take_if(|path| path.is_file()) {
             options.from_backup = true;
             if store.notes().is_ok_and(|notes| notes.is_empty()) {

@@ -35,6 +35,8 @@
 //! - A store that differs again is replaced after a pause, which doubles from ten seconds to an hour.
 //! - A store is not touched before the whole image has arrived and is verified, so the last copy is never overwritten.
 
+#[doc(hidden)]
+pub use crate::replica::stored::renumber_notes;
 pub use crate::replica::stored::{
     Batch, CheckStoreError, Checksum, Damaged, Encoded, NoteChange, Ordered, Salvage, Salvaged,
     Store, StoreError, StoreOptions, StoreStartError, StoreStatus, StoredObserver, StoredReplica,

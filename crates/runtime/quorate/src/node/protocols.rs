@@ -42,7 +42,7 @@ pub(crate) fn stored(dir: &Path, group: GroupId) -> io::Result<String> {
     Ok(read(dir)?.remove(&group).unwrap_or_else(|| RAFT.to_owned()))
 }
 
-fn store(dir: &Path, group: GroupId, name: &str) -> io::Result<()> {
+pub(super) fn store(dir: &Path, group: GroupId, name: &str) -> io::Result<()> {
     let mut groups = read(dir)?;
     groups.insert(group, name.to_owned());
     let listed = groups.iter().filter(|(_, name)| *name != RAFT);

@@ -1,6 +1,6 @@
 //! Reading the data directory of a stopped member, damaged or not, when its cluster is lost.
 
-use super::{copies, fetched, identity, protocols, repair};
+use super::{GroupFile, copies, fetched, identity, protocols, repair};
 use crate::{
     Consensus, Effects, GroupId, Index, Machine, NodeId, SalvageError, StateMachine, Tuning, Wire,
 };
@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use quorate_machine::Repair;
 use quorate_raft::{Output, Replicated};
 use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -186,5 +187,37 @@ impl StoppedMember {
     /// The data that had no intact copy, in the groups that were read so far.
     pub fn losses(&self) -> Vec<String> {
         self.losses.lock().clone()
+    }
+}
+
+/// For the migration of a store into `quorate-server`.
+#[doc(hidden)]
+impl StoppedMember {
+    /// Like [`StoppedMember::protocol`], without locking or repairing the directory `data`.
+    pub fn peek_protocol(data: &Path, group: GroupId) -> io::Result<String> {
+        protocols::stored(data, group)
+    }
+
+    /// Durably records the protocol of `group`. Some group must already have another protocol than Raft, because the
+    /// identity keeps its format.
+    pub fn set_protocol(&self, group: GroupId, name: &str) -> io::Result<()> {
+        protocols::store(&self.data, group, name)
+    }
+
+    /// The member's record log.
+    pub fn log(&self) -> &RecordLog {
+        &self.log
+    }
+
+    /// Gives the group `to` the files that the replica of `from` keeps beside its records. May be repeated.
+    pub fn rename_files(&self, from: GroupId, to: GroupId) -> io::Result<()> {
+        use GroupFile::{Committed, Images, Late, Promises};
+        for file in [Committed, Promises, Late, Images] {
+            let old = file.path(&self.data, from);
+            if old.try_exists()? {
+                quorate_process::disk::rename(&old, &file.path(&self.data, to))?;
+            }
+        }
+        Ok(())
     }
 }

@@ -64,6 +64,7 @@ mod tasks;
 mod worker;
 
 pub use check::{CheckStoreError, check_store};
+pub use notes::renumber_notes;
 pub use observer::StoredObserver;
 pub use options::StoreOptions;
 pub use salvage::{Salvage, Salvaged};

@@ -168,6 +168,20 @@ pub(super) fn begin(store: &mut impl Store, owner: Owner) -> Result<Notes<Bytes>
     Ok(Notes::new(Index(0), []))
 }
 
+/// Durably assigns the notes of `store` to the group `to`, if they belong to `from`. The log of `to` must be a copy of that
+/// of `from`.
+pub fn renumber_notes(
+    store: &mut impl Store,
+    from: GroupId,
+    to: GroupId,
+) -> Result<(), StoreError> {
+    if let Some(Recorded { owner, notes, .. }) = read(store)?.filter(|it| it.owner.group == from) {
+        let change = header(Owner { group: to, ..owner }, notes.applied());
+        transact(store, |_| Ok((vec![change.clone()], ())))?;
+    }
+    store.sync()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
