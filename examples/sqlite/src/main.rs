@@ -5,16 +5,23 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use clap::Parser;
-use quorate::replica::{Outcome as Attempt, SessionId};
+use quorate::replica::{MembersChange, Outcome as Attempt, SessionId};
 use quorate::stored::{Damaged, StoreError, StoreOptions, StoredReplica};
-use quorate::{GroupId, Index, RequestError};
+use quorate::{GroupId, Index, NodeId, Replica, RequestError};
+use quorate_kv::Map;
 use quorate_server::{Config, Right, Server, Service, Start};
 use replicated_sqlite::{Database, Outcome, Statement};
-use std::net::SocketAddr;
+use std::convert::Infallible;
+use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::net::TcpListener;
 
 const GROUP: GroupId = GroupId(100);
+
+/// Release 0.4 ran the database in this group of a bare node, and kept its files at the top of the data directory.
+const OLD_GROUP: GroupId = GroupId(1);
+const OLD_FILES: [&str; 3] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm"];
 
 #[derive(Parser)]
 struct Args {
@@ -28,18 +35,25 @@ struct Args {
     #[arg(
         long,
         value_delimiter = ',',
+        value_parser = parse_address,
         default_value = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
     )]
-    peers: Vec<SocketAddr>,
+    peers: Vec<(String, u16)>,
     /// Another address at which this member listens for clients.
-    #[arg(long)]
-    http: Option<SocketAddr>,
+    #[arg(long, value_parser = parse_address)]
+    http: Option<(String, u16)>,
     /// The directory for the log and the database [default: sqlite-data/ID].
     #[arg(long)]
     data: Option<String>,
     /// `join` waits for `quorate member add`, and `restore` recovers a lost data directory from the other members.
     #[arg(long)]
     start: Option<Start>,
+    /// The same as `--start join`.
+    #[arg(long, conflicts_with = "start")]
+    join: bool,
+    /// The same as `--start restore`. It takes precedence over `--join`.
+    #[arg(long, conflicts_with = "start")]
+    restore: bool,
     /// Begin a new cluster with a file of `quorate backup save`, or a directory of `--salvage`.
     #[arg(long)]
     backup: Option<PathBuf>,
@@ -54,6 +68,12 @@ struct Args {
     log_mib: u32,
 }
 
+fn parse_address(text: &str) -> Result<(String, u16), &'static str> {
+    let parts = text.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+    let address = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse().ok()?)));
+    address.ok_or("expected HOST:PORT")
+}
+
 impl Args {
     fn config(&self) -> Result<Config, quorate_server::Error> {
         let Some(id) = self.id else {
@@ -61,16 +81,48 @@ impl Args {
         };
         let data = self.data.clone().unwrap_or(format!("sqlite-data/{id}"));
         let mut text = format!("cluster = 'sqlite'\nid = {id}\ndata = {data:?}\n");
-        text.extend(self.http.map(|it| format!("listen_client = '{it}'\n")));
-        for (id, peer) in (1..).zip(&self.peers) {
-            let client = SocketAddr::new(peer.ip(), peer.port().wrapping_add(1000));
-            text += &format!("members.{id} = {{ peer = '{peer}', client = '{client}' }}\n");
+        if let Some((host, port)) = &self.http {
+            text += &format!("listen_client = '{host}:{port}'\n");
+        }
+        let offset = self.client_port_offset();
+        for (id, (host, port)) in (1..).zip(&self.peers) {
+            let client = port.wrapping_add(offset);
+            text += &format!(
+                "members.{id} = {{ peer = '{host}:{port}', client = '{host}:{client}' }}\n"
+            );
         }
         text.parse()
+    }
+
+    /// 1000, or the first multiple of it with which no member's client address is the address of a peer.
+    fn client_port_offset(&self) -> u16 {
+        let is_free = |offset: &u16| {
+            let client = |(host, port): &(String, u16)| (host.clone(), port.wrapping_add(*offset));
+            !self.peers.iter().any(|it| self.peers.contains(&client(it)))
+        };
+        (1000..u16::MAX).step_by(1000).find(is_free).unwrap_or(1000)
+    }
+
+    fn start(&self) -> Start {
+        match (self.restore, self.join) {
+            (true, _) => Start::Restore,
+            (_, true) => Start::Join,
+            _ => self.start.clone().unwrap_or_default(),
+        }
+    }
+
+    /// The address at which release 0.4 has served clients without `--http`, unless that is the client address anyway.
+    fn old_client_address(&self, config: &Config) -> Option<String> {
+        let id = self.id.filter(|_| self.http.is_none())?;
+        let address = format!("127.0.0.1:{}", id.checked_add(8000)?);
+        let own = &config.node_options().members[&NodeId(id)].client;
+        (*own != address).then_some(address)
     }
 }
 
 type Db = State<StoredReplica<Database>>;
+/// The log of the key-value store decides the members of all groups.
+type Members = State<Replica<Map>>;
 type Answer<T> = Result<T, (StatusCode, String)>;
 
 #[tokio::main]
@@ -85,10 +137,11 @@ async fn main() {
 }
 
 async fn run(args: Args) -> Result<(), StoreError> {
-    let (config, reject) = (
-        args.config()?,
-        Vec::from_iter(args.reject.into_iter().map(Index)),
-    );
+    let config = args.config()?;
+    let (start, old_address) = (args.start(), args.old_client_address(&config));
+    let reject = Vec::from_iter(args.reject.into_iter().map(Index));
+    let old_files = OLD_FILES.map(|name| config.node_options().data.join(name));
+    config.migrate_stored(OLD_GROUP, GROUP, &old_files, Database::open)?;
     if let Some(backup) = args.salvage {
         let mut salvage = config.salvage(GROUP);
         salvage.reject = reject;
@@ -100,9 +153,11 @@ async fn run(args: Args) -> Result<(), StoreError> {
     options.log_bytes_max = 4 * options.log_bytes;
     (options.backup, options.reject) = (args.backup, reject.last().copied());
 
-    let mut server = Server::open_with(config, args.start.unwrap_or_default()).await?;
+    let mut server = Server::open_with(config, start).await?;
     let db = server.replicate_stored(GROUP, "sqlite", options, Database::open)?;
+    let members = put(add_member).delete(remove_member);
     let routes = Router::new()
+        .route("/members/{id}", members.with_state(server.kv().clone()))
         .route("/execute", post(execute))
         .route("/query", post(query))
         .route("/sessions", post(new_session))
@@ -111,11 +166,26 @@ async fn run(args: Args) -> Result<(), StoreError> {
         .with_state(db);
     server.add(
         Service::new("sql")
-            .http(routes)
+            .http(routes.clone())
+            .route_requires("/members/{id}", Right::Admin)
             .requires(Right::service("sqlite")),
     );
     server.accept_http1();
-    Ok(server.run().await?)
+    tokio::select! {
+        served = server.run() => Ok(served?),
+        never = serve_also(old_address, routes) => match never {},
+    }
+}
+
+/// Serves `routes` at a second address. Another cluster on this machine may have that, so a failure does not stop the member.
+async fn serve_also(address: Option<String>, routes: Router) -> Infallible {
+    if let Some(address) = address {
+        let serve = async { axum::serve(TcpListener::bind(&address).await?, routes).await };
+        if let Err(error) = serve.await {
+            eprintln!("clients are not served at {address}: {error}");
+        }
+    }
+    pending().await
 }
 
 async fn execute(
@@ -158,6 +228,24 @@ async fn execute_once(
         Attempt::Applied(outcome) | Attempt::Repeated(outcome) => Ok(answer(outcome)),
         other => Err((StatusCode::GONE, format!("{other:?}"))),
     }
+}
+
+async fn add_member(State(log): Members, Path(id): Path<u32>) -> Answer<Json<Vec<NodeId>>> {
+    let mut change = MembersChange::default();
+    let joiners = log.node().joiners().into_iter();
+    change.add.extend(joiners.filter(|it| it.member.0 == id));
+    if change.add.is_empty() && !log.node().members().contains_key(&NodeId(id)) {
+        return Err(unavailable(format!("member {id} has not asked to join")));
+    }
+    let voters = log.as_leader().change_members(&change).await;
+    voters.map(Json).map_err(unavailable)
+}
+
+async fn remove_member(State(log): Members, Path(id): Path<u32>) -> Answer<Json<Vec<NodeId>>> {
+    let mut change = MembersChange::default();
+    change.remove.insert(NodeId(id));
+    let voters = log.as_leader().change_members(&change).await;
+    voters.map(Json).map_err(unavailable)
 }
 
 async fn ready(State(db): Db) -> Answer<String> {
