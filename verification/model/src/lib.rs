@@ -24,7 +24,7 @@
 //!   the network holds more than its bound must it lose something, and then every choice is
 //!   explored. A search makes that choice within the sending step, and does not store or count the
 //!   overfull state. Nothing needs to be done either about a delivery that changes nothing: the message
-//!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link arrives or is lost.
+//!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
 //! - **A timer fires**, if it is armed. Ticks mean nothing here, so more orders are explored than
 //!   clocks allow, and no property may rest on durations.
 //! - **A sync completes**: the records of the oldest unsynced step become durable and what waited
@@ -97,6 +97,7 @@ pub mod reads;
 mod recent;
 mod replay;
 mod report;
+mod run_model;
 mod scenario;
 mod scope;
 mod shorten;
@@ -130,12 +131,13 @@ pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
 pub use deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
 pub use declared::Declared;
 #[doc(hidden)]
-pub use explore::RecordedRun;
+pub use explore::{RecordedRun, explore_with_runs};
 pub use explore::{Explorable, explore, explore_all};
 #[doc(hidden)]
 pub use identity::INCOMPLETE_HASH;
 pub use known_bad_design::{KnownBadDesign, Specimen};
-pub use links::{DUPLICATING, NARROWED, ORDERED};
+pub use linearizable::LinearizabilityError;
+pub use links::{DUPLICATING, NARROWED, ORDERED, OVERFULL_CUT_OFF};
 pub use liveness::{
     Liveness, LivenessError, LivenessFinding, LivenessReport, Pattern, check_liveness,
     check_liveness_covered,
@@ -150,6 +152,8 @@ pub use protocol::{Bound, Bounds, Expectation, Property, Protocol, Request, ensu
 pub use quorate_fair::Fairness;
 pub use replay::{Replay, ReplayMismatch, replay};
 pub use report::{PropertyReport, Report, Stop, Verdict};
+#[doc(hidden)]
+pub use run_model::{NO_PANIC, RunModel};
 pub use scenario::{ClientView, History, Scenario, Seen};
 pub use scope::Scope;
 pub use state::{Envelope, Node, Spent, State, Up};

@@ -4,11 +4,14 @@
 //! way to get a wrong verdict or to lose a result.
 
 mod bounds;
+mod covered;
 mod deadlock;
 mod endings;
 mod files;
 mod identity;
+mod linearizable;
 mod random;
+mod simulated;
 mod skipped;
 mod toy;
 mod unchecked;
