@@ -61,109 +61,71 @@
 //! Whole behaviours are judged by [`check_liveness`], under the fairness that [`Liveness`] states.
 
 pub mod actors;
-mod any;
-mod cached;
-mod check;
-mod checkpoint;
 mod compat;
-mod configuration;
-mod counterexample;
-mod coverage;
-mod cut;
-mod damage;
-mod deadlock;
-mod declared;
-mod determinism;
-mod draft;
-mod erased;
-mod explore;
-mod identity;
-mod known;
-mod known_bad_design;
-mod linearizable;
-mod links;
+mod describe;
+mod erase;
 pub mod liveness;
-mod memory;
 #[doc(hidden)]
 pub mod monitor;
-mod mutant_search;
-mod overflow;
-mod plain;
-mod pool;
-mod properties;
-mod protocol;
+mod present;
 #[doc(hidden)]
 pub mod reads;
-mod recent;
-mod replay;
-mod report;
-mod run_model;
-mod scenario;
-mod scope;
-mod shorten;
-mod sorting;
-mod state;
-mod step;
-mod svg;
-mod symmetry;
+mod search;
 mod system;
-mod trace;
-mod tuning;
-mod typed;
-mod watchdog;
-mod xml;
 
-pub use cached::Cached;
-pub use check::{
-    CheckError, Options, Progress, ProgressFn, Search, ViolationFn, check, check_covered,
-};
-#[doc(hidden)]
-pub use checkpoint::EARLIER_RESULT;
-pub use checkpoint::{CHECKPOINT, Checkpoint};
 #[allow(deprecated)]
 pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};
-pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};
-pub use counterexample::{Counterexample, NoCounterexample};
-pub use coverage::{Category, Coverage, Covered};
+pub use describe::configuration::{
+    Configuration, Explained, LivenessCheck, boxed, liveness_checks,
+};
 #[doc(hidden)]
-pub use damage::{DAMAGE_REQUESTS, DiskFault};
-pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
-pub use deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
-pub use declared::Declared;
+pub use describe::damage::{DAMAGE_REQUESTS, DiskFault};
+pub use describe::damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
+pub use describe::deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
+pub use describe::declared::Declared;
+pub use describe::known_bad_design::{KnownBadDesign, Specimen};
+pub use describe::linearizable::LinearizabilityError;
 #[doc(hidden)]
-pub use explore::{RecordedRun, explore_with_runs};
-pub use explore::{Explorable, explore, explore_all};
+pub use describe::plain::{DEPTH, PlainCheck};
+pub use describe::plain::{ModelScenario, SharedModel};
+pub use describe::properties::{BACKED, CRASH_LOSES, NO_FAILURE, RECOVERS, RESTORED};
+pub use describe::protocol::{Bound, Bounds, Expectation, Property, Protocol, Request, ensure};
+pub use describe::scenario::{ClientView, History, Scenario, Seen};
+pub use describe::scope::Scope;
 #[doc(hidden)]
-pub use identity::INCOMPLETE_HASH;
-pub use known_bad_design::{KnownBadDesign, Specimen};
-pub use linearizable::LinearizabilityError;
-pub use links::{DUPLICATING, NARROWED, ORDERED, OVERFULL_CUT_OFF};
+pub use erase::typed::Typed;
 pub use liveness::{
     Liveness, LivenessError, LivenessFinding, LivenessReport, Pattern, check_liveness,
     check_liveness_covered,
 };
-pub use memory::default_memory_limit;
-pub use mutant_search::{search_mutant, search_mutant_with_liveness};
+pub use present::counterexample::{Counterexample, NoCounterexample};
+pub use present::explore::{Explorable, explore, explore_all};
 #[doc(hidden)]
-pub use plain::{DEPTH, PlainCheck};
-pub use plain::{ModelScenario, SharedModel};
-pub use properties::{BACKED, CRASH_LOSES, NO_FAILURE, RECOVERS, RESTORED};
-pub use protocol::{Bound, Bounds, Expectation, Property, Protocol, Request, ensure};
+pub use present::explore::{RecordedRun, explore_with_runs};
+pub use present::replay::{Replay, ReplayMismatch, replay};
+pub use present::report::{PropertyReport, Report, Stop, Verdict};
+pub use present::trace::{ApplicationStep, Cycle, Effect, Trace, TraceStep, Underway, What};
+pub use present::xml::escape;
 pub use quorate_fair::Fairness;
-pub use replay::{Replay, ReplayMismatch, replay};
-pub use report::{PropertyReport, Report, Stop, Verdict};
+pub use search::check::{
+    CheckError, Options, Progress, ProgressFn, Search, ViolationFn, check, check_covered,
+};
 #[doc(hidden)]
-pub use run_model::{NO_PANIC, RunModel};
-pub use scenario::{ClientView, History, Scenario, Seen};
-pub use scope::Scope;
-pub use state::{Envelope, Node, Spent, State, Up};
-pub use step::Action;
-pub use symmetry::{NO_SYMMETRY, Renaming, Symmetry};
+pub use search::checkpoint::EARLIER_RESULT;
+pub use search::checkpoint::{CHECKPOINT, Checkpoint};
+pub use search::coverage::{Category, Coverage, Covered};
+#[doc(hidden)]
+pub use search::identity::INCOMPLETE_HASH;
+pub use search::memory::default_memory_limit;
+pub use search::mutant_search::{search_mutant, search_mutant_with_liveness};
+pub use search::tuning::Tuning;
+#[doc(hidden)]
+pub use search::watchdog::{Abandoned, Activities, Activity, Watchdog};
 pub use system::System;
-pub use trace::{ApplicationStep, Cycle, Effect, Trace, TraceStep, Underway, What};
-pub use tuning::Tuning;
+pub use system::cached::Cached;
+pub use system::links::{DUPLICATING, NARROWED, ORDERED, OVERFULL_CUT_OFF};
 #[doc(hidden)]
-pub use typed::Typed;
-#[doc(hidden)]
-pub use watchdog::{Abandoned, Activities, Activity, Watchdog};
-pub use xml::escape;
+pub use system::run_model::{NO_PANIC, RunModel};
+pub use system::state::{Envelope, Node, Spent, State, Up};
+pub use system::step::Action;
+pub use system::symmetry::{NO_SYMMETRY, Renaming, Symmetry};

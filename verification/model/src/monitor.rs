@@ -2,12 +2,12 @@
 //!
 //! The search and the simulator report the same [events](Observed) in the same order, so one monitor serves both.
 
-use crate::damage::DAMAGED_RECORDS;
-use crate::pool::Parts;
-use crate::recent::Played;
-use crate::scenario::LOST_DISKS;
-use crate::sorting::sort_few;
-use crate::step::Observer;
+use crate::describe::damage::DAMAGED_RECORDS;
+use crate::describe::scenario::LOST_DISKS;
+use crate::system::pool::Parts;
+use crate::system::recent::Played;
+use crate::system::sorting::sort_few;
+use crate::system::step::Observer;
 use crate::{Bounds, Cached, Envelope, Property, Protocol, Request, State, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use std::sync::Arc;

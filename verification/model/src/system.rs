@@ -1,19 +1,33 @@
 //! The whole system as a stateright model.
 
-use crate::cached::fixed_hash;
-use crate::coverage::{Held, Shape, ShapeId, Tally};
-use crate::determinism::Repeated;
-use crate::draft::Draft;
-use crate::known::Known;
-use crate::pool::Parts;
-use crate::properties::{self, Slot};
-use crate::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
+pub(crate) mod cached;
+pub(crate) mod cut;
+pub(crate) mod draft;
+pub(crate) mod known;
+pub(crate) mod links;
+pub(crate) mod overflow;
+pub(crate) mod pool;
+pub(crate) mod recent;
+pub(crate) mod run_model;
+pub(crate) mod sorting;
+pub(crate) mod state;
+pub(crate) mod step;
+pub(crate) mod symmetry;
+
+use crate::describe::properties::{self, Slot};
+use crate::describe::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
 use crate::reads::{Reads, note};
-use crate::recent::Recent;
-use crate::state::{Node, State};
-use crate::step::{self, Action, node_index};
-use crate::symmetry::Mirror;
-use crate::{Bounds, Expectation, Protocol, Request, Trace, links};
+use crate::search::coverage::{Held, Shape, ShapeId, Tally};
+use crate::search::determinism::Repeated;
+use crate::system::cached::fixed_hash;
+use crate::system::draft::Draft;
+use crate::system::known::Known;
+use crate::system::pool::Parts;
+use crate::system::recent::Recent;
+use crate::system::state::{Node, State};
+use crate::system::step::{Action, node_index};
+use crate::system::symmetry::Mirror;
+use crate::{Bounds, Expectation, Protocol, Request, Trace};
 use quorate_machine::NodeId;
 use stateright::{Model, Path};
 use std::sync::Arc;
@@ -29,7 +43,7 @@ pub struct System<P: Protocol> {
     recent: Recent<P>,
     pub(crate) repeated: Repeated,
     pub(crate) known: Known,
-    /// Whether an invariant has panicked in a [transient](crate::overflow) state that the search has yet to visit.
+    /// Whether an invariant has panicked in a [transient](crate::system::overflow) state that the search has yet to visit.
     pub(crate) has_panicking_witness: AtomicBool,
     /// Present in a search that reports its coverage.
     pub(crate) tally: Option<Tally>,
@@ -413,7 +427,7 @@ impl<P: Protocol> System<P> {
                     actions.push(Action::LoseDisk(index));
                 }
             }
-            Node::Lost { .. } if !crate::protocol::restores(&*self.protocol) => {}
+            Node::Lost { .. } if !crate::describe::protocol::restores(&*self.protocol) => {}
             Node::Lost {
                 learns, answered, ..
             } => {
@@ -505,7 +519,7 @@ impl<P: Protocol> Model for System<P> {
     }
 
     fn format_action(&self, action: &Self::Action) -> String {
-        crate::trace::describe(&*self.protocol, action)
+        crate::present::trace::describe(&*self.protocol, action)
     }
 
     fn format_step(&self, last_state: &State<P>, action: Self::Action) -> Option<String> {

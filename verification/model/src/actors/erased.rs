@@ -1,10 +1,10 @@
 //! An actor system without the types of its protocol, so that stateright's search and explorer are compiled only once.
 
 use super::{ActorNetwork, ActorState, ActorSystem};
-use crate::cached::fixed_hash;
-use crate::check::{Example, Watched};
-use crate::erased::Part;
-use crate::properties::{self, Judge};
+use crate::describe::properties::{self, Judge};
+use crate::erase::erased::Part;
+use crate::search::check::{Example, Watched};
+use crate::system::cached::fixed_hash;
 use crate::{Action, Protocol, System, Trace};
 use stateright::{Model, Path};
 use std::collections::HashSet;

@@ -6,7 +6,7 @@
 
 use super::ActorNetwork;
 use super::erased::IN_FULL;
-use crate::explore::{Answer, content};
+use crate::present::explore::{Answer, content};
 use crate::{Explorable, escape};
 use serde_json::{Map, Value};
 use stateright::Model;

@@ -3,8 +3,8 @@
 use super::ActorNetwork;
 use super::clients::{Chosen, Clients};
 use super::step::Step;
-use crate::coverage::{Shape, ShapeId};
-use crate::recent::Played;
+use crate::search::coverage::{Shape, ShapeId};
+use crate::system::recent::Played;
 use crate::{Action, Cached, Protocol, State, System};
 use quorate_actors::{AsActor, NodeMessage, NodeTimer, Participant, Role};
 use quorate_machine::{Machine, NodeId};

@@ -1,6 +1,6 @@
 //! A stateright `ActorModel` as a [`Protocol`].
 
-use crate::protocol::CRASHES;
+use crate::describe::protocol::CRASHES;
 use crate::{Bounds, Fairness, Liveness, Node, Pattern, Property, Protocol, Request, State, Up};
 use crate::{ModelScenario, PlainCheck};
 use quorate_actors::{ActorConfig, Observed, Saved, SharedActor, Traffic};

@@ -6,8 +6,8 @@
 use super::clients::Chosen;
 use super::model::{Actors, ActorsAction, ActorsState};
 use super::{ActorNetwork, envelopes, view};
-use crate::pool::Parts;
-use crate::step::{Observer, crashes_after, node_index, play};
+use crate::system::pool::Parts;
+use crate::system::step::{Observer, crashes_after, node_index, play};
 use crate::{Action, Cached, Protocol, State};
 use quorate_actors::{NodeMessage, NodeState, NodeTimer, Role};
 use quorate_machine::{Machine, NodeId};

@@ -3,7 +3,7 @@
 use super::model::{Actors, ActorsAction, ActorsState, Snapshot, Stepper};
 use super::step::Step;
 use super::{ActorNetwork, view};
-use crate::properties::Judge;
+use crate::describe::properties::Judge;
 use crate::{Action, Node, Protocol, State, System};
 use quorate_actors::{NodeTimer, Role};
 use stateright::actor::{ActorModelAction, Envelope, Id};
@@ -173,7 +173,7 @@ impl<P: Protocol> Model for ActorSystem<P> {
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
-        crate::properties::of(&self.system.listed(), &self.system.watched())
+        crate::describe::properties::of(&self.system.listed(), &self.system.watched())
     }
 
     fn format_action(&self, action: &Self::Action) -> String {

@@ -2,7 +2,7 @@
 
 use super::envelopes;
 use super::model::ActorsState;
-use crate::cached::fixed_hash;
+use crate::system::cached::fixed_hash;
 use crate::{Cached, Envelope, Node, Protocol, State, Up};
 use quorate_actors::{NodeMessage, NodeState, Role};
 use quorate_machine::{Machine, NodeId};
@@ -53,7 +53,7 @@ pub(super) fn network<P: Protocol>(
         }))
     });
     let mut network: Vec<_> = network.collect();
-    crate::links::sort(&mut network, protocol.is_ordered());
+    crate::system::links::sort(&mut network, protocol.is_ordered());
     network
 }
 

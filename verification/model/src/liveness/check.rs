@@ -5,10 +5,10 @@ use super::model::Live;
 use super::report::{LivenessFinding, LivenessReport};
 use super::watch::Watch;
 use crate::actors::{ActorNetwork, Actors};
-use crate::any::AnyProtocol;
-use crate::coverage::Scrutiny;
-use crate::declared::duplicate;
-use crate::watchdog::Abandoned;
+use crate::describe::declared::duplicate;
+use crate::erase::any::AnyProtocol;
+use crate::search::coverage::Scrutiny;
+use crate::search::watchdog::Abandoned;
 use crate::{CheckError, Covered, Options, Protocol, Stop, Trace, Tuning};
 use quorate_fair::{ExploreError, Explorer, Flaw};
 use std::sync::Arc;
@@ -155,7 +155,7 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
         });
     }
     let mut assumptions = liveness.described();
-    assumptions.extend(crate::links::notes(protocol));
+    assumptions.extend(crate::system::links::notes(protocol));
     if protocol.lost_disks() > 0 {
         assumptions.push("no disk is lost".to_owned());
     }

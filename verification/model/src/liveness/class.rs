@@ -1,6 +1,6 @@
 //! Classes of actions, of which fairness is stated, and patterns that name many of them at once.
 
-use crate::{Envelope, step::Action};
+use crate::{Envelope, system::step::Action};
 use quorate_machine::{Machine, NodeId};
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -2,7 +2,7 @@
 
 use super::{Condition, Digest, Due, Liveness, Moment, Promise, Same, Timing};
 use crate::Protocol;
-use crate::any::{AnyProtocol, typed};
+use crate::erase::any::{AnyProtocol, typed};
 use std::sync::Arc;
 
 impl<P: Protocol> Liveness<P> {

@@ -4,11 +4,11 @@ use super::check::LivenessError;
 use super::model::{Live, LiveState};
 use super::report::LivenessFinding;
 use super::{Class, Condition, Pattern, Promise};
-use crate::coverage::Observed;
-use crate::properties::{NO_FAILURE, no_failure};
-use crate::protocol::UNNAMED_BOUND;
-use crate::step::{Action, panic_text};
-use crate::trace::Cycle;
+use crate::describe::properties::{NO_FAILURE, no_failure};
+use crate::describe::protocol::UNNAMED_BOUND;
+use crate::present::trace::Cycle;
+use crate::search::coverage::Observed;
+use crate::system::step::{Action, panic_text};
 use crate::{Category, Protocol, State, Trace, Verdict};
 use quorate_fair::{
     Argument, Explored, Fairness, Form, Lasso, Property, Reason, StallKind, Vacuity,
@@ -208,7 +208,7 @@ impl<P: Protocol> Judge<'_, '_, P> {
             let is_own = bounds.own.iter().any(|(name, _)| *name == bound);
             // A protocol that does not say which of its bounds was exceeded may mean any of them.
             if cuts(bound) || is_own && cuts(UNNAMED_BOUND) {
-                let bound = crate::coverage::described(bounds, bound);
+                let bound = crate::search::coverage::described(bounds, bound);
                 return Some(format!(
                     "the bound {bound} cuts off runs that may never reach the goal"
                 ));

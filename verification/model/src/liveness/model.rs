@@ -4,10 +4,10 @@
 use super::class::{Class, Classes};
 use super::{Liveness, Moment, Pattern};
 use crate::actors::{Snapshot, Stepper};
-use crate::coverage::ShapeId;
-use crate::protocol::{IN_FLIGHT, Protocol};
-use crate::state::{Node, State};
-use crate::step::{Action, node_index};
+use crate::describe::protocol::{IN_FLIGHT, Protocol};
+use crate::search::coverage::ShapeId;
+use crate::system::state::{Node, State};
+use crate::system::step::{Action, node_index};
 use crate::{Bounds, Cached, Envelope, Fairness, System};
 use quorate_machine::NodeId;
 use stateright::Model;
@@ -188,9 +188,10 @@ impl<P: Protocol> Live<P> {
         // it may stay, but here it would be something that is for ever about to happen.
         let (mut next, shape) = match (advanced, action) {
             (Some((next, shape)), _) => (next, Some(shape)),
-            (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => {
-                (crate::step::lose(&last.whole, envelope).build(), None)
-            }
+            (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => (
+                crate::system::step::lose(&last.whole, envelope).build(),
+                None,
+            ),
             (None, _) => return None,
         };
         self.limit_queues(&last.whole, &mut next);

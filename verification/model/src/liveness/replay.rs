@@ -4,9 +4,9 @@
 
 use super::check::decide;
 use super::model::{Live, LiveState};
-use crate::any::AnyProtocol;
-use crate::counterexample::line;
-use crate::replay::{STATES_MAX, closest, kind};
+use crate::erase::any::AnyProtocol;
+use crate::present::counterexample::line;
+use crate::present::replay::{STATES_MAX, closest, kind};
 use crate::{
     Counterexample, NO_FAILURE, Options, Protocol, Replay, ReplayMismatch, Trace, Tuning, Verdict,
 };

@@ -1,0 +1,787 @@
+//! A builder for a [`Protocol`]: nodes, client requests and properties.
+
+use crate::describe::damage::{DAMAGED_RECORDS, Repairs};
+use crate::system::BUSY;
+use crate::{Bounds, Fairness, Liveness, Pattern, Property, Protocol};
+use crate::{Request, State, Symmetry, Up};
+use quorate_machine::{Machine, NodeId};
+use std::sync::Arc;
+
+/// Promises of one node that wait for its disk before it takes its next event, unless [`Scenario::promises`] says more.
+const PROMISES_MAX: usize = 2;
+
+/// Equal messages in flight, unless [`Scenario::copies`] says more.
+const COPIES_MAX: usize = 2;
+
+const COPIES: &str = "equal messages in flight";
+pub(crate) const LOST_DISKS: &str = "lost disks";
+
+/// The latest events of clients that the explorer shows.
+const SEEN_SHOWN_MAX: usize = 5;
+
+/// Nodes that run a machine, clients, and properties of what they see.
+///
+/// A [`client`](Scenario::client) makes its requests in order, each to any node and at any moment; all choices are
+/// explored. A [`client_fn`](Scenario::client_fn) waits for answers and decides by them. [`History::is_linearizable`] judges their answers.
+///
+/// Invariants ([`always`](Scenario::always)) and liveness properties ([`leads_to`](Scenario::leads_to)) are stated side
+/// by side; [`check`](crate::check()) decides the one, [`check_liveness`](crate::check_liveness) the other. Clients
+/// remember every output, so a machine that produces outputs for ever needs a [`bound`](Scenario::bound) on them.
+///
+/// ```
+/// # use quorate_machine::{Effects, Event, Machine, NodeId};
+/// # #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+/// # struct Echo;
+/// # impl Machine for Echo {
+/// #     type Config = ();
+/// #     type Command = u8;
+/// #     type Message = ();
+/// #     type Timer = ();
+/// #     type Record = ();
+/// #     type Durable = ();
+/// #     type Output = u8;
+/// #     fn apply(_: &mut (), _: &()) {}
+/// #     fn start(_: &(), _: &(), _: &mut Effects<Self>) -> Self {
+/// #         Echo
+/// #     }
+/// #     fn step(&mut self, _: &(), event: Event<Self>, fx: &mut Effects<Self>) {
+/// #         if let Event::Command(word) = event {
+/// #             fx.output(word);
+/// #         }
+/// #     }
+/// #     fn backed(_: NodeId, _: &(), _: &()) -> bool {
+/// #         true
+/// #     }
+/// # }
+/// use quorate_model::{Bounds, Options, Scenario, Seen, check};
+///
+/// // Two nodes that answer with what they are asked.
+/// let echo = Scenario::<Echo>::new("echo", 2, |_me, _nodes| ())
+///     .bounds(Bounds { crashes: 0, ..Bounds::default() })
+///     .client([7])
+///     .always("an answer has a question", |state| match state.clients().seen() {
+///         [Seen::Told { .. }, ..] => false,
+///         _ => true,
+///     })
+///     .sometimes("someone answers", |state| state.clients().outputs().count() > 0);
+/// assert!(check(echo, Options::default())?.passed());
+/// # Ok::<(), quorate_model::CheckError>(())
+/// ```
+pub struct Scenario<M: Machine> {
+    name: String,
+    nodes: Vec<NodeId>,
+    configs: Vec<M::Config>,
+    bounds: Bounds,
+    promises_max: usize,
+    copies_max: usize,
+    is_ordered: bool,
+    loses_messages: bool,
+    lost_disks: u8,
+    damaged_records: u8,
+    repairs: Repairs,
+    within: Vec<(&'static str, Limit<M>)>,
+    omitted: Vec<&'static str>,
+    symmetry: Symmetry<M>,
+    clients: Vec<Client<M>>,
+    forget: Option<Forget<M>>,
+    properties: Vec<Named<M>>,
+    step_checks: Vec<StepCheck<M>>,
+    step_names: Vec<&'static str>,
+    liveness: Liveness<Scenario<M>>,
+}
+
+type Condition<M> = Arc<dyn Fn(&State<Scenario<M>>) -> bool + Send + Sync>;
+
+type Measure<M> = Box<dyn Fn(&State<Scenario<M>>) -> u64 + Send + Sync>;
+
+/// A bound of the scenario's own.
+enum Limit<M: Machine> {
+    /// The limit is part of the condition, so it cannot be changed.
+    Fixed(Condition<M>),
+    AtMost(u64, Measure<M>),
+}
+
+type Reasoned<M> = Arc<dyn Fn(&State<Scenario<M>>) -> Result<(), String> + Send + Sync>;
+
+type StepCheck<M> = fn(&<M as Machine>::Config, &M, &M) -> Result<(), &'static str>;
+
+type Forget<M> = Arc<dyn Fn(&mut Vec<Seen<M>>) + Send + Sync>;
+
+/// The requests of a client.
+enum Client<M: Machine> {
+    /// These requests in order, at any moment.
+    Script(Vec<M::Command>),
+    /// Requests that depend on the history.
+    Decides(Decision<M>),
+}
+
+type Decision<M> =
+    Box<dyn Fn(&ClientView<'_, M>, NodeId) -> Option<<M as Machine>::Command> + Send + Sync>;
+
+/// A property before the checker asks for it; it may ask more than once.
+enum Named<M: Machine> {
+    Always(&'static str, Condition<M>),
+    AlwaysBecause(&'static str, Reasoned<M>),
+    /// With the premise first.
+    Whenever(&'static str, Condition<M>, Condition<M>),
+    Sometimes(&'static str, Condition<M>),
+    /// With the property's constructor, so that a scenario without it does not compile the steps that it takes.
+    NoDeadlock(Condition<M>, fn(Condition<M>) -> Property<Scenario<M>>),
+}
+
+/// The client requests and node outputs of a [`Scenario`], in the order in which they happened.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct History<M: Machine> {
+    /// The number of requests of its script that each client has made.
+    made: Vec<usize>,
+    seen: Vec<Seen<M>>,
+}
+
+/// An event of a history: a client request or a node's output.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Seen<M: Machine> {
+    /// A client's request to a node.
+    Asked {
+        /// The client, numbered from 0.
+        client: u8,
+        /// The node.
+        node: NodeId,
+        /// The command.
+        command: M::Command,
+    },
+    /// A node's output to its application.
+    Told {
+        /// The node.
+        node: NodeId,
+        /// The output.
+        output: M::Output,
+    },
+}
+
+impl<M: Machine> History<M> {
+    /// All requests and outputs, oldest first.
+    pub fn seen(&self) -> &[Seen<M>] {
+        &self.seen
+    }
+
+    /// The outputs of all nodes, oldest first.
+    pub fn outputs(&self) -> impl Iterator<Item = &M::Output> {
+        self.seen.iter().filter_map(|seen| match seen {
+            Seen::Told { output, .. } => Some(output),
+            Seen::Asked { .. } => None,
+        })
+    }
+
+    /// The history without the outputs that `is_omitted` selects, such as those that answer no request.
+    #[must_use]
+    pub fn without_outputs(&self, is_omitted: impl Fn(&M::Output) -> bool) -> Self {
+        let mut kept = self.clone();
+        kept.seen
+            .retain(|seen| !matches!(seen, Seen::Told { output, .. } if is_omitted(output)));
+        kept
+    }
+
+    /// The former name of [`History::outputs`].
+    pub fn told(&self) -> impl Iterator<Item = &M::Output> {
+        self.outputs()
+    }
+}
+
+/// The history of a [`Scenario`] as one client sees it, to decide on its next request.
+///
+/// An output has no addressee, so every client sees the outputs of all nodes; one that is meant for a single client names it.
+pub struct ClientView<'a, M: Machine> {
+    client: u8,
+    seen: &'a [Seen<M>],
+}
+
+impl<'a, M: Machine> ClientView<'a, M> {
+    /// The client's own requests, oldest first.
+    pub fn requests(&self) -> impl DoubleEndedIterator<Item = &'a M::Command> + use<'a, M> {
+        let own = self.client;
+        self.seen.iter().filter_map(move |seen| match seen {
+            Seen::Asked {
+                client, command, ..
+            } if *client == own => Some(command),
+            _ => None,
+        })
+    }
+
+    /// The client's latest request.
+    pub fn request(&self) -> Option<&'a M::Command> {
+        self.requests().next_back()
+    }
+
+    /// The outputs of all nodes since the client's latest request, oldest first; all outputs if it has made none.
+    pub fn outputs(&self) -> impl Iterator<Item = &'a M::Output> + use<'a, M> {
+        let own =
+            |seen: &Seen<M>| matches!(seen, Seen::Asked { client, .. } if *client == self.client);
+        let asked = self.seen.iter().rposition(own);
+        let since = &self.seen[asked.map_or(0, |asked| asked + 1)..];
+        since.iter().filter_map(|seen| match seen {
+            Seen::Told { output, .. } => Some(output),
+            Seen::Asked { .. } => None,
+        })
+    }
+}
+
+impl<M: Machine> Scenario<M> {
+    /// Nodes 1 to `nodes`, each configured by `config` from its id and all ids; within [`Bounds::default`], without
+    /// clients and without properties but the built-in ones.
+    pub fn new(
+        name: impl Into<String>,
+        nodes: u32,
+        config: impl Fn(NodeId, &[NodeId]) -> M::Config,
+    ) -> Self {
+        let nodes: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
+        Scenario {
+            name: name.into(),
+            configs: nodes.iter().map(|me| config(*me, &nodes)).collect(),
+            nodes,
+            bounds: Bounds::default(),
+            promises_max: PROMISES_MAX,
+            copies_max: COPIES_MAX,
+            is_ordered: false,
+            loses_messages: false,
+            lost_disks: 0,
+            damaged_records: 0,
+            repairs: Repairs::default(),
+            within: Vec::new(),
+            omitted: Vec::new(),
+            symmetry: Symmetry::default(),
+            clients: Vec::new(),
+            forget: None,
+            properties: Vec::new(),
+            step_checks: Vec::new(),
+            step_names: Vec::new(),
+            liveness: Liveness::default(),
+        }
+        .promises(PROMISES_MAX)
+        .copies(COPIES_MAX)
+    }
+
+    /// Sets the bounds of the search.
+    pub fn bounds(mut self, mut bounds: Bounds) -> Self {
+        bounds.own.append(&mut self.bounds.own);
+        self.bounds = bounds;
+        self
+    }
+
+    /// Limits the promises (messages and outputs that wait for a sync) of a node; 2 by default. At the limit it takes
+    /// no event until a sync releases some: otherwise a node that keeps answering the same request would have
+    /// infinitely many states. A single step may make any number.
+    pub fn promises(mut self, limit: usize) -> Self {
+        self.promises_max = limit.max(1);
+        self.named(BUSY, limit)
+    }
+
+    /// Limits the equal messages in flight from one node to another; 2 by default. With 1, a message that is sent again
+    /// while it is in flight is the same message, which saves many states if a protocol repeats its requests.
+    pub fn copies(mut self, limit: usize) -> Self {
+        self.copies_max = limit.max(1);
+        match self.is_ordered {
+            true => self,
+            false => self.named(COPIES, limit),
+        }
+    }
+
+    /// Makes the messages from one node to another arrive in the order in which they were sent, as they do over TCP. Any
+    /// of them can still be lost, because a connection can break. See [`Protocol::is_ordered`].
+    pub fn ordered(mut self) -> Self {
+        self.bounds.own.retain(|(name, _)| *name != COPIES);
+        Scenario {
+            is_ordered: true,
+            loses_messages: true,
+            ..self
+        }
+    }
+
+    /// [`Scenario::ordered`] on links that lose no message, not even one to a node that is down.
+    pub fn ordered_without_losses(self) -> Self {
+        Scenario {
+            loses_messages: false,
+            ..self.ordered()
+        }
+    }
+
+    /// Lets this many disks be lost in a run; none by default. See [`Protocol::lost_disks`].
+    pub fn losing_disks(mut self, limit: u8) -> Self {
+        self.lost_disks = limit;
+        self.named(LOST_DISKS, limit.into())
+    }
+
+    /// Lets records be damaged this often in a run; never by default. `repairs` says when their repair must complete. See
+    /// [`Protocol::damaged_records`].
+    pub fn damaging_records(mut self, limit: u8, repairs: Repairs) -> Self {
+        (self.damaged_records, self.repairs) = (limit, repairs);
+        self.named(DAMAGED_RECORDS, limit.into())
+    }
+
+    /// Prints this limit beside results.
+    fn named(mut self, name: &'static str, limit: usize) -> Self {
+        self.bounds.own.retain(|(other, _)| *other != name);
+        self.bounds.own.insert(0, (name, limit as u64));
+        self
+    }
+
+    /// One more bound, printed as `name` and `limit`: only states of which `within` is true are
+    /// explored. The option `--bound` cannot change it; see [`Scenario::at_most`].
+    pub fn bound(
+        mut self,
+        name: &'static str,
+        limit: u64,
+        within: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.bounds.own.push((name, limit));
+        self.within.push((name, Limit::Fixed(Arc::new(within))));
+        self
+    }
+
+    /// One more bound: only states whose `measure` is at most `limit` are explored. The option `--bound` can change it.
+    pub fn at_most(
+        mut self,
+        name: &'static str,
+        limit: u64,
+        measure: impl Fn(&State<Self>) -> u64 + Send + Sync + 'static,
+    ) -> Self {
+        self.bounds.own.push((name, limit));
+        self.within
+            .push((name, Limit::AtMost(limit, Box::new(measure))));
+        self
+    }
+
+    /// Declares that the bounds exclude a kind of step on purpose; see [`Protocol::omitted`].
+    pub fn omit(mut self, step: &'static str) -> Self {
+        self.omitted.push(step);
+        self
+    }
+
+    /// Declares all nodes interchangeable, for [symmetry reduction](Symmetry).
+    pub fn symmetric(self) -> Self {
+        let symmetry = Symmetry::of(self.nodes.iter().copied());
+        self.with_symmetry(symmetry)
+    }
+
+    /// Declares which nodes are interchangeable.
+    pub fn with_symmetry(self, symmetry: Symmetry<M>) -> Self {
+        Scenario { symmetry, ..self }
+    }
+
+    /// One more client, which makes these requests in order.
+    pub fn client(mut self, script: impl IntoIterator<Item = M::Command>) -> Self {
+        let script = script.into_iter().collect();
+        self.clients.push(Client::Script(script));
+        self
+    }
+
+    /// One more client, which can wait for answers and remember them: `next` returns the request that it may make of a node
+    /// now, or `None` while it waits.
+    ///
+    /// Such a client adds nothing to the states, since `next` depends on the history alone.
+    ///
+    /// ```
+    /// # use quorate_machine::{Effects, Event, Machine, NodeId};
+    /// # #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    /// # struct Echo;
+    /// # impl Machine for Echo {
+    /// #     type Config = ();
+    /// #     type Command = u8;
+    /// #     type Message = ();
+    /// #     type Timer = ();
+    /// #     type Record = ();
+    /// #     type Durable = ();
+    /// #     type Output = u8;
+    /// #     fn apply(_: &mut (), _: &()) {}
+    /// #     fn start(_: &(), _: &(), _: &mut Effects<Self>) -> Self {
+    /// #         Echo
+    /// #     }
+    /// #     fn step(&mut self, _: &(), event: Event<Self>, fx: &mut Effects<Self>) {
+    /// #         if let Event::Command(word) = event {
+    /// #             fx.output(word);
+    /// #         }
+    /// #     }
+    /// #     fn backed(_: NodeId, _: &(), _: &()) -> bool {
+    /// #         true
+    /// #     }
+    /// # }
+    /// use quorate_model::{Bounds, Options, Scenario, check};
+    ///
+    /// // Asks for 1, and after each answer for the next number.
+    /// let echo = Scenario::<Echo>::new("echo", 2, |_me, _nodes| ())
+    ///     .bounds(Bounds { crashes: 0, ..Bounds::default() })
+    ///     .client_fn(|me, _node| match (me.request(), me.outputs().last()) {
+    ///         (None, _) => Some(1),
+    ///         (Some(_), Some(answer)) if *answer < 3 => Some(answer + 1),
+    ///         _ => None,
+    ///     })
+    ///     .always("answers come in order", |state| state.clients().outputs().is_sorted())
+    ///     .sometimes("3 is answered", |state| state.clients().outputs().any(|answer| *answer == 3));
+    /// assert!(check(echo, Options::default())?.passed());
+    /// # Ok::<(), quorate_model::CheckError>(())
+    /// ```
+    pub fn client_fn(
+        mut self,
+        next: impl Fn(&ClientView<'_, M>, NodeId) -> Option<M::Command> + Send + Sync + 'static,
+    ) -> Self {
+        self.clients.push(Client::Decides(Box::new(next)));
+        self
+    }
+
+    /// `forget` removes from the history what clients and properties do not need, after each request and each output. A history that stays small makes states the same again, so that clients can go on for ever and
+    /// [`check_liveness`](crate::check_liveness) finds the cycles in which one of them starves. A later call replaces the function.
+    pub fn forget(mut self, forget: impl Fn(&mut Vec<Seen<M>>) + Send + Sync + 'static) -> Self {
+        self.forget = Some(Arc::new(forget));
+        self
+    }
+
+    fn note(&self, clients: &mut History<M>, seen: Seen<M>) {
+        clients.seen.push(seen);
+        if let Some(forget) = &self.forget {
+            forget(&mut clients.seen);
+        }
+    }
+
+    /// `condition` must hold in every state.
+    pub fn always(
+        self,
+        name: &'static str,
+        condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::Always(name, Arc::new(condition)))
+    }
+
+    /// `condition` must be `Ok` in every state. Its error is the reason that a counterexample gives, such as
+    /// `Err(format!("{one} and {other} both hold the lock"))`.
+    pub fn always_because(
+        self,
+        name: &'static str,
+        condition: impl Fn(&State<Self>) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::AlwaysBecause(name, Arc::new(condition)))
+    }
+
+    /// `condition` must hold in every state in which `premise` does. The property is undecided if there is no such state.
+    pub fn whenever(
+        self,
+        name: &'static str,
+        premise: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+        condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::Whenever(
+            name,
+            Arc::new(premise),
+            Arc::new(condition),
+        ))
+    }
+
+    /// Every state in which the protocol has stopped must satisfy `is_final`, even if all messages in flight are lost; see
+    /// [`Property::no_deadlock`].
+    pub fn no_deadlock(
+        self,
+        is_final: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::NoDeadlock(Arc::new(is_final), |is_final| {
+            Property::no_deadlock(move |state, _| is_final(state))
+        }))
+    }
+
+    /// [`Scenario::no_deadlock`] if every message arrives; see [`Property::no_deadlock_without_losses`].
+    pub fn no_deadlock_without_losses(
+        self,
+        is_final: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::NoDeadlock(Arc::new(is_final), |is_final| {
+            Property::no_deadlock_without_losses(move |state, _| is_final(state))
+        }))
+    }
+
+    /// `check` must be `Ok` for every step of a node. It gets the node's configuration and its machine before and after the
+    /// step; its error names the violated property.
+    pub fn each_step(mut self, check: StepCheck<M>) -> Self {
+        self.step_checks.push(check);
+        self
+    }
+
+    /// [`Scenario::each_step`] with the errors that `check` can return. Reports list each as a property of its own.
+    pub fn each_step_named(mut self, names: &[&'static str], check: StepCheck<M>) -> Self {
+        self.step_names.extend(names);
+        self.each_step(check)
+    }
+
+    /// `condition` must hold in at least one state.
+    pub fn sometimes(
+        self,
+        name: &'static str,
+        condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::Sometimes(name, Arc::new(condition)))
+    }
+
+    /// Every behaviour must come to a state of which `condition` is true; see [`Liveness`] for this and
+    /// what follows. [`check_liveness`](crate::check_liveness) decides it.
+    pub fn eventually(
+        self,
+        name: &'static str,
+        condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with_liveness(|liveness| liveness.eventually(name, move |state, _| condition(state)))
+    }
+
+    /// In every behaviour, `condition` must be true infinitely often.
+    pub fn always_eventually(
+        self,
+        name: &'static str,
+        condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with_liveness(|liveness| {
+            liveness.always_eventually(name, move |state, _| condition(state))
+        })
+    }
+
+    /// In every behaviour, `condition` must be true for ever from some state on.
+    pub fn eventually_always(
+        self,
+        name: &'static str,
+        condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with_liveness(|liveness| {
+            liveness.eventually_always(name, move |state, _| condition(state))
+        })
+    }
+
+    /// Whenever `cause` is true, `effect` must be true in the same state or a later one.
+    pub fn leads_to(
+        self,
+        name: &'static str,
+        cause: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+        effect: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with_liveness(|liveness| {
+            liveness.leads_to(
+                name,
+                move |state, _| cause(state),
+                move |state, _| effect(state),
+            )
+        })
+    }
+
+    /// Assumes this fairness for the classes that `pattern` matches; see [`Liveness`] for the defaults.
+    pub fn fair(self, pattern: Pattern, fairness: Fairness) -> Self {
+        self.with_liveness(|liveness| liveness.fair(pattern, fairness))
+    }
+
+    /// The maximum number of messages lost in a run of the liveness check.
+    pub fn losses(self, losses: u8) -> Self {
+        self.with_liveness(|liveness| liveness.losses(losses))
+    }
+
+    /// Applies any other change to the liveness properties and their assumptions.
+    pub fn with_liveness(self, change: impl FnOnce(Liveness<Self>) -> Liveness<Self>) -> Self {
+        Scenario {
+            liveness: change(self.liveness),
+            ..self
+        }
+    }
+
+    fn property(mut self, property: Named<M>) -> Self {
+        self.properties.push(property);
+        self
+    }
+}
+
+impl<M: Machine> Protocol for Scenario<M> {
+    type Machine = M;
+    type Clients = History<M>;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn nodes(&self) -> &[NodeId] {
+        &self.nodes
+    }
+
+    fn config(&self, node: NodeId) -> &M::Config {
+        &self.configs[node.0 as usize - 1]
+    }
+
+    fn bounds(&self) -> &Bounds {
+        &self.bounds
+    }
+
+    fn lost_disks(&self) -> u8 {
+        self.lost_disks
+    }
+
+    fn damaged_records(&self) -> u8 {
+        self.damaged_records
+    }
+
+    fn repairs(&self) -> Repairs {
+        self.repairs
+    }
+
+    fn is_ordered(&self) -> bool {
+        self.is_ordered
+    }
+
+    fn loses_messages(&self) -> bool {
+        self.loses_messages
+    }
+
+    fn clients(&self) -> History<M> {
+        History {
+            made: vec![0; self.clients.len()],
+            seen: Vec::new(),
+        }
+    }
+
+    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<M>>) {
+        let History { made, seen } = state.clients();
+        for (client, (kind, made)) in (0..).zip(self.clients.iter().zip(made)) {
+            let view = ClientView { client, seen };
+            let next = |node: NodeId| match kind {
+                Client::Script(script) => script.get(*made).cloned(),
+                Client::Decides(next) => next(&view, node),
+            };
+            // Each client begins with another node, so that of equally short counterexamples the search finds
+            // one in which clients use different nodes.
+            let count = self.nodes.len();
+            let first = count - usize::from(client) % count.max(1);
+            let nodes = self.nodes.iter().cycle().skip(first).take(count);
+            out.extend(nodes.filter_map(|node| {
+                Some(Request {
+                    client,
+                    node: *node,
+                    command: next(*node)?,
+                })
+            }));
+        }
+    }
+
+    fn requested(&self, clients: &mut History<M>, request: &Request<M>) {
+        let client = usize::from(request.client);
+        if let Client::Script(_) = self.clients[client] {
+            clients.made[client] += 1;
+        }
+        let asked = Seen::Asked {
+            client: request.client,
+            node: request.node,
+            command: request.command.clone(),
+        };
+        self.note(clients, asked);
+    }
+
+    fn output(&self, clients: &mut History<M>, from: NodeId, output: &M::Output) {
+        let told = Seen::Told {
+            node: from,
+            output: output.clone(),
+        };
+        self.note(clients, told);
+    }
+
+    fn stepped(
+        &self,
+        _: &History<M>,
+        node: NodeId,
+        before: &M,
+        after: &M,
+    ) -> Result<Option<History<M>>, &'static str> {
+        let mut checks = self.step_checks.iter();
+        checks.try_for_each(|check| check(self.config(node), before, after))?;
+        Ok(None)
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        self.step_names.clone()
+    }
+
+    fn display_clients(&self, clients: &History<M>) -> String {
+        let latest = clients.seen.len().saturating_sub(SEEN_SHOWN_MAX);
+        let omitted = (latest > 0).then(|| "…".to_owned());
+        let seen = clients.seen[latest..].iter().map(|seen| match seen {
+            Seen::Asked {
+                client,
+                node,
+                command,
+            } => format!("client {client} asks {node}: {command:?}"),
+            Seen::Told { node, output } => format!("{node} outputs: {output:?}"),
+        });
+        omitted
+            .into_iter()
+            .chain(seen)
+            .collect::<Vec<_>>()
+            .join(" · ")
+    }
+
+    // The deprecated name of `display_clients`, for existing callers.
+    fn glance_clients(&self, clients: &History<M>) -> String {
+        self.display_clients(clients)
+    }
+
+    fn is_busy(&self, node: &Up<M>) -> bool {
+        node.gate().waiting().len() >= self.promises_max
+    }
+
+    fn copies(&self) -> usize {
+        self.copies_max
+    }
+
+    fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
+        let exceeded = self.within.iter().find(|(_, limit)| match limit {
+            Limit::Fixed(within) => !within(state),
+            Limit::AtMost(limit, measure) => measure(state) > *limit,
+        });
+        exceeded.map(|(name, _)| *name)
+    }
+
+    fn omitted(&self) -> Vec<&'static str> {
+        self.omitted.clone()
+    }
+
+    fn set_bound(&mut self, name: &str, limit: u64) -> bool {
+        let own = self.within.iter_mut().find(|(other, _)| *other == name);
+        match (name, own, usize::try_from(limit)) {
+            (_, Some((_, Limit::AtMost(most, _))), _) => *most = limit,
+            (BUSY, None, Ok(limit @ 1..)) => self.promises_max = limit,
+            (LOST_DISKS, None, Ok(limit @ ..=255)) => self.lost_disks = limit as u8,
+            (DAMAGED_RECORDS, None, Ok(limit @ ..=255)) => self.damaged_records = limit as u8,
+            (COPIES, None, Ok(limit @ 1..)) => self.copies_max = limit,
+            _ => return self.bounds.set(name, limit),
+        }
+        let printed = self.bounds.own.iter_mut().find(|(other, _)| *other == name);
+        printed.map(|(_, printed)| *printed = limit).is_some()
+    }
+
+    fn symmetry(&self) -> Symmetry<M> {
+        self.symmetry.clone()
+    }
+
+    fn liveness(&self) -> Liveness<Self> {
+        self.liveness.clone()
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let properties = self.properties.iter().map(|named| match named {
+            Named::Always(name, condition) => {
+                let condition = Arc::clone(condition);
+                Property::always(name, move |state, _| condition(state))
+            }
+            Named::AlwaysBecause(name, condition) => {
+                let condition = Arc::clone(condition);
+                Property::always_because(name, move |state, _| condition(state))
+            }
+            Named::Whenever(name, premise, condition) => {
+                let (premise, condition) = (Arc::clone(premise), Arc::clone(condition));
+                Property::always(name, move |state, _| condition(state))
+                    .given(move |state, _| premise(state))
+            }
+            Named::Sometimes(name, condition) => {
+                let condition = Arc::clone(condition);
+                Property::sometimes(name, move |state, _| condition(state))
+            }
+            Named::NoDeadlock(is_final, make) => make(Arc::clone(is_final)),
+        });
+        properties.collect()
+    }
+}

@@ -1,0 +1,642 @@
+//! One transition of the system: the node's side of the world, as the production driver plays it.
+
+use crate::monitor::TurnLog;
+use crate::system::cached::fixed_hash;
+use crate::system::draft::{Draft, InFlight};
+use crate::system::pool::Parts;
+use crate::system::recent::Played;
+use crate::system::state::{Envelope, Node, State, Up};
+use crate::{Cached, DiskFault, Protocol, Request, system::links};
+use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
+use std::any::Any;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// Messages that a node may send to itself within one transition. A machine that needs more would
+/// keep a production node busy for ever.
+const SELF_MESSAGES_MAX: usize = 256;
+
+/// A transition of the system. Nodes are given by their index in [`Protocol::nodes`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Action<M: Machine> {
+    /// A client makes a request.
+    Request(Request<M>),
+    /// A message arrives.
+    Deliver(Cached<Envelope<M>>),
+    /// A message arrives and stays in the network.
+    Duplicate(Cached<Envelope<M>>),
+    /// The network, over its bound, loses a message.
+    Lose(Cached<Envelope<M>>),
+    /// An armed timer fires.
+    Timeout(usize, M::Timer),
+    /// The records of the oldest unsynced step become durable.
+    Sync(usize),
+    /// The node loses everything but its disk.
+    Crash(usize),
+    /// The node starts again from its disk.
+    Recover(usize),
+    /// The node stops, and its disk is lost with everything on it.
+    LoseDisk(usize),
+    /// A peer closes its connections to the earlier incarnation of a node that has lost its disk.
+    Readmit {
+        /// The node that has lost its disk.
+        node: usize,
+        /// The peer that readmits it.
+        by: usize,
+    },
+    /// A node that has lost its disk restores state from a peer, once all peers have readmitted it. When it has done so
+    /// from all, it may restart.
+    Restore {
+        /// The node that has lost its disk.
+        node: usize,
+        /// The peer whose durable state is read.
+        from: usize,
+    },
+}
+
+impl<M: Machine> Action<M> {
+    /// The index of the node that takes the step; `None` for a loss, and for a node that the protocol does not have.
+    pub(crate) fn node<P: Protocol<Machine = M>>(&self, protocol: &P) -> Option<usize> {
+        match self {
+            Action::Request(request) => node_index(protocol, request.node),
+            Action::Deliver(envelope) | Action::Duplicate(envelope) => {
+                node_index(protocol, envelope.to)
+            }
+            Action::Lose(_) => None,
+            Action::Timeout(node, _)
+            | Action::Sync(node)
+            | Action::Crash(node)
+            | Action::Recover(node)
+            | Action::LoseDisk(node)
+            | Action::Readmit { node, .. }
+            | Action::Restore { node, .. } => Some(*node),
+        }
+    }
+
+    /// Whether the step reads nothing but its node and the clients.
+    pub(crate) fn is_local(&self) -> bool {
+        !matches!(
+            self,
+            Action::LoseDisk(_) | Action::Readmit { .. } | Action::Restore { .. } | Action::Lose(_)
+        )
+    }
+}
+
+/// Is told what happens within a transition, to draw counterexamples. The search itself passes `()`.
+pub(crate) trait Observer<M: Machine> {
+    fn received_own(&mut self, _message: &M::Message) {}
+    fn stepped(&mut self, _machine: &M) {}
+    fn persisted(&mut self, _record: &M::Record) {}
+    fn armed(&mut self, _timer: &M::Timer) {}
+    fn sent(&mut self, _to: NodeId, _message: &M::Message) {}
+    fn told(&mut self, _output: &M::Output) {}
+    fn durable(&mut self, _record: &M::Record) {}
+    fn failed(&mut self, _reason: &str) {}
+}
+
+impl<M: Machine> Observer<M> for () {}
+
+/// The messages that a node sends in one turn, in order.
+type Sent<P> = Vec<Cached<Envelope<<P as Protocol>::Machine>>>;
+
+/// The initial state: every node started on its disk.
+pub(crate) fn initial<P: Protocol>(protocol: &P, parts: &Parts<P>) -> State<P> {
+    start(protocol, parts).0
+}
+
+/// The initial state, and the messages that each node has sent when it started.
+pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, Vec<Sent<P>>) {
+    let disks = protocol.nodes().iter();
+    let disks: Vec<_> = disks
+        .map(|node| parts.durables.share(protocol.disk(*node)))
+        .collect();
+    let down = disks.iter().map(|durable| {
+        parts.nodes.share(Node::Down {
+            durable: durable.clone(),
+        })
+    });
+    let mut state = State {
+        nodes: down.collect(),
+        network: Vec::new(),
+        clients: parts.clients.share(protocol.clients()),
+        spent: Default::default(),
+    };
+    let mut sent = vec![Vec::new(); disks.len()];
+    for (node, disk) in disks.into_iter().enumerate() {
+        if !protocol.is_up(node_id(protocol, node)) {
+            continue;
+        }
+        let mut unobserved = ();
+        let mut log = TurnLog::new(protocol, node, &mut unobserved);
+        let mut turn = Turn::new(protocol, parts, &state, node, &mut log);
+        let started = turn.start(disk);
+        let played = turn.end(node, &Action::Recover(node), started);
+        let played = log.follow(parts, played);
+        (state.nodes[node], state.clients) = played.after;
+        let mut next = Draft::of(&state);
+        send(protocol, &mut next.messages, &played.sent);
+        state = next.build();
+        sent[node] = played.sent;
+    }
+    (state, sent)
+}
+
+/// The state after `action`; `None` if nothing worth exploring changes.
+pub(crate) fn successor<P: Protocol>(
+    protocol: &P,
+    parts: &Parts<P>,
+    before: &State<P>,
+    action: &Action<P::Machine>,
+    observer: &mut dyn Observer<P::Machine>,
+) -> Option<State<P>> {
+    if let Action::Lose(envelope) = action {
+        return Some(lose(before, envelope).build());
+    }
+    let played = play(protocol, parts, before, action, observer)?;
+    apply(protocol, before, &played).map(|after| after.build())
+}
+
+/// The state after the network has lost a message.
+pub(crate) fn lose<'a, P: Protocol>(before: &'a State<P>, envelope: &InFlight<P>) -> Draft<'a, P> {
+    let mut after = Draft::of(before);
+    take(&mut after.messages, envelope);
+    after
+}
+
+/// The turn of the node that takes `action`; `None` if the action is not possible.
+pub(crate) fn play<P: Protocol>(
+    protocol: &P,
+    parts: &Parts<P>,
+    before: &State<P>,
+    action: &Action<P::Machine>,
+    observer: &mut dyn Observer<P::Machine>,
+) -> Option<Played<P>> {
+    let node = action.node(protocol)?;
+    let mut log = TurnLog::new(protocol, node, observer);
+    let mut turn = Turn::new(protocol, parts, before, node, &mut log);
+    let after = turn.play(&before.nodes[node], action)?;
+    let after = turn.judge(&before.nodes[node], after);
+    let played = turn.end(node, action, after);
+    Some(log.follow(parts, played))
+}
+
+/// The state after a turn; `None` if nothing worth exploring changes.
+pub(crate) fn apply<'a, P: Protocol>(
+    protocol: &P,
+    before: &'a State<P>,
+    played: &'a Played<P>,
+) -> Option<Draft<'a, P>> {
+    let Played { action, sent, .. } = played;
+
+    // A message whose delivery changes nothing stays in the network, instead of making a state that
+    // differs only by its absence. Whatever that state can do, this one can do too: its network is
+    // larger by one message, which may stay undelivered for ever, and which the network may lose
+    // when it is full. Only `backed` reads the network, and wants every message there.
+    let is_consumed = || match action {
+        Action::Deliver(_) if protocol.keeps_delivered() => false,
+        Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
+        _ => false,
+    };
+    if sent.is_empty() && played.after == played.before && !is_consumed() {
+        return None;
+    }
+
+    let mut after = Draft::with_network(before, Vec::new());
+    after.set_node(played.node, &played.after.0);
+    after.clients = &played.after.1;
+    let (ids, mut spent) = (protocol.nodes(), before.spent);
+    let mut network = Vec::with_capacity(before.network.len() + sent.len());
+    network.extend(before.network.iter().filter(|envelope| {
+        let receiver = ids.iter().position(|id| *id == envelope.to);
+        let disk = receiver.map(|node| after.node(node).durable());
+        disk.is_some_and(|disk| !protocol.is_dead(&envelope.message, disk))
+    }));
+    if let Action::Request(request) = action {
+        let is_own = |one: &Envelope<_>| one.from == request.node || one.to == request.node;
+        match protocol.disk_fault(request) {
+            Some(DiskFault::Damage) => spent.lost_disks += 1,
+            Some(DiskFault::RepairFromAll) => network.retain(|envelope| !is_own(envelope)),
+            Some(DiskFault::RepairFromSome) | None => {}
+        }
+    }
+    match action {
+        Action::Deliver(envelope) if !protocol.keeps_delivered() => take(&mut network, envelope),
+        Action::Duplicate(_) => spent.duplications += 1,
+        Action::Crash(_) => spent.crashes = crashes_after(protocol, spent.crashes),
+        Action::LoseDisk(_) => spent.lost_disks += 1,
+        _ => {}
+    }
+    if let Action::Readmit { node, by } = action {
+        let (node, by) = (node_id(protocol, *node), node_id(protocol, *by));
+        network.retain(|envelope| (envelope.from, envelope.to) != (node, by));
+    }
+    if let Action::Restore { node, .. } = action
+        && !played.after.0.is_lost()
+    {
+        // A node that returns has new connections to all others.
+        let node = node_id(protocol, *node);
+        network.retain(|envelope| envelope.from != node && envelope.to != node);
+    }
+    send(protocol, &mut network, sent);
+    (after.messages, after.spent) = (network, spent);
+    Some(after)
+}
+
+/// The count of crashes after one more. If crashes repeat without limit, the count stops at the bound, so that there are
+/// finitely many states.
+pub(crate) fn crashes_after<P: Protocol>(protocol: &P, before: u8) -> u8 {
+    match protocol.repeats_crashes() && before >= protocol.bounds().crashes {
+        true => before,
+        false => before.saturating_add(1),
+    }
+}
+
+fn node_id<P: Protocol>(protocol: &P, index: usize) -> NodeId {
+    protocol.nodes()[index]
+}
+
+pub(crate) fn node_index<P: Protocol>(protocol: &P, id: NodeId) -> Option<usize> {
+    protocol.nodes().iter().position(|node| *node == id)
+}
+
+fn take<M: Machine>(network: &mut Vec<&Cached<Envelope<M>>>, envelope: &Cached<Envelope<M>>) {
+    if let Some(position) = network.iter().position(|other| *other == envelope) {
+        network.remove(position);
+    }
+}
+
+fn send<'a, P: Protocol>(
+    protocol: &P,
+    network: &mut Vec<&'a InFlight<P>>,
+    sent: &'a [InFlight<P>],
+) {
+    if protocol.is_ordered() {
+        network.extend(sent);
+        return links::sort(network, true);
+    }
+    for envelope in sent {
+        let order = envelope.order();
+        let position = network.partition_point(|other| other.order() < order);
+        // Beyond the bound, a message that is sent again while it is still in flight is not one more: that it
+        // arrives again is what a duplication is for, and that it is lost is always possible.
+        let equal = network[position..].iter();
+        if equal.take_while(|other| **other == envelope).count() < protocol.copies() {
+            network.insert(position, envelope);
+        }
+    }
+}
+
+/// What one node does in one transition.
+struct Turn<'a, P: Protocol> {
+    protocol: &'a P,
+    parts: &'a Parts<P>,
+    before: &'a State<P>,
+    id: NodeId,
+    observer: &'a mut dyn Observer<P::Machine>,
+    sent: Vec<(NodeId, <P::Machine as Machine>::Message)>,
+    /// The clients, copied only if they change.
+    clients: Option<P::Clients>,
+}
+
+impl<'a, P: Protocol> Turn<'a, P> {
+    fn new(
+        protocol: &'a P,
+        parts: &'a Parts<P>,
+        before: &'a State<P>,
+        node: usize,
+        observer: &'a mut dyn Observer<P::Machine>,
+    ) -> Self {
+        Turn {
+            protocol,
+            parts,
+            before,
+            id: node_id(protocol, node),
+            observer,
+            sent: Vec::new(),
+            clients: None,
+        }
+    }
+
+    /// The result of the turn, in shared parts.
+    fn end(self, node: usize, action: &Action<P::Machine>, after: Node<P::Machine>) -> Played<P> {
+        let (parts, before, from) = (self.parts, self.before, self.id);
+        let clients = self.clients.map_or_else(
+            || before.clients.clone(),
+            |clients| parts.clients.share(clients),
+        );
+        // Not collected, which would keep the larger allocation of the messages.
+        let mut sent = Vec::with_capacity(self.sent.len());
+        for (to, message) in self.sent {
+            sent.push(parts.envelopes.share(Envelope { from, to, message }));
+        }
+        Played {
+            action: action.clone(),
+            node,
+            shape: Default::default(),
+            before: (before.nodes[node].clone(), before.clients.clone()),
+            after: (parts.nodes.share(after), clients),
+            sent,
+        }
+    }
+
+    /// The node after `action`; `None` if the action is not possible.
+    fn play(
+        &mut self,
+        node: &Node<P::Machine>,
+        action: &Action<P::Machine>,
+    ) -> Option<Node<P::Machine>> {
+        match (action, node) {
+            (Action::Request(request), Node::Up(up))
+                if self.protocol.disk_fault(request).is_some() =>
+            {
+                let mut up = up.clone();
+                up.timers.clear();
+                match self.event(up, Event::Command(request.command.clone())) {
+                    Node::Up(up) => Some(self.sync(up)),
+                    failed => Some(failed),
+                }
+            }
+            (Action::Request(request), Node::Up(up)) => {
+                let mut clients = self.before.clients().clone();
+                self.protocol.requested(&mut clients, request);
+                self.clients = Some(clients);
+                Some(self.event(up.clone(), Event::Command(request.command.clone())))
+            }
+            (Action::Deliver(envelope) | Action::Duplicate(envelope), Node::Up(up)) => {
+                let event = Event::Receive {
+                    from: envelope.from,
+                    message: envelope.message.clone(),
+                };
+                Some(self.event(up.clone(), event))
+            }
+            (Action::Timeout(_, timer), Node::Up(up)) => {
+                let mut up = up.clone();
+                up.timers.retain(|armed| armed != timer);
+                Some(self.event(up, Event::Timeout(*timer)))
+            }
+            (Action::Sync(_), Node::Up(up)) => Some(self.sync(up.clone())),
+            (Action::Crash(_), Node::Up(up)) => Some(Node::Down {
+                durable: up.durable.clone(),
+            }),
+            (Action::Recover(_), Node::Down { durable }) => Some(self.start(durable.clone())),
+            (Action::LoseDisk(_), Node::Up(_) | Node::Down { .. }) => {
+                self.clients = self.protocol.disk_lost(self.before, self.id);
+                Some(Node::Lost {
+                    durable: self.parts.durables.share(Default::default()),
+                    learns: false,
+                    answered: Vec::new(),
+                })
+            }
+            (
+                Action::Readmit { by, .. },
+                Node::Lost {
+                    durable, answered, ..
+                },
+            ) => {
+                let (answered, learns) = self.answered(answered, *by);
+                Some(Node::Lost {
+                    durable: durable.clone(),
+                    learns,
+                    answered: if learns { Vec::new() } else { answered },
+                })
+            }
+            (
+                Action::Restore { from, .. },
+                Node::Lost {
+                    durable, answered, ..
+                },
+            ) => Some(self.learn(durable, answered, *from)),
+            _ => None,
+        }
+    }
+
+    /// Asks the protocol whether the transition may have done what it did.
+    fn judge(&mut self, before: &Node<P::Machine>, after: Node<P::Machine>) -> Node<P::Machine> {
+        let (Some(was), Some(is)) = (before.machine(), after.machine()) else {
+            return after;
+        };
+        let clients = self.clients.as_ref();
+        let clients = clients.unwrap_or_else(|| self.before.clients());
+        match self.protocol.stepped(clients, self.id, was, is) {
+            Ok(None) => after,
+            Ok(Some(clients)) => {
+                self.clients = Some(clients);
+                after
+            }
+            Err(reason) => {
+                self.observer.failed(reason);
+                Node::Failed {
+                    durable: before.durable_handle(),
+                    reason: Arc::from(reason),
+                }
+            }
+        }
+    }
+
+    /// Builds the machine from its disk.
+    fn start(&mut self, durable: Cached<<P::Machine as Machine>::Durable>) -> Node<P::Machine> {
+        self.guarded(durable.clone(), |turn| {
+            let (mut timers, mut unsynced) = (Vec::new(), VecDeque::new());
+            let config = turn.protocol.config(turn.id);
+            let id = turn.id;
+            let mut env = turn.environment(&mut timers, &mut unsynced);
+            let up = Up {
+                host: Host::start(id, config, &*durable, &mut env),
+                unsynced,
+                timers,
+                durable,
+            };
+            turn.observer.stepped(&up.machine);
+            turn.rest(up, None)
+        })
+    }
+
+    /// Who has answered a node without memory, with `peer`; and whether it is all that have theirs.
+    fn answered(&self, before: &[u8], peer: usize) -> (Vec<u8>, bool) {
+        let mut answered = before.to_vec();
+        answered.insert(
+            before.partition_point(|one| usize::from(*one) < peer),
+            peer as u8,
+        );
+        let mut nodes = self.before.nodes.iter().enumerate();
+        let all = nodes.all(|(at, node)| node.is_lost() || answered.contains(&(at as u8)));
+        (answered, all)
+    }
+
+    /// Takes over what another node's disk has.
+    fn learn(
+        &mut self,
+        durable: &Cached<<P::Machine as Machine>::Durable>,
+        answered: &[u8],
+        from: usize,
+    ) -> Node<P::Machine> {
+        let config = self.protocol.config(self.id);
+        let peer = self.before.nodes[from].durable();
+        let Some(records) = P::Machine::restore(config, durable, peer) else {
+            let reason = "the protocol cannot restore a node that has lost its disk";
+            self.observer.failed(reason);
+            return Node::Failed {
+                durable: durable.clone(),
+                reason: Arc::from(reason),
+            };
+        };
+        let mut restored = (**durable).clone();
+        for record in &records {
+            P::Machine::apply(&mut restored, record);
+            self.observer.durable(record);
+        }
+        let durable = self.parts.durables.share(restored);
+        match self.answered(answered, from) {
+            (_, true) => Node::Down { durable },
+            (answered, false) => Node::Lost {
+                durable,
+                learns: true,
+                answered,
+            },
+        }
+    }
+
+    /// Hands the node an event.
+    fn event(&mut self, up: Up<P::Machine>, event: Event<P::Machine>) -> Node<P::Machine> {
+        self.guarded(up.durable.clone(), |turn| turn.rest(up, Some(event)))
+    }
+
+    /// Makes the oldest unsynced step durable, and releases what waited for it.
+    fn sync(&mut self, mut up: Up<P::Machine>) -> Node<P::Machine> {
+        self.guarded(up.durable.clone(), |turn| {
+            let records = up.unsynced.pop_front().unwrap_or_default();
+            let mut durable = (*up.durable).clone();
+            for record in &records {
+                P::Machine::apply(&mut durable, record);
+                turn.observer.durable(record);
+            }
+            up.durable = turn.parts.durables.share(durable);
+            let mut env = turn.environment(&mut up.timers, &mut up.unsynced);
+            up.host.synced(records.len() as u64, &mut env);
+            turn.rest(up, None)
+        })
+    }
+
+    /// Turns a panic into a failed node, so that it has a counterexample like any other violation.
+    fn guarded(
+        &mut self,
+        durable: Cached<<P::Machine as Machine>::Durable>,
+        play: impl FnOnce(&mut Self) -> Result<Up<P::Machine>, String>,
+    ) -> Node<P::Machine> {
+        let outcome = catch_unwind(AssertUnwindSafe(|| play(self)));
+        let reason = match outcome {
+            Ok(Ok(up)) => return Node::Up(up),
+            Ok(Err(reason)) => reason,
+            Err(payload) => format!("panicked: {}", panic_text(&*payload)),
+        };
+        self.observer.failed(&reason);
+        // Nothing that it left half done is to be judged.
+        self.sent.clear();
+        self.clients = None;
+        Node::Failed {
+            durable,
+            reason: Arc::from(reason),
+        }
+    }
+
+    /// Steps the machine through `event` and through its own messages that are due meanwhile.
+    ///
+    /// Its own messages come first, within the same transition, as they do in production: no other
+    /// node can tell the difference, and no state in between needs to be kept.
+    fn rest(
+        &mut self,
+        mut up: Up<P::Machine>,
+        event: Option<Event<P::Machine>>,
+    ) -> Result<Up<P::Machine>, String> {
+        let config = self.protocol.config(self.id);
+        let mut fx = Effects::new();
+        let mut next = event.or_else(|| up.host.next_own());
+        let mut steps = 0;
+        while let Some(event) = next {
+            steps += 1;
+            if steps > SELF_MESSAGES_MAX {
+                return Err(format!(
+                    "sent itself more than {SELF_MESSAGES_MAX} messages without coming to rest"
+                ));
+            }
+            if let Event::Receive { from, message } = &event
+                && *from == self.id
+            {
+                self.observer.received_own(message);
+            }
+            let mut env = self.environment(&mut up.timers, &mut up.unsynced);
+            up.host.step(config, event, &mut fx, &mut env);
+            self.observer.stepped(&up.machine);
+            next = up.host.next_own();
+        }
+        Ok(up)
+    }
+
+    fn environment<'b>(
+        &'b mut self,
+        timers: &'b mut Vec<<P::Machine as Machine>::Timer>,
+        unsynced: &'b mut VecDeque<Vec<<P::Machine as Machine>::Record>>,
+    ) -> NodeEnvironment<'a, 'b, P> {
+        NodeEnvironment {
+            turn: self,
+            timers,
+            unsynced,
+        }
+    }
+}
+
+/// A node's environment during a step.
+struct NodeEnvironment<'a, 'b, P: Protocol> {
+    turn: &'b mut Turn<'a, P>,
+    timers: &'b mut Vec<<P::Machine as Machine>::Timer>,
+    unsynced: &'b mut VecDeque<Vec<<P::Machine as Machine>::Record>>,
+}
+
+impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
+    fn arm(&mut self, timer: <P::Machine as Machine>::Timer, _: Ticks) {
+        self.turn.observer.armed(&timer);
+        if !self.timers.contains(&timer) {
+            let hash = fixed_hash(&timer);
+            let place = self
+                .timers
+                .partition_point(|armed| fixed_hash(armed) <= hash);
+            self.timers.insert(place, timer);
+        }
+    }
+
+    fn disarm(&mut self, timer: <P::Machine as Machine>::Timer) {
+        self.timers.retain(|armed| *armed != timer);
+    }
+
+    fn write(&mut self, records: impl ExactSizeIterator<Item = <P::Machine as Machine>::Record>) {
+        let records: Vec<_> = records.collect();
+        for record in &records {
+            self.turn.observer.persisted(record);
+        }
+        self.unsynced.push_back(records);
+    }
+
+    fn send(&mut self, to: NodeId, message: <P::Machine as Machine>::Message) {
+        self.turn.observer.sent(to, &message);
+        self.turn.sent.push((to, message));
+    }
+
+    fn output(&mut self, output: <P::Machine as Machine>::Output) {
+        let turn = &mut *self.turn;
+        turn.observer.told(&output);
+        let clients = turn
+            .clients
+            .get_or_insert_with(|| turn.before.clients().clone());
+        turn.protocol.output(clients, turn.id, &output);
+    }
+}
+
+/// What a panic said.
+pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> String {
+    payload
+        .downcast_ref::<&str>()
+        .map(|text| (*text).to_owned())
+        .or_else(|| payload.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "without a message".to_owned())
+}

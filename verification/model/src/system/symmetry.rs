@@ -1,0 +1,154 @@
+//! Symmetry reduction: of all states that differ only in the ids of interchangeable nodes, one is explored.
+
+mod mirror;
+mod orbits;
+
+pub(crate) use mirror::Mirror;
+
+use crate::erase::any::{AnyMachine, AnyTimer, AnyValue};
+use quorate_machine::{Machine, NodeId};
+use std::sync::Arc;
+
+/// The work for each transition grows with the number of permutations, so no more than these are used.
+const PERMUTATIONS_MAX: usize = 120;
+
+/// The beginning of the [note](crate::Covered::notes) of a search that has found a declared symmetry to be false.
+pub const NO_SYMMETRY: &str = "no symmetry reduction";
+
+/// A permutation of node ids.
+pub type Renaming<'a> = &'a dyn Fn(NodeId) -> NodeId;
+
+/// The nodes of a model that are interchangeable, for [`Protocol::symmetry`](crate::Protocol::symmetry).
+///
+/// With *n* interchangeable nodes, a safety search visits up to *n*! times fewer states. Counterexamples are still real
+/// runs, and equally short. Liveness checks do not use symmetry, because fairness tells nodes apart.
+///
+/// A machine needs no code to rename the ids in its states or messages. The checker finds the renamed values by taking
+/// each step of a node again at the other nodes, and thereby verifies that all of them react alike. It also compares the
+/// properties, bounds and possible steps of every state with those of its permutations.
+/// If it finds a difference, it says so and searches again without symmetry.
+///
+/// Ties that are broken by node id, as in the ballots of Paxos, are not symmetric.
+pub struct Symmetry<M: Machine> {
+    groups: Vec<Vec<NodeId>>,
+    commands: Rename<M::Command>,
+    timers: Rename<M::Timer>,
+}
+
+type Rename<T> = Arc<dyn Fn(&T, Renaming<'_>) -> T + Send + Sync>;
+
+/// No nodes are interchangeable.
+impl<M: Machine> Default for Symmetry<M> {
+    fn default() -> Self {
+        Symmetry {
+            groups: Vec::new(),
+            commands: Arc::new(|command, _| command.clone()),
+            timers: Arc::new(|timer, _| *timer),
+        }
+    }
+}
+
+impl<M: Machine> Clone for Symmetry<M> {
+    fn clone(&self) -> Self {
+        Symmetry {
+            groups: self.groups.clone(),
+            commands: Arc::clone(&self.commands),
+            timers: Arc::clone(&self.timers),
+        }
+    }
+}
+
+impl<M: Machine> Symmetry<M> {
+    /// Declares these nodes interchangeable.
+    pub fn of(nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        Symmetry::default().and(nodes)
+    }
+
+    /// Adds another group of nodes that are interchangeable among themselves.
+    ///
+    /// Nodes are left out if they are in an earlier group, or would raise the number of permutations above 120.
+    #[must_use]
+    pub fn and(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        let factorial = |group: &Vec<NodeId>| (1..=group.len()).product::<usize>();
+        let mut permutations: usize = self.groups.iter().map(factorial).product();
+        let mut group = Vec::new();
+        for node in nodes {
+            let is_new = !self
+                .groups
+                .iter()
+                .flatten()
+                .chain(&group)
+                .any(|n| *n == node);
+            if is_new && permutations * (group.len() + 1) <= PERMUTATIONS_MAX {
+                group.push(node);
+                permutations *= group.len();
+            }
+        }
+        if group.len() > 1 {
+            self.groups.push(group);
+        }
+        self
+    }
+
+    /// Sets the function that renames the node ids in a command. Commands without ids need none.
+    #[must_use]
+    pub fn commands(self, rename: fn(&M::Command, Renaming<'_>) -> M::Command) -> Self {
+        Symmetry {
+            commands: Arc::new(rename),
+            ..self
+        }
+    }
+
+    /// Sets the function that renames the node ids in a timer. Timers without ids need none.
+    #[must_use]
+    pub fn timers(self, rename: fn(M::Timer, Renaming<'_>) -> M::Timer) -> Self {
+        Symmetry {
+            timers: Arc::new(move |timer, renaming| rename(*timer, renaming)),
+            ..self
+        }
+    }
+
+    /// The same symmetry for the machine without its types.
+    pub(crate) fn erased(self) -> Symmetry<AnyMachine> {
+        let Symmetry {
+            groups,
+            commands,
+            timers,
+        } = self;
+        Symmetry {
+            groups,
+            commands: Arc::new(move |one: &AnyValue, by| AnyValue::new(commands(one.get(), by))),
+            timers: Arc::new(move |one: &AnyTimer, by| AnyTimer::new(timers(&one.get(), by))),
+        }
+    }
+
+    /// All permutations of `nodes` within the groups, the identity first. Each maps a node's index to its new index.
+    fn permutations(&self, nodes: &[NodeId]) -> Vec<Vec<usize>> {
+        let mut all = vec![Vec::from_iter(0..nodes.len())];
+        for group in &self.groups {
+            let places = group.iter();
+            let places = places.filter_map(|id| nodes.iter().position(|node| node == id));
+            let places: Vec<usize> = places.collect();
+            for (count, place) in places.iter().enumerate() {
+                let swapped = places[..count].iter().flat_map(|other| {
+                    all.iter().map(|permutation| {
+                        let mut permutation = permutation.clone();
+                        permutation.swap(*place, *other);
+                        permutation
+                    })
+                });
+                all.extend(Vec::from_iter(swapped));
+            }
+        }
+        all
+    }
+
+    /// The groups in words.
+    pub(crate) fn described(&self) -> String {
+        let groups = self.groups.iter().map(|group| {
+            let names: Vec<String> = group.iter().map(NodeId::to_string).collect();
+            names.join(", ")
+        });
+        Vec::from_iter(groups).join(" and of ")
+    }
+}
