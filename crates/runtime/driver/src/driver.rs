@@ -150,9 +150,14 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
     fn write(&mut self, records: impl ExactSizeIterator<Item = M::Record>) {
         // `prepare` has already added their bytes.
         let first = self.records.len() - records.len();
+        let was_completed = self.completes[0];
         for record in records {
             match M::checkpoint(&record) {
-                Some(Checkpoint::Begins) => self.begins = Some(first),
+                // A completion that will share its batch with this beginning belongs to an earlier checkpoint, and
+                // releases nothing.
+                Some(Checkpoint::Begins) => {
+                    (self.begins, self.completes) = (Some(first), [was_completed, false]);
+                }
                 Some(Checkpoint::Completes) => {
                     self.completes[usize::from(self.begins.is_some())] = true;
                 }

@@ -98,3 +98,20 @@ async fn a_disk_that_is_short_of_space_is_not_filled() {
     hold_back(&node, HELD_BACK_BYTES_MIN).await;
     assert_eq!(node.disk.in_flight(), [1]);
 }
+
+#[tokio::test]
+async fn a_completion_does_not_count_for_a_later_checkpoint_of_the_same_turn() {
+    let node = Node::start(Disk::default(), config());
+    node.submit([Command::Add(1)]).await;
+    node.disk.sync();
+    settle().await;
+    // The second command writes only the beginning of a checkpoint.
+    node.submit([Command::Compact, Command::Add(super::toy::SUM)])
+        .await;
+    assert_eq!(node.disk.in_flight(), [2, 1]);
+    node.disk.sync();
+    node.disk.sync();
+    settle().await;
+    let durable = node.disk.0.lock().unwrap().durable.len();
+    assert!(durable >= 3, "the complete checkpoint was released");
+}

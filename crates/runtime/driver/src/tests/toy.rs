@@ -38,7 +38,7 @@ pub(super) enum Command {
 }
 
 /// Beyond any number that tests add: the rest is the sum.
-const SUM: u64 = 1 << 32;
+pub(super) const SUM: u64 = 1 << 32;
 /// The sum is complete.
 const COMPLETE: u64 = 1 << 33;
 /// The driver has asked for the sum: the rest is it.
