@@ -64,11 +64,14 @@ mod tasks;
 mod worker;
 
 pub use check::{CheckStoreError, check_store};
+pub use notes::renumber_notes;
 pub use observer::StoredObserver;
 pub use options::StoreOptions;
 pub use salvage::{Salvage, Salvaged};
 pub use start::StoreStartError;
 pub use store::{Batch, Checksum, Damaged, Encoded, NoteChange, Store, StoreError};
+#[cfg(feature = "check")]
+pub(crate) use worker::panic_text;
 
 use super::AsLeader;
 use crate::testing::Group;
