@@ -1,7 +1,7 @@
 //! Changing the bounds of checks by name, as the option `--bound` does.
 
-use crate::Checks;
 use crate::write::slug;
+use crate::{Checks, Engine, Run};
 use quorate_model::DEPTH;
 
 /// Short names of general bounds.
@@ -47,8 +47,6 @@ pub enum BoundError {
 /// See [`BoundError`]. Some tasks may have been changed by then.
 pub fn set_bound(all: &mut [Checks], name: &str, limit: u64) -> Result<(), BoundError> {
     let wanted = slug(name);
-    let alias = ALIASES.iter().find(|(short, _)| *short == wanted);
-    let is_wanted = |other: &str| other == wanted || alias.is_some_and(|(_, long)| other == *long);
     let (mut known, mut is_set) = (Vec::new(), false);
     for checks in all {
         let protocol = checks.name().to_owned();
@@ -60,7 +58,7 @@ pub fn set_bound(all: &mut [Checks], name: &str, limit: u64) -> Result<(), Bound
             }
             for bound in task.within() {
                 let short = slug(&bound.name);
-                if is_wanted(&short) {
+                if is_name_of(&wanted, &short) {
                     if bound.limit != limit && !task.set_bound(&bound.name, limit) {
                         return Err(BoundError::Refused {
                             name: bound.name,
@@ -80,4 +78,15 @@ pub fn set_bound(all: &mut [Checks], name: &str, limit: u64) -> Result<(), Bound
     is_set
         .then_some(())
         .ok_or(BoundError::Unknown { name, known })
+}
+
+/// Whether `run` is a search with the bound that [`set_bound`] calls `name`.
+pub fn has_bound(run: &Run, name: &str) -> bool {
+    let (wanted, mut bounds) = (slug(name), run.within.iter());
+    run.engine != Engine::Simulation && bounds.any(|bound| is_name_of(&wanted, &slug(&bound.name)))
+}
+
+/// Both arguments are slugs.
+fn is_name_of(name: &str, bound: &str) -> bool {
+    name == bound || ALIASES.contains(&(name, bound))
 }

@@ -104,6 +104,16 @@ pub trait Task {
     #[doc(hidden)]
     fn set_searched(&mut self, _searched: &Searched) {}
 
+    /// Limits the time in which a simulation's [`Task::replay`] shortens a run.
+    #[doc(hidden)]
+    fn set_replay_timeout(&mut self, _timeout: Option<Duration>) {}
+
+    /// For a simulation, a line for each example or premise that none of its runs so far has reached.
+    #[doc(hidden)]
+    fn unreached(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// A short counterexample for the violation of `property` in the simulated run of `plan`, if its model has one.
     #[doc(hidden)]
     fn shorten(

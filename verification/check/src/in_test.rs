@@ -193,7 +193,7 @@ fn replay_and_check(
                 "still violated: {violates} (configuration `{title}`), replayed from {name}\n{trace}"
             ));
         }
-        eprintln!("{name}: {replayed}");
+        eprintln!("{name}: {}", crate::describe_replay(&kept, &replayed));
     }
     let runs = checks().run_all(&keeping(folder, settings));
     if passed(&runs) {

@@ -83,6 +83,8 @@ mod write;
 
 pub use actors::{ActorCounts, ActorSelection};
 pub use assumptions::assumptions;
+#[doc(hidden)]
+pub use bound::has_bound;
 pub use bound::{BoundError, set_bound};
 pub use checkpoints::use_checkpoints;
 pub use checks::{
@@ -98,6 +100,8 @@ pub use junit::junit;
 pub use markdown::Markdown;
 pub use quorate_model::CheckError;
 pub use replay::replay;
+#[doc(hidden)]
+pub use replay::{describe_replay, replay_within};
 pub use run::{Count, Engine, Evidence, Finding, Run, passed};
 pub use shard::{InvalidShard, Shard};
 pub use simulated_model::{IDLE, REQUESTS, RunEvent, SimulatedModel};

@@ -145,15 +145,26 @@ impl From<Report> for Run {
     }
 }
 
+/// The advice for a search with crashes in which no node writes.
+const NEVER_WRITES: &str = "\
+No node writes to its disk before a crash in this search. If the nodes store nothing, declare `type Record = ()`, or
+`type Disk = ()` in an adapter's `Core`: crashes are then searched without this property. Otherwise add a client or widen
+the bounds until a node writes, or set `crashes: 0`.
+";
+
 impl From<PropertyReport> for Finding {
     fn from(report: PropertyReport) -> Self {
+        let never_writes = report.name == quorate_model::CRASH_LOSES
+            && report.verdict == quorate_model::Verdict::NotFound;
+        let advice = never_writes.then(|| Evidence::Text(NEVER_WRITES.to_owned()));
         Finding {
             property: report.name,
             verdict: report.verdict,
             length: report.length,
             evidence: report
                 .trace
-                .map(|trace| Evidence::of(report.verdict, trace)),
+                .map(|trace| Evidence::of(report.verdict, trace))
+                .or(advice),
         }
     }
 }

@@ -4,7 +4,7 @@ mod failure;
 mod source;
 mod vacuity;
 
-pub(crate) use self::failure::counterexample;
+pub(crate) use self::failure::{counterexample, is_shortened};
 pub use self::vacuity::Searched;
 
 use self::failure::SEED;
@@ -54,6 +54,7 @@ pub(crate) struct SimulationTask {
     searched: Searched,
     shard: Shard,
     link: Option<SimulatedLink>,
+    replay_timeout: Option<Duration>,
 }
 
 impl SimulationTask {
@@ -74,6 +75,7 @@ impl SimulationTask {
             runner: Arc::new(move |plan| source.run(plan)),
             link: None,
             shard: Shard::default(),
+            replay_timeout: None,
         }
     }
 
@@ -87,6 +89,7 @@ impl SimulationTask {
             searched: Searched::default(),
             link: None,
             shard: Shard::default(),
+            replay_timeout: None,
         }
     }
 
@@ -116,7 +119,8 @@ impl SimulationTask {
             evidence: None,
         };
         if let Some(report) = failed.filter(|_| verdict == Verdict::Violated) {
-            let (trace, is_shortened) = self.trace(report, settings);
+            let plan = Plan::new(report.seed, SECONDS);
+            let (trace, is_shortened) = self.trace(plan, report, settings);
             finding.length = is_shortened.then_some(trace.steps.len());
             finding.evidence = Some(Evidence::Trace(trace));
         }
@@ -171,13 +175,12 @@ impl SimulationTask {
 
     /// The trace of the failure in `report`, and whether it is a path of the run's model. A reduction takes steps that
     /// no run has taken, so it can meet an endless loop, which must not hide the failure.
-    fn trace(&self, report: &RunReport, settings: &Settings) -> (Trace, bool) {
+    fn trace(&self, plan: Plan, report: &RunReport, settings: &Settings) -> (Trace, bool) {
         let (watchdog, failed) = (watchdog(settings), report.clone());
         let (runner, source) = (Arc::clone(&self.runner), self.source.clone());
         let activities = Arc::clone(&watchdog.activities);
         let reduced = watchdog.run(Box::new(move || {
             let _activity = activities.begin(Box::new(|| "the reduction".to_owned()));
-            let plan = Plan::new(failed.seed, SECONDS);
             failure::reduced(&*runner, source.as_ref(), &plan, &failed)
         }));
         reduced.unwrap_or_else(|_| (failure::unreduced(report), false))
@@ -198,8 +201,11 @@ impl SimulationTask {
         let steps = usize::try_from(campaign.steps).unwrap_or(usize::MAX);
         match campaign.failures.first() {
             Some(report) => {
-                let (trace, _) =
-                    failure::reduced(&*self.runner, self.source.as_ref(), plan, report);
+                let settings = Settings {
+                    timeout: self.replay_timeout,
+                    ..Settings::default()
+                };
+                let (trace, _) = self.trace(plan.clone(), report, &settings);
                 Replay::Violated(trace)
             }
             None => Replay::Passed {
@@ -282,6 +288,14 @@ impl Task for SimulationTask {
 
     fn set_searched(&mut self, searched: &Searched) {
         self.searched.clone_from(searched);
+    }
+
+    fn set_replay_timeout(&mut self, timeout: Option<Duration>) {
+        self.replay_timeout = timeout;
+    }
+
+    fn unreached(&self) -> Vec<String> {
+        self.goals().iter().filter_map(vacuity::unreached).collect()
     }
 
     fn shorten(&self, plan: &Plan, property: &str) -> Option<(Counterexample, Trace)> {
@@ -387,7 +401,7 @@ fn watchdog(settings: &Settings) -> Watchdog {
 
 fn coverage(campaign: &Campaign) -> Coverage {
     let mut coverage = Coverage::default();
-    for (kind, count) in &campaign.counts.faults {
+    for (kind, count) in campaign.counts.faults.iter().filter(|(_, n)| **n > 0) {
         coverage.add(Category::Fault, kind.name(), *count);
     }
     for (name, count) in &campaign.coverage {

@@ -14,6 +14,7 @@ const REASON_LINES_MAX: usize = 4;
 pub fn undecided(runs: &[Run]) -> String {
     let mut text = String::new();
     let (mut is_vacuous, mut is_stalled, mut is_limited) = (false, false, false);
+    let mut lacks_seeds = false;
     let mut shown = Vec::new();
     for run in runs.iter().filter(|run| !run.has_not_begun()) {
         let open = run.findings.iter();
@@ -51,8 +52,13 @@ pub fn undecided(runs: &[Run]) -> String {
                 };
                 is_vacuous |= !is_stall && alike[0].reason().is_some_and(is_about_bounds);
                 // The note on a checkpoint says how to continue.
-                is_limited |= matches!(run.stopped, Some(Stop::Time | Stop::Memory | Stop::States))
-                    && run.checkpoint_notes().next().is_none();
+                let has_met_limit =
+                    matches!(run.stopped, Some(Stop::Time | Stop::Memory | Stop::States))
+                        && run.checkpoint_notes().next().is_none();
+                match run.engine {
+                    Engine::Simulation => lacks_seeds |= has_met_limit,
+                    _ => is_limited |= has_met_limit,
+                }
             }
         }
     }
@@ -71,6 +77,10 @@ pub fn undecided(runs: &[Run]) -> String {
     }
     if is_limited {
         text += &advice();
+    }
+    if lacks_seeds {
+        text += "A simulation passes only if all its seeds were run. Run it again with a higher limit (--timeout; in a test\n\
+                 QUORATE_CHECK_TIMEOUT), divide the seeds (--shard I/N), or choose their number with `simulate --runs N`.\n";
     }
     text
 }
@@ -120,7 +130,7 @@ fn advice() -> String {
         "\
 A search in memory cannot be resumed. Only the safety search of a protocol's own model can keep its states on disk and
 continue later (--checkpoint DIR). Run it again with a higher limit (--timeout, --max-memory; in a test QUORATE_CHECK_TIMEOUT or `check_in_test_within`),
-or make the model smaller: fewer clients and crashes (--bound NAME=LIMIT), a `bound` on every counter, `symmetric` nodes, `forget`
+or make the model smaller: fewer clients and crashes (--bound NAME=LIMIT), a `bound` on every counter, `symmetric` nodes (never with an `Adapter`), `forget`
 for old answers, and timers armed only while they are needed, since they fire at any moment.{release} More: {ADVICE}\n"
     )
 }

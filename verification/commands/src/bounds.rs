@@ -1,8 +1,9 @@
 //! The option `--bound`, which `check` and `explore` share.
 
 use crate::Failure;
+use crate::invocation::quoted;
 use clap::Args;
-use quorate_check::{Checks, set_bound};
+use quorate_check::{Checks, Run, has_bound, set_bound};
 
 /// Bounds that replace those of the selected configurations.
 #[derive(Debug, Args)]
@@ -20,6 +21,13 @@ fn assignment(text: &str) -> Result<(String, u64), String> {
 }
 
 impl BoundArgs {
+    /// The options that have changed `run`, each after a space. A command for its protocol alone may not know the others.
+    pub(crate) fn options_of(&self, run: &Run) -> String {
+        let bounds = self.bounds.iter().filter(|(name, _)| has_bound(run, name));
+        let bounds = bounds.map(|(name, limit)| quoted(&format!("{name}={limit}")));
+        bounds.map(|bound| format!(" --bound {bound}")).collect()
+    }
+
     pub(crate) fn apply(&self, all: &mut [Checks]) -> Result<(), Failure> {
         let mut bounds = self.bounds.iter();
         let applied = bounds.try_for_each(|(name, limit)| set_bound(all, name, *limit));

@@ -222,7 +222,7 @@ impl CheckArgs {
             return list(&all).map(|()| Outcome::Holds);
         }
         if let Some(file) = &self.replay {
-            return replay(file, all);
+            return replay(file, all, self.timeout.map(Duration::from_secs));
         }
         if self.protocol.is_some() {
             self.descriptions = descriptions(&all);
@@ -417,7 +417,21 @@ impl CheckArgs {
         };
         let file = quoted(&file.to_string_lossy());
         let (program, protocol) = (program(), quoted(&run.protocol));
-        format!("replay: {program} check {protocol}{scope} --replay {file}")
+        let mut bounds = self.bounds.options_of(run);
+        if !bounds.is_empty() {
+            // A configuration that was not selected may refuse the bounds.
+            bounds += &self.selection();
+        }
+        format!("replay: {program} check {protocol}{scope}{bounds} --replay {file}")
+    }
+
+    /// The options that select configurations, each after a space.
+    fn selection(&self) -> String {
+        let engines = self.engine.iter().filter_map(ValueEnum::to_possible_value);
+        let engines = engines.map(|engine| format!(" --engine {}", engine.get_name()));
+        let names = self.configuration.iter();
+        let names = names.map(|name| format!(" --configuration {}", quoted(name)));
+        engines.chain(names).collect()
     }
 
     fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {

@@ -353,6 +353,15 @@ impl SimulateArgs {
         }
     }
 
+    /// The value of `--timeout`, if that is the reason why some seeds were not run.
+    fn reached_timeout(&self, found: &Found<'_>) -> Option<u64> {
+        let campaign = &found.campaign;
+        let needs_all = self.keep_going || campaign.failures.is_empty();
+        let is_incomplete = needs_all && campaign.runs < found.planned;
+        self.timeout
+            .filter(|seconds| is_incomplete && campaign.wall.as_secs() >= *seconds)
+    }
+
     fn to_text(&self, found: &Found<'_>) -> String {
         let Found {
             simulated,
@@ -375,6 +384,15 @@ impl SimulateArgs {
                 "ended early: {} of {planned} seeds were run\n",
                 campaign.runs
             );
+        }
+        if let Some(seconds) = self.reached_timeout(found) {
+            let left = planned - campaign.runs;
+            text += &format!(
+                "timed out: --timeout {seconds} left {left} of {planned} seeds untested\n"
+            );
+        }
+        for goal in found.unreached() {
+            text += &format!("never reached: {goal}\n");
         }
         for report in &campaign.failures {
             let plan = Plan::new(report.seed, self.seconds);
@@ -406,6 +424,8 @@ impl SimulateArgs {
             "protocol": simulated.name,
             "runs": campaign.runs,
             "planned_runs": planned,
+            "timed_out": self.reached_timeout(found).is_some(),
+            "never_reached": found.unreached(),
             "virtual_seconds": campaign.lasted.as_seconds(),
             "wall_seconds": campaign.wall.as_secs_f64(),
             "steps": campaign.steps,
@@ -429,6 +449,16 @@ struct Found<'a> {
     campaign: Campaign,
     small: Option<Minimal>,
     short: Option<(Counterexample, Trace)>,
+}
+
+impl Found<'_> {
+    /// The examples and premises that no run has reached. None are listed after a failure, which ends its run early.
+    fn unreached(&self) -> Vec<String> {
+        match self.campaign.failures.is_empty() {
+            true => self.simulated.task.unreached(),
+            false => Vec::new(),
+        }
+    }
 }
 
 /// Runs a campaign, and ends the process if a run does not return after the time limit or an interrupt.

@@ -50,6 +50,12 @@ pub(super) fn is_of_seed(part: &str, title: &str) -> bool {
     title.strip_suffix(SIMULATED) == Some(part)
 }
 
+/// Whether `counterexample` is of a simulation, and has steps instead of a seed.
+pub(crate) fn is_shortened(counterexample: &Counterexample) -> bool {
+    let is_seed = matches!(&counterexample.steps[..], [step] if step.starts_with(SEED));
+    counterexample.configuration.ends_with(SIMULATED) && !is_seed
+}
+
 /// The file for a violation that a simulation has found.
 pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexample> {
     let seed = run.within.iter().find(|bound| bound.name == FAILED_SEED)?;

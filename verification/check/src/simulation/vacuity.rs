@@ -69,3 +69,15 @@ pub(super) fn finding(goal: Goal) -> Option<Finding> {
         evidence: reason.map(|reason| Evidence::Text(reason.to_owned())),
     })
 }
+
+/// The warning of `simulate` about a goal, unless some run has reached it.
+pub(super) fn unreached(goal: &Goal) -> Option<String> {
+    let name = &goal.property;
+    (!goal.is_reached).then(|| match goal.kind {
+        GoalKind::Example => format!("the state of `{name}`"),
+        GoalKind::Premise | GoalKind::Cause => {
+            format!("the premise of `{name}`, so the property was not tested")
+        }
+        GoalKind::Rest => format!("a state of rest, so `{name}` was not tested"),
+    })
+}

@@ -1,13 +1,18 @@
 //! `check --replay`: one counterexample instead of a search.
 
 use crate::{Failure, Outcome};
-use quorate_check::Checks;
+use quorate_check::{Checks, describe_replay, replay_within};
 use quorate_model::Counterexample;
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 
 /// Takes the steps of the counterexample in `file` again, in the configuration that it is of.
-pub(super) fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> {
+pub(super) fn replay(
+    file: &Path,
+    all: Vec<Checks>,
+    timeout: Option<Duration>,
+) -> Result<Outcome, Failure> {
     let shown = file.display();
     let text =
         quorate_process::text::read(file).map_err(Failure::local(format!("reading {shown}")))?;
@@ -18,7 +23,7 @@ pub(super) fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> 
     let (mut replays, mut mismatches) = (Vec::new(), Vec::new());
     for checks in all {
         let protocol = checks.name().to_owned();
-        match quorate_check::replay(checks, &counterexample) {
+        match replay_within(checks, &counterexample, timeout) {
             Some(Ok(replayed)) => replays.push(replayed),
             Some(Err(why)) => mismatches.push(format!("{protocol}: {why}")),
             None => {}
@@ -38,7 +43,8 @@ pub(super) fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> 
             )));
         }
     };
-    let told = writeln!(io::stdout(), "{}: {replayed}", counterexample.violates);
+    let result = describe_replay(&counterexample, replayed);
+    let told = writeln!(io::stdout(), "{}: {result}", counterexample.violates);
     told.map_err(Failure::local("printing the result"))?;
     Ok(match replayed.passed() {
         true => Outcome::Holds,

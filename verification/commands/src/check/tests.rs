@@ -121,6 +121,28 @@ fn printed_replay_command_selects_its_protocol() {
 }
 
 #[test]
+fn printed_replay_command_has_the_bounds_of_its_run() {
+    let folder = tempdir().unwrap();
+    let protocols = |_| {
+        let other = echo("two").at_most("answers", 5, |_| 0);
+        vec![
+            Checks::new("echo").safety(silent(echo("one"))),
+            Checks::new("other").safety(other),
+        ]
+    };
+    let options = "check --engine safety --bound in-flight=3,answers=4 --diagrams";
+    let check = Line::parse_from(options.split(' ').chain([text(folder.path())])).check;
+    let results = check.look(check.wanted(&protocols).unwrap(), &Arc::default());
+    let (lines, _) = check.write(&results.runs);
+    let file = folder.path().join("echo--one--silent.txt");
+    let options = "check echo --bound in-flight=3 --engine safety --replay";
+    let expected = format!(" {options} {}", quoted(text(&file)));
+    assert!(lines.last().unwrap().ends_with(&expected), "{lines:?}");
+    let replay = Line::parse_from(options.split(' ').chain([text(&file)])).check;
+    assert_eq!(replay.run(&protocols).unwrap(), Outcome::Refuted);
+}
+
+#[test]
 fn a_counterexample_of_a_report_is_taken_again() {
     let folder = tempdir().unwrap();
     let report = [

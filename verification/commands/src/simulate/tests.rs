@@ -161,3 +161,45 @@ fn a_shortened_failure_is_written_replayed_and_known_to_the_explorer() {
     let replayed = quorate_check::replay(protocols(Scope::Quick).remove(1), &file);
     assert!(!replayed.unwrap().unwrap().passed());
 }
+
+/// The text of `simulate` for one scenario, with a `timeout` that may be zero.
+fn output(scenario: fn() -> quorate_model::Scenario<Echo>, timeout: Option<u64>) -> String {
+    let mut args = parse("simulate --runs 3 --seconds 2 --threads 1");
+    args.timeout = timeout;
+    let all = [Checks::new("echo").protocol(scenario)];
+    let chosen = args.chosen(args.simulations(&all)).unwrap();
+    args.to_text(&args.many(&chosen[0], &Arc::default()))
+}
+
+#[test]
+fn a_timeout_is_named_if_it_leaves_seeds_untested() {
+    let text = output(|| crate::echo::echo("one"), Some(0));
+    assert!(text.contains("ended early: 0 of 3 seeds"), "{text}");
+    assert!(
+        text.contains("timed out: --timeout 0 left 3 of 3 seeds untested"),
+        "{text}"
+    );
+    let text = output(|| crate::echo::echo("one"), Some(3_600));
+    assert!(!text.contains("timed out"), "{text}");
+}
+
+#[test]
+fn runs_without_steps_and_unreached_goals_are_reported() {
+    let scenario = || {
+        quorate_model::Scenario::new("idle", 1, |_, _| ())
+            .sometimes("reached", |_| true)
+            .sometimes("example", |_| false)
+            .always("invariant", |_| true)
+            .whenever("rule", |_| false, |_| true)
+    };
+    let text = output(scenario, None);
+    assert!(text.contains("No machine has taken a step"), "{text}");
+    let lines = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("never reached: "));
+    let expected = [
+        "the state of `example`",
+        "the premise of `rule`, so the property was not tested",
+    ];
+    assert_eq!(Vec::from_iter(lines), expected);
+}

@@ -176,3 +176,45 @@ fn search_reports_a_core_that_is_not_deterministic() {
     let (_, reason) = violation(&runs);
     assert!(reason.contains("not deterministic"), "{reason}");
 }
+
+#[test]
+fn search_of_a_core_that_never_writes_says_what_to_declare() {
+    let scenario = Scenario::<Adapter<Replica>>::new("no client", 2, |me, _| (me, None));
+    let scenario = scenario.at_most("timeouts", 1, Adapter::timeouts);
+    let text = Table(&run(Checks::new("log").safety(scenario), 0)).to_string();
+    assert!(text.contains("`type Disk = ()`"), "{text}");
+}
+
+/// Answers each command, and stores nothing.
+struct Diskless;
+
+impl Core for Diskless {
+    type Config = ();
+    type Command = u8;
+    type Message = ();
+    type Timer = ();
+    type Disk = ();
+    type Output = u8;
+    type View = ();
+
+    fn start((): &(), (): &(), _: &mut Io<Self>) -> Self {
+        Diskless
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        if let Event::Command(command) = input {
+            io.output(command);
+        }
+    }
+
+    fn view(&self) {}
+}
+
+#[test]
+fn core_without_a_disk_passes_a_search_with_a_crash() {
+    let scenario = Scenario::<Adapter<Diskless>>::new("one node", 1, |_, _| ()).client([7]);
+    let runs = run(Checks::new("diskless").safety(scenario), 0);
+    assert!(passed(&runs), "{}", Table(&runs));
+    let mut findings = runs[0].findings.iter();
+    assert!(findings.any(|finding| finding.property == quorate_model::RECOVERS));
+}

@@ -9,6 +9,7 @@ use quorate_model::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES, NO_PANIC, Replay};
 use quorate_simulator::DETERMINISTIC;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 const HOLDS: &str = "every invariant after every step; progress once healed";
 
@@ -170,7 +171,14 @@ fn a_failure_is_shortened_to_the_steps_that_it_needs_and_replayed() {
             panic!("{file}");
         };
         assert_eq!(again.steps, trace.steps);
-        assert!(toy::replay(make(false), file).passed());
+        let fixed = toy::replay(make(false), file);
+        assert!(fixed.passed());
+        let text = quorate_check::describe_replay(file, &fixed);
+        let expected = format!(
+            "steps ({}) no longer lead to the violation; its seed",
+            file.steps.len()
+        );
+        assert!(text.contains(&expected), "{text}");
     }
 }
 
@@ -222,4 +230,51 @@ fn an_endless_loop_in_a_shortened_run_does_not_hide_the_failure() {
         Violated,
         "shortening of this run has not ended",
     );
+}
+
+#[test]
+fn a_replay_abandons_a_shortening_at_its_time_limit() {
+    let checks = panics_when_ready(|| {
+        loop {
+            std::thread::park();
+        }
+    });
+    let file = quorate_model::Counterexample {
+        configuration: "toy (simulated)".to_owned(),
+        violates: NO_PANIC.to_owned(),
+        steps: vec![format!("seed {}", toy::settings().seed)],
+    };
+    let replayed = quorate_check::replay_within(checks, &file, Some(Duration::ZERO));
+    let text = replayed.unwrap().unwrap().to_string();
+    assert!(text.contains("the original bug"), "{text}");
+    assert!(
+        text.contains("shortening of this run has not ended"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_simulation_that_times_out_gets_no_advice_for_searches() {
+    let settings = Settings {
+        timeout: Some(Duration::ZERO),
+        ..toy::settings()
+    };
+    let text = quorate_check::undecided(&simulated(|| counters(1)).run_all(&settings));
+    assert!(text.contains("simulate --runs N"), "{text}");
+    assert!(!text.contains("search"), "{text}");
+}
+
+#[test]
+fn lost_disks_are_counted_only_if_the_subject_loses_them() {
+    let count = |disks| {
+        let checks = simulated(move || counters(1).losing_disks(disks));
+        let run = checks.tasks()[0].simulation().unwrap().run;
+        let reports = (0..40).map(|seed| run(&quorate_simulator::Plan::new(seed, 20)));
+        let kind = quorate_simulator::fault::Kind::LostDisk;
+        reports
+            .filter_map(|report| report.counts.faults.get(&kind).copied())
+            .reduce(|a, b| a + b)
+    };
+    assert_eq!(count(0), Some(0));
+    assert!(count(1) > Some(0));
 }
