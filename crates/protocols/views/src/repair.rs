@@ -107,7 +107,18 @@ pub(crate) fn repair<M: Machine>(
 ) -> Repair<Record<M>> {
     let (answered, absent): (Vec<_>, Vec<_>) =
         peers.into_iter().partition(|peer| peer.has_answered);
-    let own = Log::read(own);
+    let mut own = Log::read(own);
+    // A gap before `Left` is forgotten with the part. If a later view has taken the node back, it lacks that view's records.
+    if let Some(pieces) = &mut own.pieces
+        && !pieces.contains(&Piece::Gap)
+        && own
+            .durable
+            .view
+            .as_ref()
+            .is_some_and(|view| !view.has(config.id))
+    {
+        pieces.push(Piece::Gap);
+    }
     let peers = Vec::from_iter(answered.into_iter().map(Log::read));
     let logs = || peers.iter().chain([&own]);
     let entered = latest(logs().map(|log| &log.durable.view));

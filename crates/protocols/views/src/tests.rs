@@ -93,6 +93,30 @@ fn repair_finds_the_view_and_the_decisions_while_each_has_an_intact_copy() {
 }
 
 #[test]
+fn a_node_that_had_left_is_repaired_with_the_decisions_of_the_view_that_takes_it_back() {
+    let mut run = group(0);
+    run.command(N1, Command::Enter(second_view()));
+    run.settle(2);
+    run.isolated.insert(N3);
+    run.command(N1, Command::Enter(View::new(2, [N1, N2, N3])));
+    run.settle(2);
+    let intact = run
+        .ids()
+        .into_iter()
+        .map(|id| (id, run.stopped_log(id, &[])));
+    let mut logs = Logs::<Member>::from_iter(intact);
+    let left = Piece::Record(Record::Left(second_view()));
+    logs.insert(N3, vec![Piece::Gap, left]);
+    let Repair::Complete(records) = run.repaired(N3, &logs) else {
+        panic!("all peers are intact");
+    };
+    assert!(
+        matches!(records[..], [Record::Entered(_), Record::Part(_), ..]),
+        "{records:?}"
+    );
+}
+
+#[test]
 fn damage_during_a_change_never_gives_a_key_a_second_value() {
     let mut completed = 0;
     for seed in 0..1000 {
