@@ -13,6 +13,7 @@
 //!
 //! - A write without an intact copy is lost, and a token that covers it is never satisfied. If the write had replaced a
 //!   value, the key has either that value or none.
+//! - Until the replica has pulled the writes of an absent member, a key that one of them has changed can have no value.
 //! - If a lost record hides whether a write replaced a version, both stay as siblings. A version that is written again can
 //!   also become a sibling of its original, or of a later write or delete on an absent member. Timestamps resolve these for
 //!   last-writer-wins.

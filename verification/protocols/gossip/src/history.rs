@@ -88,6 +88,12 @@ impl History {
         current.map(|written| (&written.key, &written.version))
     }
 
+    /// Whether any write has replaced this one.
+    pub(crate) fn is_replaced(&self, dot: Dot) -> bool {
+        let written = self.0.get(&dot);
+        written.is_some_and(|written| !written.replaced_by.is_empty())
+    }
+
     /// Returns a write in `vector` that depends on a write outside it.
     pub(crate) fn without_its_past(&self, vector: &Token) -> Option<&Version> {
         let mut applied = self

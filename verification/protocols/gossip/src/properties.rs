@@ -166,10 +166,13 @@ fn of_replicas() -> Vec<Property<GossipModel>> {
         ),
         on_every_disk(
             "a value stays until a write that has seen it replaces it",
-            |state, _, _, data| {
-                let mut current = state.clients().history.current(data.token());
-                let lost =
-                    current.find(|(key, version)| !data.get(key).versions().contains(version));
+            |state, model, _, data| {
+                let history = &state.clients().history;
+                // A repair can know that a value was replaced, and still have to pull the write that replaced it.
+                let is_excused = |dot| model.limits.is_repaired && history.is_replaced(dot);
+                let lost = history.current(data.token()).find(|(key, version)| {
+                    !data.get(key).versions().contains(version) && !is_excused(version.dot)
+                });
                 lost.map(|(_, version)| format!("{version:?} is missing"))
             },
         ),
