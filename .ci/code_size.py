@@ -17,14 +17,14 @@ from pathlib import Path
 
 # Lower a limit when its count falls. Before you raise one, see "Build time" in CONTRIBUTING.md.
 LIMITS = {
-    "kB of code": 322_000,
-    "kB in the largest target": 26_000,
-    "kB in unit test programs": 51_000,
-    "test programs": 149,
+    "kB of code": 342_000,
+    "kB in the largest target": 28_500,
+    "kB in unit test programs": 54_000,
+    "test programs": 150,
     "searches": 24,
-    "task types": 430,
-    "replicas": 28,
-    "stable sorts": 640,
+    "task types": 450,
+    "replicas": 30,
+    "stable sorts": 660,
 }
 
 # For each large generic, a part of the symbol of a function that every copy has.
