@@ -41,7 +41,8 @@ pub async fn serve_clients_by(
     serve_clients_with(services, listener, tls, false, stop).await
 }
 
-/// [`serve_clients_by`], also over HTTP/1.1 if `accepts_http1` is set.
+/// [`serve_clients_by`], also over HTTP/1.1 if `accepts_http1` is set. Only then does a plain HTTP request get status 504 after
+/// its [`http_timeout`]; otherwise it gets gRPC's form of the error, with status 200.
 ///
 /// # Errors
 ///
@@ -53,14 +54,17 @@ pub async fn serve_clients_with(
     accepts_http1: bool,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
-    let services = HttpTimeouts(services.prepare());
-    let services = Routes::default()
-        .into_axum_router()
-        .fallback_service(services);
+    // The second router costs each call several allocations, which a port for gRPC clients is spared.
+    let services = if accepts_http1 {
+        let outer = Routes::default().into_axum_router();
+        Routes::from(outer.fallback_service(HttpTimeouts(services.prepare())))
+    } else {
+        services
+    };
     let router = quorate_transport::server_for_clients()
         .accept_http1(accepts_http1)
         .max_concurrent_streams(Some(STREAMS_MAX))
-        .add_routes(services.into());
+        .add_routes(services);
     let incoming = quorate_transport::incoming(listener);
     quorate_transport::serve(router, incoming, tls, stop).await
 }
