@@ -239,7 +239,7 @@ impl Clients {
         match (output, &step.action) {
             (Output::Written { token, .. }, _) => self.on_written(client, from, step, token),
             (Output::Got { entry, token, .. }, Action::Get(key)) => {
-                self.on_read(client, *key, entry, token)
+                self.on_read(limits, client, *key, entry, token)
             }
             (Output::Refused { reason, .. }, _) => {
                 self.has_lag_refusal |= matches!(reason, Refusal::Lagging { .. });
@@ -265,13 +265,16 @@ impl Clients {
         self.answered.merge(token);
     }
 
-    fn on_read(&mut self, client: usize, key: u8, entry: &Entry, token: &Token) {
+    fn on_read(&mut self, limits: &Limits, client: usize, key: u8, entry: &Entry, token: &Token) {
         let mut current = self
             .history
             .current(token)
             .filter(|(of, _)| **of == [key][..]);
-        let is_complete = current.all(|(_, version)| entry.versions().contains(version));
-        let is_right = is_complete && self.history.stale(entry, token).is_none();
+        let is_excused = |dot| limits.is_repaired && self.history.is_replaced(dot);
+        let is_complete = current
+            .all(|(_, version)| entry.versions().contains(version) || is_excused(version.dot));
+        let stale = self.history.stale(entry, token, limits.is_repaired);
+        let is_right = is_complete && stale.is_none();
         let session = &mut self.sessions[client];
         let observed = [
             (Anomaly::WrongValues, !is_right),

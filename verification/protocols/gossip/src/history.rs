@@ -62,16 +62,26 @@ impl History {
         self.0.len()
     }
 
-    /// Returns a stored value that a write in `vector` has replaced, or that was never written.
-    pub(crate) fn stale<'a>(&self, entry: &'a Entry, vector: &Token) -> Option<&'a Version> {
+    /// Returns a stored value that a write in `vector` has replaced, or that was never written. A repair writes values again
+    /// under new dots, which `allows_copies` accepts.
+    pub(crate) fn stale<'a>(
+        &self,
+        entry: &'a Entry,
+        vector: &Token,
+        allows_copies: bool,
+    ) -> Option<&'a Version> {
         let mut values = entry
             .versions()
             .iter()
             .filter(|one| !one.content.is_tombstone());
         values.find(|version| {
-            let written = self.0.get(&version.dot);
-            !written
-                .is_some_and(|written| written.version == **version && written.is_current(vector))
+            let is_original = |Written { version: one, .. }: &Written| {
+                (one.time, &one.content) == (version.time, &version.content)
+            };
+            match self.0.get(&version.dot) {
+                Some(written) if written.version == **version => !written.is_current(vector),
+                _ => !(allows_copies && self.0.values().any(is_original)),
+            }
         })
     }
 

@@ -156,11 +156,11 @@ fn of_replicas() -> Vec<Property<GossipModel>> {
     vec![
         on_every_disk(
             "no deleted or overwritten value returns",
-            |state, _, _, data| {
-                let history = &state.clients().history;
+            |state, model, _, data| {
+                let (history, is_repaired) = (&state.clients().history, model.limits.is_repaired);
                 let stale = data
                     .entries()
-                    .find_map(|(_, entry)| history.stale(entry, data.token()));
+                    .find_map(|(_, entry)| history.stale(entry, data.token(), is_repaired));
                 stale.map(|version| format!("a write that it has applied replaces {version:?}"))
             },
         ),
