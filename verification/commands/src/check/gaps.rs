@@ -111,6 +111,7 @@ impl Reached {
         for event in &report.events {
             let feature = match &event.cause {
                 Cause::Command { command, .. } => Category::Request.step(command),
+                Cause::Timeout(timer) if timer == quorate_simulator::COMPACTION => None,
                 Cause::Timeout(timer) => Category::Timer.step(timer),
                 Cause::Receive { from, .. } if *from == event.node => None,
                 Cause::Receive {
