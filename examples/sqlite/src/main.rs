@@ -48,10 +48,10 @@ struct Args {
     /// `join` waits for `quorate member add`, and `restore` recovers a lost data directory from the other members.
     #[arg(long)]
     start: Option<Start>,
-    /// The same as `--start join`.
+    /// Start as a new member, and wait to be added to the cluster, like `--start join`.
     #[arg(long, conflicts_with = "start")]
     join: bool,
-    /// The same as `--start restore`. It takes precedence over `--join`.
+    /// Recover a lost data directory from the other members, like `--start restore`. It overrides `--join`.
     #[arg(long, conflicts_with = "start")]
     restore: bool,
     /// Begin a new cluster with a file of `quorate backup save`, or a directory of `--salvage`.

@@ -1,4 +1,4 @@
-//! What a user describes: protocols and other models, their properties, and the configurations to check.
+//! The inputs of a check: protocols and other models, their properties, and their configurations.
 
 pub(crate) mod configuration;
 pub(crate) mod damage;

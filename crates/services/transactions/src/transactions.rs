@@ -358,8 +358,8 @@ impl Transactions {
     ///
     /// The decision cannot be checked, and a wrong one breaks atomicity. So first start all members that are down, replace those
     /// that report `transactions_lost` if you can, and look at the other stores. Commit if one of them has committed, or if the
-    /// caller was told so; otherwise abort. Other members may adopt the decision; give the same one to those that still report
-    /// the transaction.
+    /// transaction's caller received the outcome `Committed`. Otherwise abort. Other members may adopt the decision. Give the
+    /// same decision to each member that still reports the transaction.
     ///
     /// The call returns before the participant is instructed. Repeat it if the transaction stays unresolved, as it does if the
     /// members change at that moment.
