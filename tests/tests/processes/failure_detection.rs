@@ -51,9 +51,13 @@ async fn a_killed_member_is_dead_until_it_is_restored() {
     cluster.kill(3);
     let dead = json!({ "1": "dead", "2": "dead" });
     until("member 3 is dead", || seen_by(&cluster, 3) == dead).await;
-    let (_, said, _) = run(&cluster, &cluster, "cluster status");
-    let line = said.lines().find(|line| line.contains("  member 3  "));
-    assert!(line.unwrap().ends_with("[dead]"), "{said}");
+    // The second command learns the address of member 3 from the first member.
+    for endpoints in [cluster.endpoints().join(","), cluster.endpoints().remove(0)] {
+        let status = format!("cluster status --endpoints {endpoints}");
+        let (_, said, _) = run(&cluster, &cluster, &status);
+        let line = said.lines().find(|line| line.contains("  member 3  "));
+        assert!(line.is_some_and(|it| it.ends_with("[dead]")), "{said}");
+    }
     let text = metrics(&address);
     for (state, value) in [("alive", 0), ("dead", 1)] {
         let line = format!("quorate_peer_state{{peer=\"3\",state=\"{state}\"}} {value}\n");

@@ -159,7 +159,7 @@ async fn each_acknowledged_effect_is_there_once_while_members_change() {
     // The new member has a store, and is needed as long as that has keys.
     done(&cluster, &["txn", "deposit", "4/alice", "100"]).await;
     let (is_done, said) = quorate(&cluster, &["member", "remove", "4"]).await;
-    assert!(!is_done && said.contains("member 4 has 1 keys"), "{said}");
+    assert!(!is_done && said.contains("member 4 has 1 key,"), "{said}");
     let moved = [
         "txn",
         "run",

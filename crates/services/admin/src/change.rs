@@ -28,7 +28,7 @@ pub struct MembershipChange {
 pub enum Progress {
     /// This member is removed without a hand-over, so data that only it had is lost.
     Unreachable(u32),
-    /// The change is forced, and loses the data that is described.
+    /// The change is forced, and loses the data that is described. The leader can still refuse it.
     Discarding(String),
     /// A majority has lost its stores for transactions, so this change stops transactions on the other members too.
     StoppingTransactions,
@@ -143,7 +143,7 @@ impl MembershipChange {
         let endpoints = survey.addresses().chain(cluster.endpoints.iter().cloned());
         let client = Client::with_credentials(endpoints, options, cluster.credentials())?;
         self.validate(&survey, &client).await?;
-        let leaving = Leaving::new(&self.remove, &survey, cluster).await?;
+        let leaving = Leaving::new(&self.remove, &survey, cluster, self.force).await?;
         let last_copies = survey.last_copies(&self.remove);
         self.hand_over(&leaving, last_copies, &report).await?;
         if survey.has_majority_lost_stores() {

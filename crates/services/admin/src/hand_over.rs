@@ -29,6 +29,8 @@ pub(crate) struct Leaving {
     /// The members that do not answer.
     pub(crate) silent: Vec<u32>,
     stores: quorate_transactions::Client,
+    /// A forced change only names the data that it loses, because advice would come too late.
+    is_forced: bool,
 }
 
 struct Running {
@@ -52,6 +54,7 @@ impl Leaving {
         ids: &BTreeSet<u32>,
         survey: &Survey,
         members: &Cluster,
+        is_forced: bool,
     ) -> Result<Self, ClientError> {
         let (mut running, mut silent) = (Vec::new(), Vec::new());
         for &id in ids.iter().filter(|id| survey.has(**id)) {
@@ -86,6 +89,7 @@ impl Leaving {
             running,
             silent,
             stores,
+            is_forced,
         })
     }
 
@@ -126,11 +130,19 @@ impl Leaving {
             };
             if let Some((key, value)) = items.first() {
                 let (key, value) = (printable(key), printable(value));
-                needed.push(format!(
-                    "the store for transactions on member {id} has {} keys, which are nowhere else. Move them first, such as {key} to member \
-                     N: quorate txn run \"{id}: expect {key} {value}; delete {key}\" \"N: put {key} {value}\"",
-                    items.len()
-                ));
+                let keys = match items.len() {
+                    1 => "1 key, which is".to_owned(),
+                    count => format!("{count} keys, which are"),
+                };
+                let loss =
+                    format!("the store for transactions on member {id} has {keys} nowhere else");
+                needed.push(match self.is_forced {
+                    true => loss,
+                    false => format!(
+                        "{loss}. Move each key first, such as {key} to member N: quorate txn run \"{id}: expect {key} \
+                         {value}; delete {key}\" \"N: put {key} {value}\""
+                    ),
+                });
             }
         }
         needed

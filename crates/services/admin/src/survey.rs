@@ -80,18 +80,14 @@ impl Survey {
             let endpoints = members.endpoints.clone();
             survey.ask(endpoints, members, max_wait).await?;
             let mut named = survey.named();
-            for seen in &mut survey.members {
-                if seen.id.is_none() {
-                    let known = named.iter().find(|(_, address)| **address == seen.address);
-                    seen.id = known.map(|(id, _)| *id);
-                }
-            }
+            survey.identify_silent(&named);
             // A member may answer at other addresses than the one by which others know it.
             for seen in &survey.members {
                 seen.id.and_then(|id| named.remove(&id));
             }
-            let named = named.into_values().collect();
-            survey.ask(named, members, max_wait).await?;
+            let addresses = named.values().cloned().collect();
+            survey.ask(addresses, members, max_wait).await?;
+            survey.identify_silent(&named);
             survey
                 .members
                 .sort_by_key(|seen| (seen.id.is_none(), seen.id));
@@ -132,6 +128,14 @@ impl Survey {
         }
         self.exclude_strangers();
         Ok(())
+    }
+
+    /// Gives each address that has not answered the id that `named` has for it.
+    fn identify_silent(&mut self, named: &BTreeMap<u32, String>) {
+        for seen in self.members.iter_mut().filter(|seen| seen.id.is_none()) {
+            let known = named.iter().find(|(_, address)| **address == seen.address);
+            seen.id = known.map(|(id, _)| *id);
+        }
     }
 
     /// The members that others name, with their addresses.

@@ -381,7 +381,10 @@ impl Kv for KvService {
                 }
                 // Clients would repeat the call after `RESOURCE_EXHAUSTED`.
                 Err(_) => {
-                    let why = "no other member could take over in time";
+                    let why = match to {
+                        Some(NodeId(to)) => format!("member {to} could not take over in time"),
+                        None => "no other member could take over in time".to_owned(),
+                    };
                     return Err(Status::failed_precondition(why));
                 }
             }

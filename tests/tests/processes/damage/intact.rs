@@ -81,7 +81,7 @@ async fn the_keys_of_a_member_stay_readable_without_its_records_of_transactions(
         let listed = it.run("txn list 2");
         assert_eq!(listed, (0, "account-of-2  100\n".to_owned()));
         let (code, said) = it.run("member remove 2");
-        assert!(code == 3 && said.contains("has 1 keys"), "{said}");
+        assert!(code == 3 && said.contains("has 1 key,"), "{said}");
         it.stop_members(&[2]).await;
     }
 }
