@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use axum::Router;
 use quorate_access::{Access, Policy, Right, Rule};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
@@ -40,6 +41,7 @@ pub struct Settings {
 
 /// The file, as far as [`Config`] does not describe it.
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Additions {
     access: Option<Section>,
     #[serde(default)]
@@ -54,6 +56,27 @@ struct Additions {
     relay: RelaySettings,
     tenant: Option<TenantSection>,
     tls: Option<TlsAdditions>,
+    // The sections of `Config` are listed too, so that the error for an unknown section names all valid ones.
+    #[serde(rename = "data")]
+    _data: Option<IgnoredAny>,
+    #[serde(rename = "listen")]
+    _listen: Option<IgnoredAny>,
+    #[serde(rename = "intake")]
+    _intake: Option<IgnoredAny>,
+    #[serde(rename = "assembly")]
+    _assembly: Option<IgnoredAny>,
+    #[serde(rename = "store")]
+    _store: Option<IgnoredAny>,
+    #[serde(rename = "analysis")]
+    _analysis: Option<IgnoredAny>,
+    #[serde(rename = "sampling")]
+    _sampling: Option<IgnoredAny>,
+    #[serde(rename = "forward")]
+    _forward: Option<IgnoredAny>,
+    #[serde(rename = "archive")]
+    _archive: Option<IgnoredAny>,
+    #[serde(rename = "telemetry")]
+    _telemetry: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -123,6 +146,7 @@ impl Settings {
             relay,
             tenant,
             tls,
+            ..
         } = toml::from_str(text)?;
         cluster.tls = tls.and_then(|tls| tls.peers);
         let mut table = DeTable::parse(text)?;

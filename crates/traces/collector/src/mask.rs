@@ -54,10 +54,26 @@ fn invalid(list: &str, problem: impl std::fmt::Display) -> ConfigError {
     ConfigError::Invalid(format!("mask.{list}: {problem}"))
 }
 
+/// Compiles one pattern of `list`.
+fn pattern_of(list: &str, pattern: &str) -> Result<Regex, ConfigError> {
+    // Such a pattern is valid, but would silently mask nothing.
+    if pattern.contains('\u{8}') {
+        let written = pattern.replace('\u{8}', r"\b");
+        return Err(invalid(
+            list,
+            format!(
+                "the pattern \"{written}\" has a backspace, which is what \\b means in double quotes. For a word boundary, \
+                 put the pattern in single quotes"
+            ),
+        ));
+    }
+    Regex::new(pattern).map_err(|error| invalid(list, error))
+}
+
 fn keys(list: &str, patterns: &[String]) -> Result<RegexSet, ConfigError> {
     for pattern in patterns {
         // Each is checked alone, because `a)(b` would be valid within the group below.
-        Regex::new(pattern).map_err(|error| invalid(list, error))?;
+        pattern_of(list, pattern)?;
         if pattern.is_empty() {
             return Err(invalid(list, "a pattern is empty"));
         }
@@ -71,12 +87,15 @@ fn keys(list: &str, patterns: &[String]) -> Result<RegexSet, ConfigError> {
 
 fn values(list: &str, patterns: &[String]) -> Result<Vec<Regex>, ConfigError> {
     let compile = |pattern: &String| {
-        let regex = Regex::new(pattern).map_err(|error| invalid(list, error))?;
+        let regex = pattern_of(list, pattern)?;
         // Spans are masked again when they pass to another region, which must not change them.
         match ["", MASKED].into_iter().find(|text| regex.is_match(text)) {
             Some(text) => Err(invalid(
                 list,
-                format!("the pattern {pattern:?} must not match the text {text:?}"),
+                format!(
+                    "the pattern '{pattern}' must not match the text {text:?}. Make it more specific, or mask whole \
+                     values with drop_keys or replace_keys"
+                ),
             )),
             None => Ok(regex),
         }

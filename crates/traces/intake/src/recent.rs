@@ -51,7 +51,7 @@ impl Recent {
         let reason = match problem {
             None => return,
             // The message of a destination may quote the data of a client, and probes are not authenticated.
-            Some(Problem::Relayed { status, .. }) => format!("status {status} from the relay"),
+            Some(Problem::Relayed { status, .. }) => format!("the client got status {status}"),
             Some(problem) => problem.to_string().replace(char::is_control, " "),
         };
         self.reason = reason.chars().take(REASON_CHARS_MAX).collect();

@@ -123,7 +123,11 @@ impl SearchArgs {
                 .await
                 .map_err(super::source::failure)?;
             for warning in &found.warnings {
-                eprintln!("quorate: the answer is partial. {}", plain(warning));
+                // Some reasons begin with these words themselves.
+                match warning.strip_prefix("The answer is partial") {
+                    Some(rest) => eprintln!("quorate: the answer is partial{}", plain(rest)),
+                    None => eprintln!("quorate: the answer is partial. {}", plain(warning)),
+                }
             }
             // Collectors of release 0.2 give no reason.
             if !found.complete && found.warnings.is_empty() {

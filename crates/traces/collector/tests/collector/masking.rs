@@ -293,6 +293,9 @@ fn a_wrong_rule_is_refused_with_its_name() {
             "replace_values = ['.+']",
             "must not match the text \"****\"",
         ),
+        (r#"replace_values = ["\b4[0-9]{15}"]"#, "in single quotes"),
+        (r#"drop_keys = [".*\btoken"]"#, "in single quotes"),
+        ("[masking]", "`mask`"),
         ("blocked_values = ['a']", "unknown field `blocked_values`"),
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();

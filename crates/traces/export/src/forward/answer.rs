@@ -101,7 +101,10 @@ impl Failure {
             _ => String::from_utf8_lossy(body).into_owned(),
         };
         let message: String = message.chars().take(REASON_CHARS).collect();
-        Failure::new(kind, format!("{code}: {message}"))
+        match message.is_empty() {
+            true => Failure::new(kind, code.to_string()),
+            false => Failure::new(kind, format!("{code}: {message}")),
+        }
     }
 }
 
