@@ -67,7 +67,7 @@ pub(crate) struct Config {
 impl Config {
     pub(crate) fn new(flags: &Flags) -> Result<Self, Fatal> {
         if let Some(operand) = flags.operands.first() {
-            return Err(format!("unexpected argument {operand:?}; see --help").into());
+            return Err(format!("unexpected argument {operand:?}: the only commands are `restore` and `save`; see --help").into());
         }
         let name = flags.optional("name");
         let name = name.ok_or_else(|| flags.invalid("name", "it must not be empty"))?;

@@ -255,7 +255,16 @@ impl Flags {
             Support::Ignored => self.warnings.push(format!("{source} has no effect")),
             Support::Refused if value.is_empty() || value == "false" => {}
             Support::Refused => {
-                return Err(format!("{source} is not supported, and is not safe to ignore").into());
+                let advice = match stable(name) {
+                    "enable-v2" => ". Remove it if no client uses the v2 API",
+                    "wal-dir" => ". Remove it to keep the log in the data directory",
+                    "discovery" | "discovery-srv" | "discovery-srv-name" => {
+                        ". Use initial-cluster or discovery-token instead"
+                    }
+                    _ => "",
+                };
+                let refusal = "is not supported, and is not safe to ignore";
+                return Err(format!("{source} {refusal}{advice}").into());
             }
         }
         Ok(())
