@@ -1,6 +1,6 @@
 //! Reads as much of a record log as the search needs to know what a fault has destroyed.
 //!
-//! `frame.rs` and `end.rs` in `crates/runtime/storage` describe the formats. Checksums are ignored.
+//! `frame.rs` and `end.rs` in `crates/runtime/storage` describe the formats. The checksums of frames are ignored.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,6 +13,13 @@ const LENGTH: Range<usize> = 20..24;
 const ROUND: Range<usize> = 24..32;
 const GROUP: Range<usize> = 40..48;
 const HEADER_BYTES: usize = 52;
+
+/// The group of the frames in which the log records the progress of all other groups.
+const OWN_GROUP: u64 = u64::MAX;
+
+/// The file that records the last durable write, and a table of all groups after it.
+pub(super) const END: &str = "log-end";
+const TABLE_OFFSET: usize = 20;
 
 /// The number of bytes in which [`RecordLog::is_settled`] looks for later writes.
 const SETTLED_BYTES: usize = 1 << 16;
@@ -58,19 +65,30 @@ impl RecordLog {
         folders.iter().any(|it| path.parent() == Some(it))
     }
 
-    /// The groups that have a frame in `range` of a segment.
-    pub(super) fn groups_in(&self, segment: &[u8], range: Range<usize>) -> BTreeSet<u64> {
+    /// The groups that have a frame in `range` of a segment. Returns `None` if damage there leaves no trace of them: the table
+    /// describes only the writes up to `table_round`, so the group of a later frame is known only from its header.
+    pub(super) fn groups_in(
+        &self,
+        segment: &[u8],
+        range: Range<usize>,
+        table_round: u64,
+    ) -> Option<BTreeSet<u64>> {
         let end = segment.len().min(range.end + HEADER_BYTES - 1);
         let mut groups = BTreeSet::new();
         for (start, header) in self.headers(&segment[..end]).rev() {
             if start + number(&header[LENGTH]) as usize > range.start {
-                groups.insert(number(&header[GROUP]));
+                let group = number(&header[GROUP]);
+                let is_hidden = start + HEADER_BYTES > range.start || group == OWN_GROUP;
+                if is_hidden && number(&header[ROUND]) > table_round {
+                    return None;
+                }
+                groups.insert(group);
             }
             if start <= range.start {
                 break;
             }
         }
-        groups
+        Some(groups)
     }
 
     /// Whether the bytes before `rest` are followed by a whole write that is durable, so that they cannot be taken for the last one.
@@ -91,14 +109,32 @@ impl RecordLog {
         last.unwrap_or(0)
     }
 
-    /// The last write that the file `log-end` knows to be durable. Syncs that file, so that no power failure changes the answer.
+    /// The last write that the file `log-end` knows to be durable; 0 if that record is missing or damaged.
     pub(super) fn durable_round(&self) -> u64 {
-        let path = self.dir.join("log-end");
-        let file = File::open(&path)
-            .and_then(|it| it.sync_all())
-            .and_then(|()| fs::read(path));
-        let file = file.unwrap_or_default();
-        file.get(8..16).map_or(0, number)
+        checked_round(&self.end(), 16)
+    }
+
+    /// The last write that the table in `log-end` describes; 0 if the table is missing or damaged.
+    pub(super) fn table_round(&self) -> u64 {
+        let file = self.end();
+        let table = file.get(TABLE_OFFSET..).unwrap_or_default();
+        let groups = table.get(16..20).map_or(0, number) as usize;
+        checked_round(table, 24 + 72 * groups)
+    }
+
+    /// Reads the file `log-end`, and syncs it, so that no power failure changes it.
+    fn end(&self) -> Vec<u8> {
+        let path = self.dir.join(END);
+        let synced = File::open(&path).and_then(|it| it.sync_all());
+        synced.and_then(|()| fs::read(path)).unwrap_or_default()
+    }
+}
+
+/// The round in a part of `log-end` whose checksum follows after `length` bytes; 0 if that checksum is wrong.
+fn checked_round(part: &[u8], length: usize) -> u64 {
+    match part.get(length..length + 4) {
+        Some(sum) if *sum == crc32fast::hash(&part[..length]).to_le_bytes() => number(&part[8..16]),
+        _ => 0,
     }
 }
 
@@ -124,17 +160,22 @@ mod tests {
             dir: PathBuf::new(),
             id: b"12345678".to_vec(),
         };
-        // Frames of 100 bytes begin at 0, 110 and 220.
-        let segment = Vec::from_iter([1, 4, 2].into_iter().flat_map(|group| {
-            let mut frame = [0; 110];
-            frame[ID].copy_from_slice(&log.id);
-            (frame[LENGTH.start], frame[GROUP.start]) = (100, group);
-            frame
-        }));
-        let groups = |range| Vec::from_iter(log.groups_in(&segment, range));
-        assert_eq!(groups(99..110), [1]);
-        assert_eq!(groups(100..111), [4]);
-        assert_eq!(groups(209..330), [2, 4]);
-        assert!(groups(100..110).is_empty());
+        // Frames of 100 bytes begin at 0, 110 and 220, and belong to the writes 1 to 3.
+        let segment = Vec::from_iter([(1, 1), (2, 4), (3, 2)].into_iter().flat_map(
+            |(round, group)| {
+                let mut frame = [0; 110];
+                frame[ID].copy_from_slice(&log.id);
+                (frame[LENGTH.start], frame[ROUND.start], frame[GROUP.start]) = (100, round, group);
+                frame
+            },
+        ));
+        let groups = |range, table| log.groups_in(&segment, range, table).map(Vec::from_iter);
+        assert_eq!(groups(99..110, 3), Some(vec![1]));
+        assert_eq!(groups(100..111, 3), Some(vec![4]));
+        assert_eq!(groups(209..330, 3), Some(vec![2, 4]));
+        assert_eq!(groups(100..110, 0), Some(vec![]));
+        // Beyond the table, the group is known only while the header is intact.
+        assert_eq!(groups(272..273, 2), Some(vec![2]));
+        assert_eq!(groups(271..272, 2), None);
     }
 }

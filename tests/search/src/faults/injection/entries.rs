@@ -8,7 +8,7 @@ use super::repairable::Aim;
 use super::{Crash, Injection, POLL};
 use crate::deployment::Hit;
 use crate::faults::damage::files_below;
-use crate::faults::record_log::RecordLog;
+use crate::faults::record_log::{END, RecordLog};
 use crate::plan::{Fault, time};
 use crate::world::{Node, World};
 use quorate_lockstep::Host;
@@ -110,7 +110,10 @@ impl Injection<'_> {
         let last_round = log.as_ref().map_or(0, RecordLog::last_round);
         let path = world.data(node).join(&entry);
         let has_frames = |log: &RecordLog| log.segments().iter().any(|it| it.0.starts_with(&path));
-        let groups = (!log.as_ref().is_some_and(has_frames)).then(Default::default);
+        // Only the table in `log-end` names the groups of frames that earlier damage has destroyed.
+        let hides_groups = entry.ends_with(END) && world.with(node, |it| it.rot.is_some());
+        let hits_all = hides_groups || log.as_ref().is_some_and(has_frames);
+        let groups = (!hits_all).then(Default::default);
 
         let removed = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
         let result =

@@ -6,9 +6,10 @@
 use super::{Crash, Injection, POLL};
 use crate::faults::Kind;
 use crate::faults::damage::{Damage, Harm};
-use crate::faults::record_log::RecordLog;
+use crate::faults::record_log::{END, RecordLog};
 use crate::plan::magnitude;
 use crate::world::{Node, Rot};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -112,7 +113,16 @@ impl Injection<'_> {
         let range = harm.range(offset, length);
         // A sector at the end also hides the frames that are appended to it.
         let is_open = harm == Harm::Unreadable && !is_small && range.end == length;
-        let groups = (!is_open).then(|| log.groups_in(&bytes, range));
+        if harm == Harm::Unreadable && path.ends_with(END) {
+            // The search's own reads never fail, and must not find what the node cannot read.
+            let zeros = vec![0; range.len()];
+            world.host(node).corrupt(&path, range.start as u64, &zeros);
+        }
+        let groups = match is_small {
+            true => Some(BTreeSet::new()),
+            false if is_open => None,
+            false => log.groups_in(&bytes, range, log.table_round()),
+        };
         world.with(node, |it| it.rot = Some(Rot::Unseen));
         let damage = Damage {
             harm,
