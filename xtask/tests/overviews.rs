@@ -1,7 +1,8 @@
 //! The overviews of the manual must list what the source tree has.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 fn path(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -76,6 +77,49 @@ fn every_protocol_is_in_the_table_of_engines() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let is_listed = section.contains(&format!("| `{name}` |"));
         assert!(is_listed, "the table in checking.md lacks `{name}`");
+    }
+}
+
+/// The Rust files at or below `path` that raise findings, without their tests, joined into one line.
+fn code_with_findings(path: &Path) -> io::Result<String> {
+    if path.is_dir() && !path.ends_with("tests") {
+        let entries = fs::read_dir(path)?;
+        return entries.map(|it| code_with_findings(&it?.path())).collect();
+    }
+    if path.extension().is_none_or(|it| it != "rs") {
+        return Ok(String::new());
+    }
+    let source = fs::read_to_string(path)?;
+    let code = source.split("\n#[cfg(test)]\nmod tests {").next();
+    let code = code.filter(|it| it.contains("Finding::new("));
+    Ok(code.unwrap_or_default().lines().map(str::trim).collect())
+}
+
+#[test]
+fn the_runbook_lists_exactly_the_kinds_of_findings() {
+    // Labels of metrics, and the entry that ends a shortened list.
+    const NOT_KINDS: [&str; 5] = ["data", "kind", "level", "member", "more"];
+    let page = read("docs/operations/runbook.md");
+    let table = between(&page, "\n| Member | Collector |", "\n\n");
+    let programs = [&["runtime", "server", "services"][..], &["traces"]];
+    for (column, dirs) in (1..).zip(programs) {
+        let cells = table.lines().filter_map(|row| row.split('|').nth(column));
+        let listed = BTreeSet::from_iter(cells.flat_map(|it| it.split('`').skip(1).step_by(2)));
+        let dirs = dirs.iter().map(|dir| path("crates").join(dir));
+        let code = String::from_iter(dirs.map(|dir| code_with_findings(&dir).unwrap()));
+        // A kind is the first argument of a call, the first field of a tuple, or a constant.
+        let literals = code.split("(\"").chain(code.split(": &str = \""));
+        let literals = literals.filter_map(|rest| rest.split_once('"'));
+        let raised = literals.filter_map(|(name, rest)| {
+            let is_name = name.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+            let is_other = name.starts_with("quorate_") || NOT_KINDS.contains(&name);
+            (is_name && !is_other && rest.starts_with([',', ';'])).then_some(name)
+        });
+        let differing = &BTreeSet::from_iter(raised) ^ &listed;
+        assert!(
+            differing.is_empty(),
+            "only in the code, or only in column {column} of the runbook: {differing:?}"
+        );
     }
 }
 

@@ -2,96 +2,15 @@
 
 use crate::impairment::{Impaired, Impairment};
 use crate::{AdminError, Kind, NodeId, Shared, Status, Table};
+use quorate::Severity::{Critical, Degraded, Notice, Unready};
+use quorate::{Finding, Severity};
 use quorate_ownership::Health;
 use quorate_ownership::copies::Shortfall;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Another cluster is reported for so long after its last probe of this node.
 const STRANGER_TIME: Duration = Duration::from_secs(30);
-
-/// One thing that is wrong. The readiness, the exit status of `quorate collector status` and the alerts all follow from the
-/// list of findings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Finding {
-    /// A fixed name for metrics and scripts, such as `node_down`.
-    pub kind: String,
-    /// The effect.
-    pub level: Level,
-    /// A description for the operator.
-    pub text: String,
-}
-
-impl Finding {
-    /// Creates a finding.
-    pub fn new(kind: &str, level: Level, text: impl Into<String>) -> Finding {
-        Finding {
-            kind: kind.to_owned(),
-            level,
-            text: text.into(),
-        }
-    }
-}
-
-/// The effect of a [`Finding`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum Level {
-    /// The node refuses spans.
-    Intake,
-    /// The node answers no queries.
-    Queries,
-    /// The cluster works with less redundancy, and normally recovers by itself.
-    Degraded,
-    /// There is nothing to do, and nothing to wait for.
-    Notice,
-    /// An operator is needed. An unknown level of a later release counts as this one.
-    #[serde(other)]
-    Warning,
-}
-
-impl Level {
-    /// All levels.
-    pub const ALL: [Level; 5] = [
-        Level::Intake,
-        Level::Queries,
-        Level::Degraded,
-        Level::Notice,
-        Level::Warning,
-    ];
-
-    /// The name in JSON and in metrics.
-    pub fn name(self) -> &'static str {
-        match self {
-            Level::Intake => "intake",
-            Level::Queries => "queries",
-            Level::Degraded => "degraded",
-            Level::Notice => "notice",
-            Level::Warning => "warning",
-        }
-    }
-}
-
-impl Status {
-    /// Replaces the findings, and the warnings that are derived from them.
-    pub fn set_findings(&mut self, findings: Vec<Finding>) {
-        let warnings = findings.iter().filter(|it| it.level == Level::Warning);
-        self.warnings = warnings.map(|it| it.text.clone()).collect();
-        self.findings = findings;
-    }
-
-    /// Whether nothing is wrong, apart from notices. Any one node may then be stopped.
-    pub fn is_well(&self) -> bool {
-        // A node of release 0.4 or earlier has no findings.
-        self.not_ready.is_none()
-            && self.slots_under_replicated == 0
-            && self.warnings.is_empty()
-            && self.findings.iter().all(|it| it.level == Level::Notice)
-    }
-}
 
 impl Shared {
     /// The findings that follow from `status`, and from the other nodes' reports.
@@ -103,95 +22,70 @@ impl Shared {
         impaired: &Impaired,
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
-        let mut add = |kind, level, text: Option<String>| {
-            findings.extend(text.map(|text| Finding::new(kind, level, text)));
+        let mut add = |kind, severity, text: Option<String>| {
+            findings.extend(text.map(|text| Finding::new(kind, severity, text)));
         };
-        add("not_ready", Level::Intake, status.not_ready.clone());
+        add("not_ready", Unready, status.not_ready.clone());
         for node in &status.nodes {
             let is_down = (node.health != Health::Up).then_some("the leader does not count on it");
             let problem = node.problem.as_deref().or(is_down);
             let text = problem.map(|why| format!("node {} holds no slots: {why}", node.id));
-            add("node_down", Level::Degraded, text);
+            add("node_down", Degraded, text);
         }
         let moving = table.view().pending(Kind::Spans).len();
         let text = (moving > 0)
             .then(|| format!("the open traces of {moving} slots are being handed over"));
-        add("hand_over", Level::Degraded, text);
+        add("hand_over", Degraded, text);
         let lacking = status.slots_under_replicated;
         let text = (lacking > 0).then(|| format!("{lacking} slots have traces that lack copies"));
-        add("under_replicated", Level::Degraded, text);
+        add("under_replicated", Degraded, text);
         for (node, member) in table.members() {
             let id = node.0;
             let details = self.monitor.details(*node).unwrap_or_default();
-            if let Some((level, text)) = self.short_store(*node, shortfall) {
-                add("short_store", level, Some(text));
+            if let Some((severity, text)) = self.short_store(*node, shortfall) {
+                add("short_store", severity, Some(text));
             }
+            let (write_error, read_error) = (&details.write_error, &details.read_error);
             let text = |error| format!("node {id} cannot write to its data directory: {error}");
-            add(
-                "failing_disk",
-                Level::Warning,
-                details.write_error.as_ref().map(text),
-            );
+            add("failing_disk", Critical, write_error.as_ref().map(text));
             let text = |error| format!("node {id} cannot read its store: {error}");
-            add(
-                "failing_disk",
-                Level::Warning,
-                details.read_error.as_ref().map(text),
-            );
+            add("failing_disk", Critical, read_error.as_ref().map(text));
             let text = || format!("node {id} has damage in its Raft log that is not repaired yet");
-            add(
-                "damage",
-                Level::Degraded,
-                details.has_damaged_member.then(text),
-            );
+            add("damage", Degraded, details.has_damaged_member.then(text));
             let text = || format!("node {id} has repaired damaged files in its folder `member`");
-            add(
-                "damage_repaired",
-                Level::Notice,
-                details.has_repaired_member.then(text),
-            );
-            add("settings", Level::Warning, self.settings_warning(*node));
-            add("clock", Level::Warning, self.clock_warning(*node));
+            let repair = details.has_repaired_member.then(text);
+            add("damage_repaired", Notice, repair);
+            add("settings", Critical, self.settings_warning(*node));
+            add("clock", Critical, self.clock_warning(*node));
             let needed = impaired.needed.get(node);
             let needed =
                 needed.filter(|it| !matches!(it, Impairment::FailingDisk | Impairment::Damaged));
             let text = |why| {
                 format!("node {id} delays spans, and no other node can take its place: {why}")
             };
-            add("impaired", Level::Warning, needed.map(text));
+            add("impaired", Critical, needed.map(text));
             let is_lost = member.health == Health::Lost && !self.monitor.answers(*node);
             let text = || {
                 format!(
                     "node {id} has been down for longer than the repair delay. Start it or remove it"
                 )
             };
-            add("node_lost", Level::Warning, is_lost.then(text));
-            add(
-                "removal",
-                Level::Warning,
-                self.removal_warning(table, *node),
-            );
-            let name = format!("node {id}");
-            let loss = describe_loss(
-                &name,
-                details.given_up,
-                details.has_unnamed_loss && !details.is_unverified,
-            );
-            add("lost_traces", Level::Notice, loss);
+            add("node_lost", Critical, is_lost.then(text));
+            add("removal", Critical, self.removal_warning(table, *node));
+            let has_unnamed = details.has_unnamed_loss && !details.is_unverified;
+            let loss = describe_loss(&format!("node {id}"), details.given_up, has_unnamed);
+            add("lost_traces", Notice, loss);
         }
         for folder in self.inventory.set_aside() {
-            let text = format!(
-                "node {} has set damaged files aside in {}",
-                self.id.0,
-                folder.display()
-            );
-            add("set_aside", Level::Notice, Some(text));
+            let (id, folder) = (self.id.0, folder.display());
+            let text = format!("node {id} has set damaged files aside in {folder}");
+            add("set_aside", Notice, Some(text));
         }
         for text in self.zone_warnings(table) {
-            add("zones", Level::Warning, Some(text));
+            add("zones", Critical, Some(text));
         }
         for text in self.cluster_warnings() {
-            add("second_cluster", Level::Warning, Some(text));
+            add("second_cluster", Critical, Some(text));
         }
         findings
     }
@@ -244,7 +138,7 @@ impl Shared {
         warnings
     }
 
-    fn short_store(&self, node: NodeId, shortfall: &Shortfall) -> Option<(Level, String)> {
+    fn short_store(&self, node: NodeId, shortfall: &Shortfall) -> Option<(Severity, String)> {
         let (id, slots) = (node.0, shortfall.of(node).len());
         let details = self.monitor.details(node)?;
         let stock = details.stock;
@@ -253,32 +147,32 @@ impl Shared {
                 "the store of node {id} is damaged. Once no slot lacks copies, start it with a new directory. Until then keep \
                  its directory, which may have the only copy of some traces"
             );
-            return Some((Level::Warning, text));
+            return Some((Critical, text));
         }
-        let (level, reason) = match () {
+        let (severity, reason) = match () {
             () if details.is_unverified => (
-                Level::Degraded,
+                Degraded,
                 "its store was rebuilt or is an older copy, and is being compared with all other nodes",
             ),
             () if !stock.holes.is_empty() => (
-                Level::Degraded,
+                Degraded,
                 "it has lost traces to damage, and is asking all other nodes for them",
             ),
             () if !stock.missing.is_empty() => (
-                Level::Warning,
+                Critical,
                 "a comparison has found traces missing, and it is copying them",
             ),
             () if stock.is_cut() => (
-                Level::Warning,
+                Critical,
                 "it has deleted traces early, and copies them again when its disk and store.max_size have room",
             ),
             () => (
-                Level::Warning,
+                Critical,
                 "its store.max_age is shorter than that of the others",
             ),
         };
         let text = format!("the copies of {slots} slots on node {id} do not count: {reason}");
-        (slots > 0).then_some((level, text))
+        (slots > 0).then_some((severity, text))
     }
 
     fn zone_warnings(&self, table: &Table) -> Vec<String> {

@@ -28,7 +28,7 @@
 //! | `monitor.rs`, `details.rs`, `syncs.rs` | failure detection, and what a node measures about itself |
 //! | `impairment.rs`, `leader.rs` | nodes that are left out; the changes that the Raft leader makes |
 //! | `reads.rs`, `archive.rs` | what queries and the shared archive need from the cluster |
-//! | `status.rs`, `findings.rs`, `admin.rs` | what an operator sees and asks for |
+//! | `status.rs`, `findings.rs`, `reported.rs`, `admin.rs` | what an operator sees and asks for |
 //! | `recover.rs`, `contact.rs` | a new cluster from the survivors of a lost majority |
 //! | `cadence.rs` | the common beat of periodic work |
 //! | `zone.rs` | recording the node's zone |
@@ -72,6 +72,7 @@ mod reads;
 mod recording;
 mod recover;
 mod refetch;
+mod reported;
 mod route;
 mod seeds;
 mod serve;
@@ -94,7 +95,7 @@ pub use admin::AdminError;
 pub use aside::{open_log, open_queue, open_store};
 pub use compare::scrub;
 pub use directory::is_member;
-pub use findings::{Finding, Level, describe_loss};
+pub use findings::describe_loss;
 pub use journal::RECORD_BYTES_MIN;
 pub use monitor::Load;
 pub use options::{Options, StartError};
@@ -105,6 +106,7 @@ pub use quorate_ledger::{Kind, LedgerId, Phase, Slot, Slots};
 pub use quorate_ownership::copies::Shortfall;
 pub use quorate_ownership::{ArchiveReport, Barrier, Health, Hour, Table};
 pub use recover::{Recovered, recover};
+pub use reported::{Finding, Level};
 pub use route::Refusal;
 pub use start::Ending;
 pub use status::{LedgerStatus, MoveStatus, NodeStatus, NotReady, Status};

@@ -289,7 +289,8 @@ impl Cluster {
             warnings: Vec::new(),
             findings: Vec::new(),
         };
-        status.set_findings(self.0.findings(&status, &table, &shortfall, &impaired));
+        let findings = self.0.findings(&status, &table, &shortfall, &impaired);
+        status.set_findings(findings.into_iter().map(Finding::from).collect());
         status
     }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
-use quorate_cluster::{Cluster, Finding, Level, Status, describe_loss};
+use quorate::Finding;
+use quorate::Severity::{Critical, Notice, Unready};
+use quorate_cluster::{Cluster, Finding as Reported, Level, Status, describe_loss};
 use quorate_process::metrics::Metrics;
 
 use crate::cluster::IntakeOutbox;
@@ -20,57 +22,58 @@ const EXPORT_FAILING: &str = "export_failing";
 const REFUSED_SPANS: &str = "refused_spans";
 
 /// The findings about a collector that is no node, or about a node apart from its cluster.
-fn own(pipeline: &Pipeline) -> Vec<Finding> {
-    let mut findings = obstacles(pipeline);
+fn own(pipeline: &Pipeline) -> Vec<Reported> {
+    let mut findings = Vec::new();
     for export in pipeline.exports.states() {
         findings.extend(export_finding(&export));
     }
     let markers = crate::cluster::overdue_markers(pipeline).into_iter();
-    findings.extend(markers.map(|text| Finding::new("archive", Level::Notice, text.trim_end())));
+    findings.extend(markers.map(|text| Finding::new("archive", Notice, text.trim_end())));
     let tenants = pipeline.tenants.warning().into_iter();
-    findings.extend(tenants.map(|text| Finding::new("tenants", Level::Warning, text)));
+    findings.extend(tenants.map(|text| Finding::new("tenants", Critical, text)));
     let relays = pipeline.relays.problems(&pipeline.intake).into_iter();
-    findings.extend(relays.map(|text| Finding::new("relay", Level::Warning, text)));
+    findings.extend(relays.map(|text| Finding::new("relay", Critical, text)));
     if let Some(failing) = pipeline.intake.failing(None) {
         let text = format!("requests with spans are refused for good; {failing}");
-        findings.push(Finding::new(REFUSED_SPANS, Level::Notice, text));
+        findings.push(Finding::new(REFUSED_SPANS, Notice, text));
     }
     if pipeline.intake.is_at_connection_limit() {
         let limit = pipeline.config.intake.connections;
         let text = format!(
             "new connections wait without an answer, because the limit of {limit} is reached; raise intake.connections"
         );
-        findings.push(Finding::new("connections", Level::Warning, text));
+        findings.push(Finding::new("connections", Critical, text));
     }
     if pipeline.cluster.get().is_none() {
         let (traces, has_unnamed) = pipeline.damage.losses();
         let loss = describe_loss("the store", traces, has_unnamed);
-        findings.extend(loss.map(|text| Finding::new("lost_traces", Level::Notice, text)));
+        findings.extend(loss.map(|text| Finding::new("lost_traces", Notice, text)));
         let error = pipeline.damage.read_error().borrow().clone();
         let text = error.map(|error| format!("the collector cannot read its store: {error}"));
-        findings.extend(text.map(|text| Finding::new("failing_disk", Level::Warning, text)));
+        findings.extend(text.map(|text| Finding::new("failing_disk", Critical, text)));
     }
-    findings
+    let of_queries = |it: Finding| Reported::new(it.kind, Level::Queries, it.message);
+    let mut reported = Vec::from_iter(refusal(pipeline).map(Reported::from));
+    reported.extend(query_obstacle(pipeline).map(of_queries));
+    reported.extend(findings.into_iter().map(Reported::from));
+    reported
 }
 
-/// The findings of the levels [`Level::Intake`] and [`Level::Queries`]. They are cheap, because probes ask often.
-fn obstacles(pipeline: &Pipeline) -> Vec<Finding> {
-    let cluster = pipeline.cluster.get();
-    let intake = refusal(pipeline).map(|(kind, text)| Finding::new(kind, Level::Intake, text));
-    let queries = match pipeline.stage() {
-        Stage::Stopping => Some(("stopping", "the collector is stopping")),
-        _ if cluster.is_some_and(|cluster| !cluster.table().is_founded()) => Some((
+/// The finding that fails `/readyz/queries`.
+fn query_obstacle(pipeline: &Pipeline) -> Option<Finding> {
+    let (kind, text) = match (pipeline.stage(), pipeline.cluster.get()) {
+        (Stage::Stopping, _) => ("stopping", "the collector is stopping"),
+        (_, Some(cluster)) if !cluster.table().is_founded() => (
             "not_ready",
             "this node has not reached the majority of its cluster since it started",
-        )),
-        _ => None,
+        ),
+        _ => return None,
     };
-    let queries = queries.map(|(kind, text)| Finding::new(kind, Level::Queries, text));
-    intake.into_iter().chain(queries).collect()
+    Some(Finding::new(kind, Unready, text))
 }
 
-/// Why spans are refused.
-fn refusal(pipeline: &Pipeline) -> Option<(&'static str, String)> {
+/// The finding that fails `/readyz`, because spans are refused. It must be cheap, because probes ask often.
+fn refusal(pipeline: &Pipeline) -> Option<Finding> {
     let outbox = pipeline.intake_outbox();
     let (kind, text) = match (pipeline.stage(), pipeline.cluster.get()) {
         (Stage::Recovering, _) => ("starting", "recovering accepted spans from the log"),
@@ -102,7 +105,8 @@ fn refusal(pipeline: &Pipeline) -> Option<(&'static str, String)> {
             "open traces fill the memory: spans are refused until some are sealed",
         ),
         (Stage::Serving, Some(cluster)) => {
-            return Some(("not_ready", cluster.readiness().err()?.to_string()));
+            let why = cluster.readiness().err()?;
+            return Some(Finding::new("not_ready", Unready, why.to_string()));
         }
         (Stage::Serving, None) if pipeline.log.is_congested() => (
             "log_congested",
@@ -110,7 +114,7 @@ fn refusal(pipeline: &Pipeline) -> Option<(&'static str, String)> {
         ),
         (Stage::Serving, None) => return None,
     };
-    Some((kind, text.to_owned()))
+    Some(Finding::new(kind, Unready, text))
 }
 
 /// Describes an export that fails or does not keep up. Spans are taken all the same.
@@ -124,7 +128,7 @@ fn export_finding(export: &Export) -> Option<Finding> {
             ("export", format!("[{name}] is behind: {state} ({problem})"))
         }
     };
-    Some(Finding::new(kind, Level::Notice, text))
+    Some(Finding::new(kind, Notice, text))
 }
 
 /// The status of the cluster, with all findings.
@@ -145,23 +149,25 @@ pub(crate) fn status(pipeline: &Pipeline, cluster: &Cluster) -> Status {
     status
 }
 
-fn all(pipeline: &Pipeline) -> Vec<Finding> {
+fn all(pipeline: &Pipeline) -> Vec<Reported> {
     match pipeline.cluster.get() {
         Some(cluster) => status(pipeline, cluster).findings,
         None => own(pipeline),
     }
 }
 
-/// The text of the first finding of a level that makes the collector unready.
-pub(crate) fn readiness(pipeline: &Pipeline, level: Level) -> Result<(), String> {
-    let first = obstacles(pipeline).into_iter().find(|it| it.level == level);
-    first.map_or(Ok(()), |finding| Err(finding.text))
+pub(crate) fn accepts_spans(pipeline: &Pipeline) -> Result<(), String> {
+    refusal(pipeline).map_or(Ok(()), |finding| Err(finding.message))
+}
+
+fn answers_queries(pipeline: &Pipeline) -> Result<(), String> {
+    query_obstacle(pipeline).map_or(Ok(()), |finding| Err(finding.message))
 }
 
 /// The body of `/readyz` for a collector that takes spans: its own findings, one a line.
 pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
     // Earlier releases answer only "ready" while the queue of a failing export has room, and after invalid requests.
-    let is_listed = |it: &Finding| it.kind != EXPORT_FAILING && it.kind != REFUSED_SPANS;
+    let is_listed = |it: &Reported| it.kind != EXPORT_FAILING && it.kind != REFUSED_SPANS;
     let listed = own(pipeline).into_iter().filter(is_listed);
     let lines = listed.map(|finding| finding.text + "\n");
     std::iter::once("ready\n".to_owned()).chain(lines).collect()
@@ -169,7 +175,7 @@ pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
 
 /// Whether the collector takes spans and, since its start, has once had all stored traces that it could copy.
 fn caught_up(pipeline: &Pipeline) -> Result<(), String> {
-    readiness(pipeline, Level::Intake)?;
+    accepts_spans(pipeline)?;
     match pipeline.cluster.get().is_none_or(Cluster::has_caught_up) {
         true => Ok(()),
         false => Err("the node is copying the traces that it has missed".to_owned()),
@@ -186,7 +192,7 @@ pub(crate) fn router(pipeline: &Arc<Pipeline>) -> Router {
     };
     let own = Arc::clone(pipeline);
     Router::new()
-        .route("/readyz/queries", probe(|it| readiness(it, Level::Queries)))
+        .route("/readyz/queries", probe(answers_queries))
         .route("/readyz/caught-up", probe(caught_up))
         .route("/api/quorate/findings", get(async move || Json(all(&own))))
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use quorate_access::Access;
-use quorate_cluster::Level;
 use quorate_intake::{Outcome, Transport};
 use quorate_process::exposition::{self, Format, Monitored};
 use quorate_process::memory;
@@ -58,7 +57,7 @@ impl Monitored for Monitoring {
     }
 
     fn readiness(&self) -> Result<String, String> {
-        findings::readiness(&self.pipeline, Level::Intake)?;
+        findings::accepts_spans(&self.pipeline)?;
         Ok(findings::ready_text(&self.pipeline))
     }
 }

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use parking_lot::{Mutex, ReentrantMutex, RwLock};
 use quorate_analysis::{History, Patterns};
 use quorate_assembly::Millis;
-use quorate_cluster::{Cluster, Level};
+use quorate_cluster::Cluster;
 use quorate_intake::{Destination, Refusal, Signal, Sink, Transport};
 use quorate_query::engine::MetricsCache;
 use quorate_query::{QueryMemory, ServiceGraph, SpanMetrics};
@@ -550,7 +550,7 @@ impl Sink for Ingest {
     }
 
     fn readiness(&self) -> Result<(), String> {
-        findings::readiness(&self.0, Level::Intake)
+        findings::accepts_spans(&self.0)
     }
 }
 

@@ -36,6 +36,9 @@ async fn a_second_tenant_is_served_and_reported() {
     assert!(!is_reported(&collector));
     assert_eq!(statuses(&collector, "b"), [200, 200]);
     assert!(is_reported(&collector));
+    let findings = collector.get("/api/quorate/findings").1;
+    let released_form = r#"[{"kind":"tenants","level":"warning","text":"#;
+    assert!(findings.starts_with(released_form), "{findings}");
     assert_eq!(collector.get("/readyz").0, 200);
     collector.collector.stop().await.unwrap();
 }
