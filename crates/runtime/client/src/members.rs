@@ -524,10 +524,10 @@ fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static)
 
 /// Describes the server at an address, if it is not a member with the service.
 fn stranger(status: &Status) -> Option<&'static str> {
-    // What h2 makes of an answer that is not HTTP/2, such as the first bytes of HTTP/1.1. No member sends a frame that
-    // long.
-    let no_frame =
-        |cause: &(dyn Error + 'static)| cause.to_string().ends_with("frame with invalid size");
+    // h2 reads the first bytes of another protocol, such as HTTP/1.1, as the length of a frame that no member would send.
+    let no_frame = |cause: &(dyn Error + 'static)| {
+        cause.downcast_ref().and_then(h2::Error::reason) == Some(h2::Reason::FRAME_SIZE_ERROR)
+    };
     if status.code() == Code::Unimplemented {
         Some(
             "not a member's address for clients: it has no such service; is it the address for peers?",

@@ -95,6 +95,7 @@ pub use compat::Standing;
 pub use findings::ResolveError;
 pub use id::{InvalidId, TransactionId};
 pub use options::Options;
+pub use outputs::VOTES_TIMED_OUT;
 pub use participant::{Done, Machine, Member, Participant, ParticipantError, Voter};
 pub use quorate_commit::{Config, Decision, InvalidTxnId, Mode, TxnId};
 pub use service::TransactionsService;

@@ -12,6 +12,10 @@ use quorate_commit::{self as commit, Output, Reason, Rejection, TxnId};
 use std::sync::Arc;
 use tokio::sync::watch;
 
+/// The reason of an abort after the vote timeout. Responses have only this text, so clients compare it.
+#[doc(hidden)]
+pub const VOTES_TIMED_OUT: &str = "not every participant has voted in time";
+
 /// The machine's end. It is dropped when the machine stops.
 pub(crate) struct Outputs {
     pub(crate) members: Arc<Members>,
@@ -103,7 +107,7 @@ impl Outputs {
                     None => format!("member {} cannot take part", member.0),
                 }
             }
-            Reason::TimedOut => "not every participant has voted in time".to_owned(),
+            Reason::TimedOut => VOTES_TIMED_OUT.to_owned(),
             Reason::Overtaken => {
                 "a participant had waited too long for the coordinator, and the members agreed to abort"
                     .to_owned()

@@ -12,7 +12,7 @@ use quorate_server::TRANSACTIONS;
 use quorate_tool_support::{Failure, Outcome};
 use quorate_transactions::{
     Client, ClientOptions, Mode, Operation, Outcome as Ended, Share, TransactionId,
-    TransactionStatus,
+    TransactionStatus, VOTES_TIMED_OUT,
 };
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -97,7 +97,7 @@ async fn run(client: &Client, shares: &[Share], mode: Mode) -> Result<Ended, Fai
     loop {
         let id = client.new_id(Some(NodeId(COORDINATOR))).await?;
         match client.run(id, shares, mode).await? {
-            Ended::Aborted { reason } if reason.contains("in time") => {}
+            Ended::Aborted { reason } if reason == VOTES_TIMED_OUT => {}
             outcome => return Ok(outcome),
         }
     }
