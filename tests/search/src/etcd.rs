@@ -78,10 +78,17 @@ impl Etcd {
         self.world.add_node(&format!("m{number}"))
     }
 
+    fn command(&self) -> Command {
+        let mut command = Command::new(self.world.program("quorate-etcd"));
+        // With more threads, one of them may spin and keep its turn for ever.
+        command.env("QUORATE_STORE_THREADS", "1");
+        command
+    }
+
     fn configure(&self, node: Node, cluster_state: &str) {
         let member = |node| format!("{}={}", self.world.name(node), url(node, PEER_PORT));
         let members = Vec::from_iter(self.world.nodes().into_iter().map(member));
-        let mut command = Command::new(self.world.program("quorate-etcd"));
+        let mut command = self.command();
         command.args(["--name", &self.world.name(node)]);
         command.arg("--data-dir").arg(self.world.data(node));
         command.args(["--listen-client-urls", &url(node, CLIENT_PORT)]);

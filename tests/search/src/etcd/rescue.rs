@@ -39,7 +39,7 @@ impl Etcd {
         let name = self.world.name(node);
         self.world
             .note(&format!("on {name}: quorate-etcd {verb} {file:?}"));
-        let mut command = Command::new(self.world.program("quorate-etcd"));
+        let mut command = self.command();
         command.arg(verb).arg(file);
         command.arg("--data-dir").arg(self.world.data(node));
         command

@@ -12,10 +12,11 @@ use parking_lot::Mutex;
 use quorate::storage::lsm::{self, Failure, keyspace_options};
 use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor, is_present};
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const MEMTABLE_BYTES: u64 = 8 << 20;
 const CACHE_BYTES: u64 = 32 << 20;
@@ -25,6 +26,19 @@ const JOURNAL_BYTES: u64 = 64 << 20;
 const SEPARATED_BYTES: u32 = 256;
 /// fjall's limit. The core stores only shorter keys, but clients may ask for longer ones.
 const KEY_BYTES_MAX: usize = u16::MAX as usize;
+/// fjall stops writes while more memtables than this wait for their flush.
+const SEALED_MAX: usize = 3;
+const FLUSH_POLL: Duration = Duration::from_millis(10);
+
+/// The number of fjall's threads. Of several, the first one only flushes, so that writes continue during a defragmentation.
+///
+/// That thread spins without a system call while a request for compaction finds no other one idle. A simulation never
+/// preempts such a loop, so simulated members get one thread through the variable `QUORATE_STORE_THREADS`.
+fn worker_threads() -> usize {
+    let chosen = std::env::var("QUORATE_STORE_THREADS").ok();
+    let chosen = chosen.and_then(|it| it.parse().ok());
+    chosen.map_or(3, NonZeroUsize::get)
+}
 
 /// Distinguishes damaged files, which an image can replace, from a disk that fails.
 fn failed(error: fjall::Error) -> Error {
@@ -61,8 +75,7 @@ impl Tree {
             builder
                 .cache_size(CACHE_BYTES)
                 .max_journaling_size(JOURNAL_BYTES)
-                // The first worker only flushes. It spins while a request for compaction finds no other worker idle.
-                .worker_threads(3)
+                .worker_threads(worker_threads())
         };
         let opened = lsm::open(
             dir,
@@ -98,7 +111,19 @@ impl Tree {
     /// them, unless they are too few to be worth a file.
     pub(super) fn drop_overwritten(&self) -> Result<()> {
         if self.keyspace.tree.active_memtable().size() > MEMTABLE_BYTES / 4 {
-            self.keyspace.rotate_memtable().map_err(failed)?;
+            self.rotate(SEALED_MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the memtable, and waits until at most `sealed_max` earlier ones are left to flush. fjall's own waits never end
+    /// if a flush fails.
+    fn rotate(&self, sealed_max: usize) -> Result<()> {
+        self.keyspace.rotate_memtable().map_err(failed)?;
+        while self.keyspace.sealed_memtable_count() > sealed_max {
+            // This is refused once a worker has failed.
+            (self.database.persist(PersistMode::Buffer)).map_err(failed)?;
+            std::thread::sleep(FLUSH_POLL);
         }
         Ok(())
     }
@@ -175,8 +200,9 @@ impl Reader {
     }
 
     /// Writes the memtable to a file. Only then does the tree delete the files that no reader needs.
-    pub(crate) fn flush(&self) -> Result<()> {
-        (self.0.tree.keyspace.rotate_memtable_and_wait()).map_err(failed)
+    #[doc(hidden)]
+    pub fn flush(&self) -> Result<()> {
+        self.0.tree.rotate(0)
     }
 
     /// Rewrites the tree without its deleted entries. Batches and reads continue meanwhile.
@@ -270,7 +296,7 @@ impl Transaction {
         // fjall would ask its workers for a new memtable after every further write, and can deadlock when their queue is
         // full. So the memtable is replaced here, long before fjall's own limit.
         if keyspace.tree.active_memtable().size() > MEMTABLE_BYTES {
-            keyspace.rotate_memtable().map_err(failed)?;
+            self.base.0.tree.rotate(SEALED_MAX)?;
         }
         let is_added = |(key, value): &(&Vec<u8>, &Option<Slice>)| {
             value.as_ref().is_some_and(|it| is_present(key, it))

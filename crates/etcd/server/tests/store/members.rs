@@ -27,6 +27,7 @@ pub(crate) fn start(member: usize, size: usize, flags: &[&str]) -> Child {
     let name = format!("m{member}");
     let peers = Vec::from_iter((1..=size).map(|it| format!("m{it}={}", url(it, 2380))));
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+    command.env("QUORATE_STORE_THREADS", "1");
     command.args(["--name", &name, "--data-dir", &name, "--bcrypt-cost=4"]);
     command.args(["--listen-client-urls", &url(member, 2379)]);
     command.args(["--listen-peer-urls", &url(member, 2380)]);

@@ -10,6 +10,7 @@ use std::process::Command;
 /// Runs a command that must succeed, and returns its output and its warnings.
 fn run(line: &str) -> (String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+    command.env("QUORATE_STORE_THREADS", "1");
     let output = command.args(line.split(' ')).output().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
     let text = |bytes| String::from_utf8(bytes).unwrap();

@@ -41,6 +41,17 @@ fn scans_seek_over_deleted_keys_and_find_those_that_are_added_later() {
 }
 
 #[test]
+fn a_flush_that_fails_returns_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let tree = Tree::open(dir.path()).unwrap();
+    let mut transaction = tree.reader().begin();
+    transaction.put(b"a".to_vec(), b"");
+    transaction.commit().unwrap();
+    fs::remove_dir(dir.path().join("keyspaces/1/tables")).unwrap();
+    assert!(!tree.reader().flush().unwrap_err().is_damage());
+}
+
+#[test]
 fn a_missing_or_changed_file_current_is_damage_and_costs_no_other_file() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
