@@ -73,7 +73,7 @@ async fn a_member_tells_systemd_raises_its_limit_and_says_that_it_has_no_users()
     );
 }
 
-/// This is not simulated, because one of fjall's workers spins after a flush until another one runs.
+/// This is not simulated, so that the store has its usual number of threads.
 #[tokio::test]
 #[ignore = "fills a file system of 300 MiB"]
 async fn matrix_a_defragmentation_survives_a_full_disk_and_fails_no_request() {
@@ -126,7 +126,19 @@ async fn matrix_a_defragmentation_survives_a_full_disk_and_fails_no_request() {
     compacted.await.unwrap();
     let defragment = || call(&client, "/etcdserverpb.Maintenance/Defragment", Vec::new());
 
-    // The rest is enough for the memtable, whose flush may still be running.
+    // A flush that meets the full disk would stop the member. The compaction has begun the last one.
+    let flushed = async {
+        loop {
+            let status = call(&client, "/etcdserverpb.Maintenance/Status", Vec::new()).await;
+            let status = pb::StatusResponse::decode(&status.unwrap()[..]).unwrap();
+            if status.db_size >= 40_000_000 {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let limited = tokio::time::timeout(Duration::from_secs(120), flushed);
+    limited.await.expect("all values are flushed");
     let filler = format!("/proc/{}/cwd/filler", member.0.id());
     let file = fs::File::create(&filler).unwrap();
     let disk = rustix::fs::fstatvfs(&file).unwrap();
