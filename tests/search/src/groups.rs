@@ -336,7 +336,7 @@ impl Deployment for Groups {
                 }
             }
             RESTORE => {
-                let node = self.world.casualty().unwrap_or(rng.usize(0..MEMBERS));
+                let node = self.world.choose_casualty(rng.usize(0..MEMBERS));
                 self.world.stop(node, Signal::KILL);
                 self.restore(node);
                 self.world.start(node);

@@ -17,10 +17,9 @@ impl Etcd {
         let _pause = self.world.pause_clients();
         self.check_history();
         let nodes = self.world.nodes();
-        let survivor = match self.world.casualty() {
-            Some(casualty) => self.other_than(casualty, rng),
-            None => self.any_node(rng),
-        };
+        // A snapshot of a damaged log may lack writes. The choice of a casualty keeps further damage from the survivor.
+        let casualty = self.world.choose_casualty(self.any_node(rng));
+        let survivor = self.other_than(casualty, rng);
         for &node in &nodes {
             let signal = [Signal::TERM, Signal::KILL][rng.usize(0..2)];
             self.world.stop(node, signal);

@@ -253,8 +253,10 @@ async fn status(replica: Option<Replica>, is_spared: bool) -> GroupStatus {
     }
     let ready = replica.ready(Duration::ZERO).await;
     let is_behind = matches!(ready, Err(NotReady::StoreBehind { .. }));
+    // A member with a nearly full disk is ready, but refuses writes, so no other one may be stopped.
+    let space = replica.node().check_space().map_err(|it| it.to_string());
     GroupStatus {
-        ready: ready.map_err(|why| why.to_string()),
+        ready: ready.map_err(|why| why.to_string()).and(space),
         leads: replica.status().role == RoleName::Leader,
         is_down: is_behind || replica.store_status().fault.is_some(),
         is_spared,

@@ -54,7 +54,7 @@ pub(super) enum Response {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GroupStatus {
-    /// The result of `StoredReplica::ready`.
+    /// The result of `StoredReplica::ready`, and then that of `Node::check_space`.
     pub(super) ready: Result<(), String>,
     pub(super) leads: bool,
     /// Whether the store has failed, is stuck, or waits for an image. The member then counts as down in this group.
