@@ -263,9 +263,11 @@ fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<
         false => FORMAT.to_vec(),
     };
     bytes.extend(identity.encode());
-    // A damaged id would make the next start refuse the log, once that start has repaired the id from its copy.
-    let log = log_id(dir)?.filter(|_| super::copies::is_intact(&dir.join(LOG_FILE)));
-    let log = log.unwrap_or_default();
+    // The next start repairs a damaged or unreadable id from its copy. A wrong id here would make that start refuse the log.
+    let log = match super::copies::is_intact(&dir.join(LOG_FILE)) {
+        true => log_id(dir)?.unwrap_or_default(),
+        false => 0,
+    };
     bytes.extend(Beside { log }.encode_to_vec());
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     super::copies::write_copy(dir, FILE, &bytes)?;
@@ -361,6 +363,17 @@ mod tests {
         fs::remove_file(&log).unwrap();
         let refused = open(&options).unwrap_err().to_string();
         assert!(refused.contains("the log is missing"), "{refused}");
+    }
+
+    #[test]
+    fn the_identity_is_written_although_the_id_of_the_log_cannot_be_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut identity = open(&options("a", 1, 1, dir.path())).unwrap();
+        // Each read of a directory fails, as that of a bad sector does.
+        fs::create_dir(dir.path().join(LOG_FILE)).unwrap();
+        identity.stage = Stage::Existing;
+        write(dir.path(), &identity).unwrap();
+        assert_eq!(recorded_in(dir.path()), Some(identity));
     }
 
     #[test]
