@@ -213,6 +213,16 @@ impl Members {
         }
     }
 
+    /// Whether `theirs` belongs to this cluster according to a later roster, and is not on this member's.
+    pub(crate) fn is_unknown_member(&self, theirs: &Identity) -> bool {
+        let (Some(own), Stage::Founded(roster)) = (self.roster(), &theirs.stage) else {
+            return false;
+        };
+        own.cluster_id == roster.cluster_id
+            && !own.has(theirs.member)
+            && own.merged(roster).incarnation(theirs.member) == Some(theirs.incarnation)
+    }
+
     /// Remembers a node that is no member, if it asks to become one.
     pub(crate) fn hear(&self, theirs: Introduced, version: u32) {
         let Introduced {

@@ -11,7 +11,9 @@ use crate::proto;
 use crate::proto::peer_server::{Peer, PeerServer};
 use crate::restore::{Answer, longest_part};
 use crate::transport::Shared;
+use quorate_machine::NodeId;
 use quorate_process::task;
+use quorate_tls::CertificateDer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -54,6 +56,30 @@ impl Acceptor {
         let named = self.0.check_certificate(peer, &place, certificates);
         named.map_err(refused)?;
         Ok(theirs)
+    }
+
+    /// Decides whether to believe a node that says that it has become a member. Clients and removed members may have
+    /// certificates of the same CA, so with TLS the configuration must name the node, and the roster must never have had it.
+    fn check_newcomer(
+        &self,
+        peer: NodeId,
+        certificates: Option<&[CertificateDer<'_>]>,
+    ) -> Result<(), Status> {
+        let Shared { config, tls, .. } = &*self.0;
+        let roster = self.0.members.as_ref().and_then(|it| it.roster());
+        let has_left = roster.is_some_and(|it| it.seats.contains_key(&peer));
+        if tls.is_some() && (has_left || !config.peers.contains_key(&peer)) {
+            let (me, peer) = (config.me.0, peer.0);
+            let mut why = format!(
+                "member {me} has not learned yet that member {peer} was added, and needs a member that it knows"
+            );
+            if !has_left {
+                why += &format!(", or a restart with member {peer} in its configuration");
+            }
+            return Err(Status::failed_precondition(why));
+        }
+        let place = Place::listed(config, tls.as_ref(), peer);
+        (self.0.check_certificate(peer, &place, certificates)).map_err(refused)
     }
 
     /// The caller's identity, if the caller is a member.
@@ -134,10 +160,18 @@ impl Peer for Acceptor {
             return Err(Status::unimplemented("this node has no identity"));
         };
         let version = crate::versions::newest_of(request.get_ref());
+        let certificates = request.peer_certs();
         let theirs = self.caller(request)?;
         let peer = theirs.identity.member;
         match shared.check_known(peer) {
             Ok(()) => members.learn(peer, Met::Member(theirs)),
+            // This member has missed the caller's addition, and may be unable to reach any other member that knows of it.
+            Err(_) if members.is_unknown_member(&theirs.identity) => {
+                self.check_newcomer(peer, certificates.as_ref().map(|all| &all[..]))?;
+                members.learn(peer, Met::Member(theirs));
+                // The caller repeats its introduction until the new roster is durable.
+                return Err(Status::unavailable("the member is updating its roster"));
+            }
             // A node outside of the cluster learns from the answer that it is none of its members.
             Err(_) if members.is_founded() => members.hear(theirs, version),
             Err(refusal) => return Err(refused(refusal)),

@@ -549,3 +549,81 @@ async fn a_full_disk_delays_a_change_of_the_identity_and_other_errors_refuse_it(
         assert_eq!(is_founded, error == ErrorKind::StorageFull);
     }
 }
+
+#[tokio::test]
+async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
+    use crate::members::Members;
+    use crate::{Address, Identity, Incarnation, Joiner, Membership, Roster, Stage};
+
+    let dir = tempfile::tempdir().unwrap();
+    let ca = Authority::new(dir.path(), "ca");
+    let address = |name: NodeId| Address {
+        certificate_name: name.to_string(),
+        ..Address::default()
+    };
+    let admit = |roster: &mut Roster, member| {
+        let (incarnation, address) = (Incarnation::random(), address(member));
+        roster.admit(Joiner {
+            member,
+            incarnation,
+            address,
+        });
+    };
+    let membership = |member, roster: Roster, name| Membership {
+        identity: Identity {
+            cluster: "test".to_owned(),
+            member,
+            incarnation: roster.incarnation(member).unwrap(),
+            stage: Stage::Founded(roster),
+        },
+        keep: Box::new(|_| Ok(())),
+        address: address(name),
+        joins: false,
+    };
+    for (is_listed, has_left, name, refusal) in [
+        (true, false, N2, None),
+        (true, false, N3, Some("its certificate is for n3")),
+        (false, false, N2, Some("member 2 in its configuration")),
+        (true, true, N2, Some("needs a member that it knows")),
+    ] {
+        let mut old = Roster::default();
+        admit(&mut old, N1);
+        if has_left {
+            admit(&mut old, N2);
+            old.seats.insert(N2, old.seats[&N2].marked_as_left());
+        }
+        let mut new = old.clone();
+        admit(&mut new, N2);
+        let ((listener, first), (_silent, second)) = (listener().await, listener().await);
+        let mut peers = BTreeMap::from([(N1, first), (N2, second)]);
+        peers.retain(|id, _| is_listed || *id == N1);
+        let (own, tls) = (membership(N1, old, N1), Some(tls_of(&ca, N1)));
+        let stale = Transport::of_member(config(N1, &peers), own, tls);
+        let router = crate::server().add_service(stale.service());
+        let (incoming, tls) = (crate::incoming(listener), Some(tls_of(&ca, N1).tls));
+        let server = task::spawn(crate::serve(router, incoming, tls, std::future::pending()));
+        stale.dial();
+
+        let newcomer = Members::new(membership(N2, new, name), [N1].into(), Arc::default());
+        let tls = tls_of(&ca, name);
+        let place = Place::listed(&config(N2, &peers), Some(&tls), N1);
+        let way = Way::new(&place, Some(&tls)).unwrap();
+        let mut client = PeerClient::new(way.connect_lazy());
+        let introduction = || newcomer.introduction(N1);
+        let status = soon(client.meet(introduction())).await.unwrap_err();
+        match refusal {
+            Some(why) => assert!(status.message().contains(why), "{status}"),
+            None => {
+                let is_answered = async {
+                    while client.meet(introduction()).await.is_err() {
+                        sleep(Duration::from_millis(5)).await;
+                    }
+                };
+                soon(is_answered).await;
+            }
+        }
+        assert_eq!(stale.roster().unwrap().has(N2), refusal.is_none());
+        stale.shutdown();
+        server.abort();
+    }
+}

@@ -258,3 +258,29 @@ fn an_observer_gets_each_value_of_the_leader_and_the_refusal_of_a_stranger() {
         kill(&mut member);
     });
 }
+
+#[test]
+fn a_member_that_has_missed_a_replacement_forms_a_majority_with_the_new_member() {
+    simulate(1, async || {
+        let [mut first, mut second, mut third] = [1, 2, 3].map(|it| start(it, 3, &[]));
+        let client = Client(3, "");
+        Client(2, "").put("key", "old").await;
+        kill(&mut second);
+        sleep(Duration::from_secs(10)).await;
+        let new = json!({ "peerURLs": [url(4, 2380)] });
+        client.call("cluster/member/add", new).await;
+        let mut fourth = start(4, 4, &["--initial-cluster-state=existing"]);
+        Client(4, "").put("key", "new").await;
+        sleep(Duration::from_secs(10)).await;
+        let removed = json!({ "ID": 1 });
+        client.call("cluster/member/remove", removed).await;
+        sleep(Duration::from_secs(10)).await;
+        kill(&mut first);
+        kill(&mut third);
+
+        second = start(2, 3, &[]);
+        Client(2, "").assert_has("key", "new").await;
+        kill(&mut second);
+        kill(&mut fourth);
+    });
+}
