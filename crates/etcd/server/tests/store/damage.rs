@@ -123,3 +123,28 @@ fn a_single_member_with_a_damaged_value_raises_the_alarm_and_serves_the_rest() {
         kill(&mut member);
     });
 }
+
+#[test]
+fn a_foreign_file_in_the_store_is_named_and_is_not_damage() {
+    simulate(1, async || {
+        let mut member = start(1, 1, &[]);
+        Client(1, "").put("key", VALUE).await;
+        kill(&mut member);
+        let refuses = |name: &str| {
+            assert!(!start(1, 1, &[]).wait().unwrap().success());
+            let why = format!("{name} does not belong to the store");
+            assert!(log(1).contains(&why), "{}", log(1));
+        };
+        let (file, folder) = ("keyspaces/0/tables/.nfs0001", "keyspaces/1.bak");
+        let store = Path::new("m1/store");
+        fs::write(store.join(file), "").unwrap();
+        refuses(file);
+        fs::rename(store.join(file), store.join("keyspaces/0/tables/.DS_Store")).unwrap();
+        fs::create_dir(store.join(folder)).unwrap();
+        refuses(folder);
+        fs::remove_dir(store.join(folder)).unwrap();
+        member = start(1, 1, &[]);
+        Client(1, "").assert_has("key", VALUE).await;
+        kill(&mut member);
+    });
+}

@@ -10,7 +10,7 @@ use super::options::{CATALOG, open_database};
 use fjall::{Database, DatabaseBuilder, Error, Keyspace, KeyspaceCreateOptions};
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Makes a store's own settings of its database.
 pub type Configure<'a> = &'a dyn Fn(DatabaseBuilder<Database>) -> DatabaseBuilder<Database>;
@@ -116,6 +116,7 @@ fn check_files(dir: &Path) -> fjall::Result<()> {
         return Err(damaged("the folder keyspaces/0 is missing"));
     }
     for keyspace in &keyspaces {
+        refuse_foreign_files(keyspace)?;
         // fjall would delete the tables that a wrong list lacks. It reports by itself a list that it cannot read.
         if matches!(is_list_intact(keyspace), Ok(false)) {
             let place = keyspace.display();
@@ -127,6 +128,27 @@ fn check_files(dir: &Path) -> fjall::Result<()> {
     let mut options = File::options();
     options.create(true).append(true).open(dir.join(LOCK))?;
     Ok(())
+}
+
+/// fjall panics or reports damage at a name that is not a number, such as that of a copy or of a file that NFS has left behind.
+/// The data is intact, so the error must not be damage, for which stores are given up.
+fn refuse_foreign_files(keyspace: &Path) -> io::Result<()> {
+    let is_foreign = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // fjall skips these files of macOS.
+        let is_skipped = path.is_file() && (name == ".DS_Store" || name.starts_with("._"));
+        !is_skipped && name.parse::<u64>().is_err()
+    };
+    let mut paths = vec![keyspace.to_owned()];
+    for folder in ["tables", "blobs"] {
+        paths.extend(entries(&keyspace.join(folder))?);
+    }
+    paths.into_iter().find(is_foreign).map_or(Ok(()), |path| {
+        let path = path.display();
+        Err(io::Error::other(format!(
+            "{path} does not belong to the store; move it away"
+        )))
+    })
 }
 
 /// Gives a keyspace that has data and lacks the file `current` an empty one.
