@@ -3,6 +3,8 @@
 //! A snapshot is a [`bolt`] file. The bucket `key` is the history: it maps a revision, `_`, a step, and `t` for a
 //! deletion to a `KeyValue`. The bucket `lease` has the leases, and `meta` has the compacted revision. The buckets
 //! `auth`, `authUsers` and `authRoles` have the accounts.
+//!
+//! An empty value in `key` marks a revision to which a restore has raised the store. etcd keeps that record for ever.
 
 use crate::layout::{self, Position};
 use crate::log::{Accounts, Role, Summary, User};
@@ -74,11 +76,18 @@ fn decode_position(mut bytes: &[u8]) -> Result<(Position, bool)> {
 /// Writes the history, the leases and the accounts. etcd's snapshots end with a SHA-256 of these bytes, which the caller appends.
 pub fn write<F: Write + Seek>(view: &View<'_>, file: F) -> Result<F> {
     let mut file = bolt::Writer::new(file)?;
+    let mut last = Position::after(0);
     view.scan_prefix(&[layout::CHANGE], &mut |position, kv| {
-        let mut key = encode_position(Position::decode(position)?);
+        last = Position::decode(position)?;
+        let mut key = encode_position(last);
         key.extend((KeyValue::decode(kv)?.version == 0).then_some(b't'));
         file.put(&key, kv).map(|()| true)
     })?;
+    // etcdutl takes the revision that it prints and raises from the last record.
+    let revision = view.summary.revision;
+    if revision > last.revision {
+        file.put(&encode_position(Position { revision, step: 0 }), &[])?;
+    }
     file.end_bucket("key")?;
 
     for (id, lease) in view.leases()? {
@@ -186,10 +195,14 @@ pub fn read(file: impl Read + Seek, table: &mut dyn TableMut, bump: u32) -> Resu
     })?;
     let mut last = Position::after(0);
     file.each("key", &mut |position, kv| {
-        let change = decode_change(position, kv)?;
-        if change.position <= std::mem::replace(&mut last, change.position) {
+        let (position, is_deletion) = decode_position(position)?;
+        if position <= std::mem::replace(&mut last, position) {
             return Err(Error::Damaged("the revisions are not in order"));
         }
+        if kv.is_empty() && !is_deletion {
+            return Ok(());
+        }
+        let change = decode_change(position, is_deletion, kv)?;
         let latest = writer.view().latest(&change.kv.key)?;
         writer.record(&change, latest);
         writer.table.spill()
@@ -217,8 +230,7 @@ pub fn read(file: impl Read + Seek, table: &mut dyn TableMut, bump: u32) -> Resu
     })
 }
 
-fn decode_change(position: &[u8], kv: &[u8]) -> Result<Change> {
-    let (position, is_deletion) = decode_position(position)?;
+fn decode_change(position: Position, is_deletion: bool, kv: &[u8]) -> Result<Change> {
     let mut kv = KeyValue::decode(Bytes::copy_from_slice(kv))?;
     if kv.key.len() > KEY_BYTES_MAX {
         return Err(Error::KeyTooLong(kv.key.len()));

@@ -160,7 +160,7 @@ impl Config {
                 }
             },
             operations_max: flags.number("max-txn-ops")?,
-            progress_interval: match duration(flags, "watch-progress-notify-interval")? {
+            progress_interval: match period(flags, "watch-progress-notify-interval")? {
                 Duration::ZERO => Duration::from_secs(600),
                 interval => interval.max(Duration::from_millis(100)),
             },
@@ -213,15 +213,19 @@ fn duration(flags: &Flags, name: &str) -> Result<Duration, Fatal> {
     humantime::parse_duration(flags.get(name)).map_err(|why| flags.invalid(name, why))
 }
 
+/// A duration for which etcd takes a negative value as zero.
+fn period(flags: &Flags, name: &str) -> Result<Duration, Fatal> {
+    match flags.get(name).starts_with('-') {
+        true => Ok(Duration::ZERO),
+        false => duration(flags, name),
+    }
+}
+
 /// As in etcd, a time that is not positive turns the pings off.
 fn pings(flags: &Flags) -> Result<Option<(Duration, Duration)>, Fatal> {
-    let time = |name| match flags.get(name) {
-        negative if negative.starts_with('-') => Ok(Duration::ZERO),
-        _ => duration(flags, name),
-    };
     let (interval, timeout) = (
-        time("grpc-keepalive-interval")?,
-        time("grpc-keepalive-timeout")?,
+        period(flags, "grpc-keepalive-interval")?,
+        period(flags, "grpc-keepalive-timeout")?,
     );
     // Longer times could overflow the clock.
     let year = Duration::from_secs(365 * 24 * 3600);
@@ -242,7 +246,17 @@ fn retention(flags: &Flags) -> Result<Retention, Fatal> {
             Duration::ZERO => Retention::All,
             time => Retention::Time(time),
         },
-        ("revision", _) => Retention::Revisions(flags.number::<u32>(NAME)?.into()),
+        ("revision", _) => match (flags.get(NAME).parse::<i64>(), duration(flags, NAME)) {
+            (Ok(count @ 1..), _) => Retention::Revisions(count),
+            // etcd keeps one revision for each nanosecond of a duration.
+            (_, Ok(time)) => {
+                if !time.is_zero() {
+                    tracing::warn!("nothing is compacted: --{NAME} must be a number of revisions");
+                }
+                Retention::All
+            }
+            _ => return Err(flags.invalid(NAME, "it must be a number of revisions")),
+        },
         _ => return Err(flags.invalid("auto-compaction-mode", "use periodic or revision")),
     })
 }

@@ -23,6 +23,10 @@ pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
         );
     }
     if is_forced && !image.exists() && dir.join(identity::FILE).exists() && !is_alone(dir)? {
+        if identity::Identity::read(dir)?.is_some_and(|it| it.is_learner) && !log.exists() {
+            let advice = "use `quorate-etcd save`, and restore its file into a new directory";
+            return Err(format!("a learner cannot force a new cluster; {advice}").into());
+        }
         let salvaged = Salvage::new(&log, GROUP, dir).run(Disk::open, &image);
         for loss in salvaged
             .map_err(|why| format!("cannot force a new cluster: {why}"))?

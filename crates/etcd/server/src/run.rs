@@ -33,10 +33,11 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// `QUORATE_LOG` overrides the level with a full `tracing` filter.
 pub(crate) fn start_logging(level: &str) -> Result<(), Fatal> {
-    let filter = match level {
+    let level = level.to_lowercase();
+    let filter = match level.as_str() {
         "debug" | "info" => format!("warn,quorate={level}"),
-        "warn" | "error" => level.to_owned(),
-        "panic" | "fatal" => "error".to_owned(),
+        "warn" | "error" => level,
+        "dpanic" | "panic" | "fatal" => "error".to_owned(),
         _ => return Err("--log-level must be debug, info, warn or error".into()),
     };
     let filter = EnvFilter::try_new(std::env::var("QUORATE_LOG").unwrap_or(filter))?;

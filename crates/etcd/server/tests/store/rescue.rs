@@ -1,7 +1,9 @@
 //! The data directory of a stopped member: `save`, `--force-new-cluster`, and etcd's view of it.
 
 use crate::members::{Client, kill, log, start, url};
+use bytes::Buf;
 use quorate::testing::simulate;
+use quorate_etcd_core::bolt;
 use quorate_lockstep::Host;
 use serde_json::json;
 use std::fs;
@@ -144,5 +146,65 @@ fn a_file_that_earlier_releases_misread_does_not_leave_their_data_behind() {
         member = start_with(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
         Client(1, "").assert_has("key", "value").await;
         kill(&mut member);
+    });
+}
+
+/// The file has the empty record that `etcdutl snapshot restore --bump-revision` writes, and that later snapshots of etcd keep.
+#[test]
+fn a_raised_revision_is_saved_and_restored_as_an_empty_record() {
+    simulate(1, async || {
+        let mut member = start(1, 1, &[]);
+        Client(1, "").put("key", "value").await;
+        kill(&mut member);
+        run("save first --data-dir m1");
+        run("restore first --data-dir raised --bump-revision 1000");
+        run("save second --data-dir raised");
+        let mut file = bolt::Reader::open(fs::File::open("second").unwrap()).unwrap();
+        let mut records = Vec::new();
+        let mut add = |mut position: &[u8], value: &[u8]| {
+            records.push((position.get_i64(), value.is_empty()));
+            Ok(())
+        };
+        file.each("key", &mut add).unwrap();
+        assert_eq!(records, [(2, false), (1002, true)]);
+        let (output, _) = run("restore second --data-dir again");
+        assert_eq!(output, "restored revision 1002 (keys: 1, leases: 0)\n");
+    });
+}
+
+#[test]
+fn a_learner_that_is_forced_names_the_command_that_rescues_its_data() {
+    simulate(1, async || {
+        let (mut first, client) = (start(1, 1, &[]), Client(1, ""));
+        client.put("key", "value").await;
+        let learner = json!({ "peerURLs": [url(2, 2380)], "isLearner": true });
+        client.call("cluster/member/add", learner).await;
+        let mut second = start(2, 2, &["--initial-cluster-state=existing"]);
+        Client(2, "").call("maintenance/status", json!({})).await;
+        kill(&mut first);
+        kill(&mut second);
+        second = start(2, 2, &["--force-new-cluster"]);
+        assert!(!second.wait().unwrap().success());
+        assert!(log(2).contains("use `quorate-etcd save`"), "{}", log(2));
+        assert!(run("save file --data-dir m2").0.contains("keys: 1"));
+    });
+}
+
+#[test]
+fn unusual_values_that_etcd_accepts_do_not_prevent_the_start() {
+    simulate(1, async || {
+        for (retention, warns) in [("1h", true), ("0s", false), ("5000000000", false)] {
+            let flags = [
+                "--log-level=INFO",
+                "--watch-progress-notify-interval=-1ns",
+                "--auto-compaction-mode=revision",
+                "--auto-compaction-retention",
+                retention,
+            ];
+            let mut member = start(1, 1, &flags);
+            Client(1, "").put("key", "value").await;
+            assert_eq!(log(1).contains("nothing is compacted"), warns);
+            kill(&mut member);
+        }
     });
 }
