@@ -38,11 +38,13 @@
 //! A damaged part of a block is cut out while the store runs: see `damage.rs`. Damage to the tree's own structures needs a new
 //! tree, which `rebuild.rs` fills with everything that is intact. [`lsm`] decides when a failed read is damage.
 
+mod absent;
 mod audit;
 mod block;
 mod changes;
 mod damage;
 mod encoding;
+mod entries;
 mod expiry;
 mod handle;
 mod head;
@@ -84,6 +86,7 @@ use crate::{
     Query, Retention, Scan, Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceStore,
     TraceVisitor,
 };
+use absent::Absent;
 pub(crate) use block::Chunk;
 use block::Compressor;
 pub use encoding::{decode_fragments, encode_fragments};
@@ -131,6 +134,7 @@ struct Tree {
     partition_bytes: AtomicU64,
     /// The number after that of the last committed block.
     position: AtomicU64,
+    absent: Mutex<Absent>,
     /// Blocks that could not be read for the index since the store was opened.
     unreadable_blocks: Mutex<HashSet<u64>>,
     /// Whether the head of a trace could not be read because of damage.
@@ -220,6 +224,7 @@ impl Tree {
             }),
             partition_bytes: AtomicU64::new(u64::MAX),
             position: AtomicU64::new(position),
+            absent: Mutex::default(),
             unreadable_blocks: Mutex::default(),
             has_damaged_head: AtomicBool::new(false),
             db,

@@ -273,8 +273,8 @@ impl Tree {
         let mut entries = partition.entries.write();
         for (number, location) in removed.iter().enumerate() {
             let at = entries.binary_search_by_key(&location.block, |entry| entry.block);
-            let entry = at.map_err(|_| StoreError::damaged("a block is missing"))?;
-            let entry = &mut entries[entry];
+            let at = at.map_err(|_| StoreError::damaged("a block is missing"))?;
+            let entry = &entries[at];
             let mark = Mark {
                 revision,
                 start_ns: entry.min_start,
@@ -283,7 +283,7 @@ impl Tree {
             let keyspace = &partition.keyspace;
             partition.losses.write().mark(batch, keyspace, trace, mark);
             if number == 0 && head.revisions.is_empty() {
-                entry.new_traces = entry.new_traces.saturating_sub(1);
+                let entry = entries.remove_trace(at);
                 batch.insert(
                     keyspace,
                     block::key(Kind::Entry, entry.block),

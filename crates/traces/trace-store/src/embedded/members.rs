@@ -50,7 +50,7 @@ impl Tree {
         trace: TraceId,
         new: &Ids,
     ) -> Result<Option<Known>, StoreError> {
-        let Some(head) = self.head(trace)? else {
+        let Some(head) = self.head_before_put(trace)? else {
             return Ok(None);
         };
         let (Some(partition), Some(latest)) = (self.partition(head.partition), head.latest())

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use super::block::{Entry, Kind, key};
 use super::damage::Losses;
+use super::entries::Entries;
 use super::index::Segment;
 use super::room::MEMTABLE_BYTES;
 use crate::{Figures, StoreError};
@@ -36,8 +37,7 @@ pub(crate) struct Partition {
     pub(crate) begun: SystemTime,
     /// The store's position at that time, or 0 if it is not recorded.
     first_position: u64,
-    /// In the order of their numbers.
-    pub(crate) entries: RwLock<Vec<Entry>>,
+    pub(super) entries: RwLock<Entries>,
     /// The headers of the search index, in the order of their blocks.
     pub(crate) segments: RwLock<Vec<Segment>>,
     /// For each block whose traces were amended since the store was opened, the block of the latest such amendment.
@@ -150,7 +150,7 @@ impl Partition {
             Ok(bytes.and_then(|bytes| Some(u64::from_be_bytes(*bytes.first_chunk()?))))
         };
         let (seconds, position) = (read(BEGUN)?, read(POSITION)?);
-        let mut entries = Vec::new();
+        let mut entries = Entries::default();
         for item in keyspace.range(key(Kind::Entry, 0)..=key(Kind::Entry, u64::MAX)) {
             entries.push(Entry::decode(&item.value()?)?);
         }
@@ -192,7 +192,7 @@ impl Partition {
 
     /// The size of the blocks and their index.
     pub(crate) fn stored_bytes(&self) -> u64 {
-        let blocks: u64 = self.entries.read().iter().map(|one| one.stored_bytes).sum();
+        let blocks = self.entries.read().stored_bytes();
         blocks + self.index_bytes()
     }
 
@@ -220,7 +220,11 @@ impl Partition {
             if gap > 0 {
                 each(&rest[..gap]);
             }
-            rest = &rest[rest.partition_point(|one| one.block <= segment.last_block)..];
+            rest = &rest[gap..];
+            // Retention comes here each second, so only the entries that the segment can cover are searched.
+            let numbers = segment.last_block.saturating_sub(segment.first_block) as usize + 1;
+            let near = &rest[..numbers.min(rest.len())];
+            rest = &rest[near.partition_point(|one| one.block <= segment.last_block)..];
         }
         if !rest.is_empty() {
             each(rest);
@@ -246,19 +250,7 @@ impl Partition {
     pub(crate) fn add_figures(&self, figures: &mut Figures) {
         figures.partitions += 1;
         figures.stored_bytes += self.index_bytes();
-        for entry in self.entries.read().iter() {
-            figures.traces += u64::from(entry.new_traces);
-            figures.amendments += u64::from(entry.amendments);
-            figures.dropped += u64::from(entry.dropped);
-            figures.spans += entry.spans;
-            figures.raw_bytes += entry.raw_bytes;
-            figures.stored_bytes += entry.stored_bytes;
-            if entry.min_start <= entry.max_start {
-                let oldest = figures.oldest_ns.unwrap_or(u64::MAX);
-                figures.oldest_ns = Some(oldest.min(entry.min_start));
-                figures.newest_ns = figures.newest_ns.max(Some(entry.max_start));
-            }
-        }
+        self.entries.read().add_figures(figures);
     }
 }
 

@@ -118,7 +118,7 @@ impl<'s, 'f> Put<'s, 'f> {
             if spans.len() > FRAGMENT_BYTES_MAX
                 || !traces.insert(*trace_id)
                 || self.heads.contains_key(trace_id)
-                || self.store.head(*trace_id)?.is_some()
+                || self.store.head_in_put(self.writer, *trace_id)?.is_some()
             {
                 return Ok(false);
             }
@@ -198,7 +198,7 @@ impl<'s, 'f> Put<'s, 'f> {
         let trace = fragment.trace_id;
         let (known, is_stored) = match self.heads.get(&trace) {
             Some(head) => (Some(head.clone()), false),
-            None => (self.store.head(trace)?, true),
+            None => (self.store.head_in_put(self.writer, trace)?, true),
         };
         let is_first = known.is_none();
         let mut head = known.unwrap_or_else(|| Head {

@@ -144,6 +144,7 @@ fn a_damaged_part_names_its_traces_and_is_overwritten() {
         }
         restore(&store, &whole);
         assert_eq!(scan(&store), expected);
+        assert_eq!(store.figures().traces, TRACES as u64);
         drop(store);
 
         let store = EmbeddedStore::open(temp.path()).unwrap();

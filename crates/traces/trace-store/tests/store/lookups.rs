@@ -124,3 +124,20 @@ fn assert_has_small_blocks(database: &Database) {
         assert_eq!(*config.index_block_partitioning_policy, [true], "{name}");
     }
 }
+
+#[test]
+fn a_trace_that_was_absent_before_an_earlier_put_is_amended() {
+    for looks_up_another in [false, true] {
+        let temp = tempfile::tempdir().unwrap();
+        let store = EmbeddedStore::open(temp.path()).unwrap();
+        let first = Trace::new(1, 2, 1).fragment(1);
+        assert!(store.known(first.trace_id, &first.ids).unwrap().is_none());
+        store.put(&[first]).unwrap();
+        if looks_up_another {
+            assert!(store.known(trace_id(2), &[]).unwrap().is_none());
+        }
+        let late = Trace::new(1, 3, 1).without_first(2).fragment(2);
+        store.put(&[late]).unwrap();
+        assert_eq!(store.base(trace_id(1)).unwrap().unwrap().ids.len(), 3);
+    }
+}
