@@ -1,6 +1,7 @@
-//! Findings: the conditions of a member that an operator should know of, each with its consequence.
+//! Findings: the conditions of a member or a collector that an operator should know of, each with its consequence.
 //!
-//! A program derives its status, readiness, metrics and alerts from one list of them, so that these cannot disagree.
+//! A program derives its status, readiness, metrics and alerts from one list of them, so that these cannot disagree. Each of
+//! our kinds has a row in `docs/operations/runbook.md`.
 
 use super::Node;
 use super::probes::OVERDUE;
@@ -24,7 +25,7 @@ pub enum Severity {
     Degraded,
     /// The member does not count towards a majority, and is not ready.
     Unready,
-    /// Data is at risk, so the cluster's status fails even if a majority works.
+    /// An operator is needed, so the cluster's status fails even if a majority works. A collector stays ready.
     Critical,
 }
 
