@@ -11,6 +11,7 @@ use quorate_machine::Piece;
 use raft_engine::internals::LogQueue;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::Ordering;
 
 /// The most batches that one step of scrubbing reads.
 const SCRUBBED_BATCHES: u64 = 256;
@@ -114,6 +115,12 @@ impl RecordLog {
     /// heals by appending its state again and releasing the older batches.
     pub fn unreadable(&self) -> Vec<(GroupId, u64)> {
         self.shared().queue.retention(|all| all.unreadable())
+    }
+
+    /// Whether the log's directory was deleted, moved or replaced by that of another log. The log still writes to its open file,
+    /// so that the data in memory can be saved, but the next start will not find that file.
+    pub fn has_lost_directory(&self) -> bool {
+        self.shared().has_lost_directory.load(Ordering::Relaxed)
     }
 
     /// Reads the next few needed batches from the disk, so that lost ones become [unreadable](RecordLog::unreadable).

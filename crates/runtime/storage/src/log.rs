@@ -72,6 +72,8 @@ pub(crate) struct Shared {
     pub(crate) moving: Mutex<()>,
     /// Whether an outline has changed without a round.
     pub(crate) has_new_outline: AtomicBool,
+    /// See [`RecordLog::has_lost_directory`].
+    pub(crate) has_lost_directory: AtomicBool,
 }
 
 /// The beginning of a log that replaces a damaged one.
@@ -166,6 +168,7 @@ impl RecordLog {
             waits: Waits::default(),
             moving: Mutex::new(()),
             has_new_outline: AtomicBool::new(false),
+            has_lost_directory: AtomicBool::new(false),
         });
         let mut writer = Writer::new(Arc::clone(&shared), end, next_round);
         // What was recovered is not in the last round any more, so no later damage can pass for a tear.

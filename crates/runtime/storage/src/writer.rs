@@ -310,9 +310,13 @@ impl Writer {
         self.end.reopen();
         let (_, active) = self.shared.engine.file_span(LogQueue::Append);
         let is_detached = !self.shared.detached_files(active).is_empty();
+        let dir = self.shared.directory.segments();
+        let is_lost = !is_detached && !self.shared.files.detached(active).is_empty();
+        if !(self.shared.has_lost_directory).swap(is_lost, Ordering::Relaxed) && is_lost {
+            tracing::error!(dir = %dir.display(), "the directory of the log is gone, so its data will not survive a restart; save a backup before the process stops");
+        }
         // One look is not enough, because the whole directory may be in the middle of its deletion.
         if std::mem::replace(&mut self.was_detached, is_detached) && is_detached {
-            let dir = self.shared.directory.segments();
             tracing::error!(dir = %dir.display(), number = active, "a file of the log was deleted or replaced; the log continues in a new one");
             self.shared.queue.retention(Retention::end_file);
         }

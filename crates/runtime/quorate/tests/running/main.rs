@@ -242,6 +242,23 @@ async fn a_stranger_and_a_taken_port_are_refused() {
     assert!(matches!(refused, Some(NodeError::SameAddress(..))));
 }
 
+#[simulated(flavor = "current_thread")]
+async fn a_node_reports_that_its_directory_is_gone_until_it_is_back() {
+    let folder = DataDir::new().unwrap();
+    let [dir, moved] = ["data", "moved"].map(|name| folder.path().join(name));
+    let node = open(NODES[0], &reserve_peers(1), &dir).await.unwrap();
+    for (from, to, is_gone) in [(&dir, &moved, true), (&moved, &dir, false)] {
+        std::fs::rename(from, to).unwrap();
+        let is_right = async {
+            while node.findings().iter().any(|it| it.kind == "damage") != is_gone {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), is_right).await.unwrap();
+    }
+    node.shutdown().await.unwrap();
+}
+
 /// Others need not miss it: one of them stands before it is gone.
 #[simulated(flavor = "current_thread")]
 async fn a_leader_that_is_asked_to_or_stops_hands_over() {
