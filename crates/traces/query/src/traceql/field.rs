@@ -7,7 +7,7 @@ use quorate_trace::wire::{self, Span, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use super::part::{Part, PartRow};
-use super::{Row, Trace, Value};
+use super::{Row, Trace, Value, unquote};
 
 /// Something for which a span has one value, several, or none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,7 +187,7 @@ impl Field {
 
     /// The field that a name in the path of a URL stands for. The key needs no quotes there.
     pub(crate) fn of_tag_name(name: &str) -> Option<Field> {
-        let attribute = |(scope, key): (_, &str)| Field::attribute(scope, key.replace('"', ""));
+        let attribute = |(scope, key): (_, &str)| Field::attribute(scope, unquote_parts(key));
         Field::intrinsic(name).or_else(|| Field::split_scope(name).map(attribute))
     }
 
@@ -225,6 +225,17 @@ impl Field {
             _ => None,
         }
     }
+}
+
+/// Replaces the parts of a key that are in double quotes by their contents. A quote without an end is left out.
+fn unquote_parts(mut rest: &str) -> String {
+    let mut key = String::new();
+    while let Some((plain, quoted)) = rest.split_once('"') {
+        let (part, after) = unquote(quoted).unwrap_or((String::new(), quoted));
+        key.extend([plain, &part]);
+        rest = after;
+    }
+    key + rest
 }
 
 /// A span within its trace.

@@ -30,9 +30,13 @@ pub(crate) fn parse(text: &str) -> Parsed<Query> {
 }
 
 /// Parses a query that is still being typed, as Grafana's editor sends it to get suggestions. Unfinished conditions
-/// count as true, and closing brackets may be missing.
+/// count as true, and closing brackets may be missing. Unfinished stages after the last filter are left out.
 pub(crate) fn parse_incomplete(text: &str) -> Parsed<Query> {
-    Parser::new(text, true).query()
+    let parse = |text| Parser::new(text, true).query();
+    parse(text).or_else(|error| match text.rfind('}') {
+        Some(end) => parse(&text[..=end]).map_err(|_| error),
+        None => Err(error),
+    })
 }
 
 struct Parser<'a> {

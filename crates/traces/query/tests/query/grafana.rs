@@ -221,6 +221,7 @@ async fn tags_are_listed_for_all_scopes_and_for_unfinished_queries() {
         r#"{ resource.service.name="search" && na"#,
         r#"{ resource.service.name="search" && name = "qu"#,
         r#"{ resource.service.name="search" && } | rate()"#,
+        r#"{ resource.service.name="search" } | rate() by ("#,
     ] {
         let values = json(&router, "/tempo/api/v2/search/tag/name/values", &[("q", q)]).await;
         assert_eq!(
@@ -232,6 +233,8 @@ async fn tags_are_listed_for_all_scopes_and_for_unfinished_queries() {
     for (tag, kind, value) in [
         ("span.sharded", "bool", "true"),
         (".ratio", "float", "0.5"),
+        // The name is `.ra"\x74i"o`.
+        (".ra%22%5Cx74i%22o", "float", "0.5"),
         ("event:name", "string", "exception"),
         ("link.why", "string", "order"),
         ("instrumentation:version", "string", "1.2"),
