@@ -113,15 +113,18 @@ struct Rules {
 }
 
 impl Mask for Rules {
-    fn of_key(&self, key: &str, is_nested: bool) -> Treatment {
+    fn of_key(&self, key: &str, path: Option<&str>) -> Treatment {
         let is_in = |list: &RegexSet| !list.is_empty() && list.is_match(key);
-        let is_allowed =
-            || is_nested || key == "service.name" || self.allow_keys.as_ref().is_none_or(is_in);
+        // Paths only add to what is masked, so `ignore_keys` does not see them.
+        let selects = |list: &RegexSet| is_in(list) || path.is_some_and(|it| list.is_match(it));
+        let is_allowed = || {
+            path.is_some() || key == "service.name" || self.allow_keys.as_ref().is_none_or(is_in)
+        };
         if is_in(&self.ignore_keys) {
             Treatment::Ignore
-        } else if is_in(&self.drop_keys) || !is_allowed() {
+        } else if selects(&self.drop_keys) || !is_allowed() {
             Treatment::Drop
-        } else if is_in(&self.replace_keys) {
+        } else if selects(&self.replace_keys) {
             Treatment::Replace
         } else {
             Treatment::Examine

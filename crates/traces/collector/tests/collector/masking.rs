@@ -278,6 +278,30 @@ async fn an_allow_list_drops_other_keys_and_a_request_must_fit_when_it_is_masked
     collector.collector.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_for_a_key_with_dots_matches_the_path_of_an_entry() {
+    let dir = tempfile::tempdir().unwrap();
+    let sections = r"[mask]
+drop_keys = ['user\.email']
+replace_keys = ['user\.card\.number']";
+    let collector = start(dir.path(), sections).await;
+    let text = |key: &str, text: &str| json!({"key": key, "value": {"stringValue": text}});
+    let map = |key: &str, values| json!({"key": key, "value": {"kvlistValue": {"values": values}}});
+    let with = |entries: Value| {
+        let attributes = [map("user", entries), text("email", CONTROL)];
+        let mut message = message(1, true);
+        message["resourceSpans"][0]["resource"]["attributes"] = json!(attributes);
+        message
+    };
+    let card = |number| map("card", json!([text("number", number)]));
+    let sent = with(json!([card("opaque"), text("email", "opaque")]));
+    assert_eq!(collector.post_json(&sent.to_string()), 200);
+    until("the trace is stored", || collector.has(1)).await;
+    let expected = TracesData::decode(protobuf(&with(json!([card("****")])))).unwrap();
+    assert_eq!(stored(&collector, 1), Some(expected));
+    collector.collector.stop().await.unwrap();
+}
+
 #[test]
 fn a_wrong_rule_is_refused_with_its_name() {
     for (rule, problem) in [
@@ -310,7 +334,7 @@ fn a_span_from_another_region_keeps_its_origin_and_has_the_key_of_its_masked_ori
     struct WithoutAttributes;
 
     impl Mask for WithoutAttributes {
-        fn of_key(&self, _: &str, _: bool) -> Treatment {
+        fn of_key(&self, _: &str, _: Option<&str>) -> Treatment {
             Treatment::Drop
         }
 

@@ -25,10 +25,14 @@ const DOUBLE: u32 = 4;
 const KEY: u32 = 1;
 const VALUE: u32 = 2;
 
+/// Without this limit, one long key would be searched again for each entry below it.
+const PATH_BYTES_MAX: usize = 1024;
+
 /// Rules for [`Batch::masked`]. Equal arguments must give equal results, so that a span that is sent again stays a duplicate.
 pub trait Mask: Send + Sync {
-    /// The treatment of the attribute with this key. An attribute `is_nested` if it is an entry of a map in another's value.
-    fn of_key(&self, key: &str, is_nested: bool) -> Treatment;
+    /// The treatment of the attribute with this key. An entry of a map in another attribute also has a `path`: the enclosing
+    /// keys and its own, joined by dots. A path above 1 KiB is replaced by the key.
+    fn of_key(&self, key: &str, path: Option<&str>) -> Treatment;
 
     /// Whether an attribute that contains this text is dropped.
     fn drops(&self, text: &str) -> bool;
@@ -67,6 +71,7 @@ impl Batch {
             mask,
             out: Writer::with_capacity(accepted.len()),
             is_dropped: None,
+            path: String::new(),
         };
         rewrite.message(&accepted, &ROOT, 0)?;
         let mut masked = rewrite.out.into_bytes();
@@ -84,6 +89,8 @@ struct Rewrite<'m> {
     out: Writer,
     /// Whether the innermost attribute that is being written must be dropped. `None` outside of attributes.
     is_dropped: Option<bool>,
+    /// The keys of the attributes that are being written, each followed by a dot.
+    path: String,
 }
 
 impl Rewrite<'_> {
@@ -156,8 +163,14 @@ impl Rewrite<'_> {
 
     fn attribute(&mut self, number: u32, content: &[u8], depth: u32) {
         let key = key_of(content);
-        let is_nested = self.is_dropped.is_some();
-        let treatment = self.mask.of_key(&String::from_utf8_lossy(key), is_nested);
+        let (name, outer_path) = (String::from_utf8_lossy(key), self.path.len());
+        self.path.push_str(&name);
+        let path = match self.path.len() <= PATH_BYTES_MAX {
+            true => &self.path,
+            false => &*name,
+        };
+        let treatment = self.mask.of_key(&name, self.is_dropped.map(|_| path));
+        self.path.push('.');
         let (before, outer) = (self.out.len(), self.is_dropped.replace(false));
         match treatment {
             Treatment::Ignore => self.out.slice(number, content),
@@ -172,6 +185,7 @@ impl Rewrite<'_> {
             }
             Treatment::Drop => {}
         }
+        self.path.truncate(outer_path);
         if std::mem::replace(&mut self.is_dropped, outer) == Some(true) {
             self.out.remove(before, self.out.len());
         }
