@@ -17,6 +17,7 @@ use crate::url::Url;
 use quorate::{NodeId, NodeOptions, ObserverOptions};
 use quorate_etcd_core::pb;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Write};
@@ -25,6 +26,9 @@ use std::path::Path;
 
 pub(crate) const FILE: &str = "identity.json";
 pub(crate) const LOG: &str = "log";
+
+/// The field of [`FILE`] with the checksum of the other fields. Releases before 0.6 neither read nor write it.
+const CHECKSUM: &str = "crc32";
 
 const GUARD_TEXT: &str = "This directory has data of quorate-etcd, which etcd cannot read. This file keeps etcd from starting here with an \
     empty store.\nTo go back to etcd, run `quorate-etcd save FILE --data-dir DIR`, and `etcdutl snapshot restore FILE` into a new directory.\n";
@@ -96,14 +100,37 @@ pub(crate) struct Identity {
     pub(crate) is_learner: bool,
 }
 
+/// The checksum of JSON that does not depend on its layout, or on the order of its fields.
+fn checksum(mut json: Value) -> Value {
+    json.sort_all_objects();
+    crc32fast::hash(json.to_string().as_bytes()).into()
+}
+
 impl Identity {
+    /// A flipped bit in an address would leave valid JSON, and a member that never reaches one of the others.
+    fn decode(json: &[u8]) -> Result<Self, Fatal> {
+        let mut fields: Map<String, Value> = serde_json::from_slice(json)?;
+        let (stored, json) = (fields.remove(CHECKSUM), Value::from(fields));
+        if stored.is_some_and(|it| it != checksum(json.clone())) {
+            return Err(
+                "the file is damaged, because its checksum does not match. Replace the member"
+                    .into(),
+            );
+        }
+        Ok(serde_json::from_value(json)?)
+    }
+
+    fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        let mut json = serde_json::to_value(self)?;
+        json[CHECKSUM] = checksum(json.clone());
+        serde_json::to_vec_pretty(&json)
+    }
+
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Fatal> {
         let file = dir.join(FILE);
         let unreadable = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
         match fs::read(&file) {
-            Ok(json) => Ok(Some(
-                serde_json::from_slice(&json).map_err(|it| unreadable(&it))?,
-            )),
+            Ok(json) => Ok(Some(Identity::decode(&json).map_err(|it| unreadable(&it))?)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(unreadable(&error).into()),
         }
@@ -295,7 +322,7 @@ impl Identity {
     pub(crate) fn save(&self, dir: &Path) -> Result<(), Fatal> {
         if Identity::read(dir)?.as_ref() != Some(self) {
             let mut file = tempfile::NamedTempFile::new_in(dir)?;
-            file.write_all(&serde_json::to_vec_pretty(self)?)?;
+            file.write_all(&self.encode()?)?;
             file.as_file().sync_all()?;
             file.persist(dir.join(FILE))?;
             File::open(dir)?.sync_all()?;

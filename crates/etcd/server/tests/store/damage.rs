@@ -62,6 +62,34 @@ fn a_member_repairs_its_damaged_log() {
 }
 
 #[test]
+fn a_member_refuses_a_damaged_identity_and_accepts_one_without_a_checksum() {
+    simulate(1, async || {
+        let (mut member, path) = (start(1, 1, &[]), "m1/identity.json");
+        Client(1, "").put("key", VALUE).await;
+        kill(&mut member);
+        let intact = fs::read_to_string(path).unwrap();
+        fs::write(path, intact.replace(":2380", ":2381")).unwrap();
+        member = start(1, 1, &[]);
+        eventually("the member exits", async || {
+            member.try_wait().unwrap().is_some()
+        })
+        .await;
+        assert!(
+            log(1).contains("identity.json: the file is damaged"),
+            "{}",
+            log(1)
+        );
+
+        let mut older: serde_json::Map<_, _> = serde_json::from_str(&intact).unwrap();
+        older.remove("crc32").unwrap();
+        fs::write(path, json!(older).to_string()).unwrap();
+        member = start(1, 1, &[]);
+        Client(1, "").assert_has("key", VALUE).await;
+        kill(&mut member);
+    });
+}
+
+#[test]
 fn a_damaged_value_that_nobody_reads_is_found_and_repaired() {
     simulate(1, async || {
         let (mut members, value) = ([1, 2, 3].map(|it| start(it, 3, &[])), VALUE.repeat(20));
