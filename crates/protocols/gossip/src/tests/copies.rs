@@ -70,3 +70,20 @@ fn checksums_differ_after_a_dot_was_issued_twice() {
     net.settle();
     assert_eq!(compare(&net, &cut), (64, 1));
 }
+
+#[test]
+fn a_copy_from_before_the_first_write_issues_no_dot_twice() {
+    let mut net = Network::new(2);
+    let copy = net.replica(1).log.clone();
+    net.put(1, "forgotten", "v", 0);
+    net.settle();
+    net.replica(1).log = copy;
+    // A member draws this number at each start, and keeps it only with its first write.
+    net.replica(1).config.disk_id = 7;
+    net.restart(1);
+    net.put(1, "later", "v", 1);
+    net.settle();
+    let data = net.machine(1).store().data();
+    assert_eq!(data.list(&[], None).count(), 2);
+    assert_eq!(compare(&net, data.token()), (64, 0));
+}
