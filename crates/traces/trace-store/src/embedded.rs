@@ -46,6 +46,7 @@ mod damage;
 mod encoding;
 mod entries;
 mod expiry;
+mod folders;
 mod handle;
 mod head;
 mod index;
@@ -166,6 +167,7 @@ struct Writer {
 impl Tree {
     fn open(dir: &Path) -> Result<Tree, StoreError> {
         journals::check(dir)?;
+        let _stand_ins = folders::StandIns::create(dir);
         let oldest = Arc::new(AtomicU32::new(0));
         let expired = Arc::new(ExpiredHeads {
             oldest: Arc::clone(&oldest),

@@ -53,6 +53,7 @@ fn successors(
 impl Tree {
     pub(super) fn remove_expired(&self, retention: &Retention) -> Result<Expired, StoreError> {
         let mut writer = self.writer.lock();
+        writer.mark.sync();
         writer.partition_age = Some(retention.max_age / AGES);
         let partition_bytes = partition_bytes(retention.max_bytes);
         self.partition_bytes

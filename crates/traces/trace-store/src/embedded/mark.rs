@@ -3,8 +3,9 @@
 //! The tree does not detect a truncated journal or a keyspace without its files: it would open, and the traces would be
 //! lost silently.
 //!
-//! The file is written after each put and never synced. After a power failure it may name an earlier block than the last
-//! one, never one that is not there. A damaged file is ignored.
+//! The file is written after each put, and synced with the next expiry, which a collector runs every second. A sync in each put
+//! would double the store's syncs. So after a power failure it may name an earlier block than the last one, never one that is not
+//! there, and damage to the later puts passes for a torn write. A damaged file is ignored.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fjall::Keyspace;
+use quorate_process::disk::sync_dir;
 use quorate_storage::is_unreadable;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -66,6 +68,8 @@ pub(super) struct Mark {
     dir: PathBuf,
     file: Option<File>,
     written: SystemTime,
+    is_synced: bool,
+    is_name_synced: bool,
 }
 
 impl Mark {
@@ -90,6 +94,9 @@ impl Mark {
             dir: dir.to_owned(),
             file: None,
             written,
+            // The previous process may have ended before its sync.
+            is_synced: false,
+            is_name_synced: false,
         })
     }
 
@@ -114,8 +121,24 @@ impl Mark {
         let checksum = xxh3_64(&bytes[..CHECKED_BYTES]);
         bytes[CHECKED_BYTES..].copy_from_slice(&checksum.to_le_bytes());
         let written = self.file.as_ref().map(|file| file.write_all_at(&bytes, 0));
-        if let Some(Err(_)) = written {
+        self.is_synced = false;
+        if let Some(Err(error)) = written {
             self.file = None;
+            // The kernel reads a sector to overwrite a part of it, so a file with a bad one must be replaced.
+            if is_unreadable(&error) && fs::read(self.dir.join(FILE)).is_err() {
+                self.is_name_synced &= fs::remove_file(self.dir.join(FILE)).is_err();
+            }
+        }
+    }
+
+    /// Makes the file durable if it has changed. A failure is ignored, because the file only helps to detect damage.
+    pub(super) fn sync(&mut self) {
+        if !std::mem::replace(&mut self.is_synced, true)
+            && let Ok(file) = File::open(self.dir.join(FILE))
+            && file.sync_data().is_ok()
+            && !self.is_name_synced
+        {
+            self.is_name_synced = sync_dir(&self.dir).is_ok();
         }
     }
 }

@@ -9,6 +9,8 @@
 //!
 //! So a folder `damaged` always means that a rebuild must continue, even if an operator has deleted the request.
 //! A put ignores revisions that are there already, so a rebuild that was interrupted continues with the first partition that is left.
+//!
+//! If the new tree is damaged before it is complete, `damaged` is renamed to `damaged-earlier`, and waits until that tree is rebuilt.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
@@ -37,6 +39,8 @@ use crate::{Fragment, Known, StoreError, TraceStore};
 
 pub(super) const REQUEST: &str = "rebuild";
 const ASIDE: &str = "damaged";
+/// The name of [`ASIDE`] while the tree that replaces it is rebuilt in turn.
+const EARLIER: &str = "damaged-earlier";
 /// Exists in [`ASIDE`] once all files of the damaged tree are there.
 const MOVED: &str = "moved";
 /// The name of [`ASIDE`] once everything in it is copied.
@@ -47,7 +51,8 @@ const PUT_BYTES: usize = 8 << 20;
 
 /// Whether a rebuild is requested, or was interrupted.
 pub(super) fn is_due(dir: &Path) -> io::Result<bool> {
-    Ok(dir.join(REQUEST).try_exists()? || dir.join(ASIDE).try_exists()?)
+    let exists = |name| dir.join(name).try_exists();
+    Ok(exists(REQUEST)? || exists(ASIDE)? || exists(EARLIER)?)
 }
 
 pub(super) fn request(dir: &Path) -> io::Result<()> {
@@ -63,6 +68,22 @@ pub(super) fn clean_up(dir: &Path) -> io::Result<()> {
 }
 
 pub(super) fn rebuild(dir: &Path) -> Result<Tree, StoreError> {
+    let [aside, earlier] = [ASIDE, EARLIER].map(|name| dir.join(name));
+    if !earlier.try_exists()? {
+        match rebuild_once(dir) {
+            Err(error) if error.is_damage() => {
+                tracing::error!(%error, "the new store is damaged too, and is rebuilt first");
+                quorate_process::disk::rename(&aside, &earlier)?;
+            }
+            rebuilt => return rebuilt,
+        }
+    }
+    drop(rebuild_once(dir)?);
+    quorate_process::disk::rename(&earlier, &aside)?;
+    rebuild_once(dir)
+}
+
+fn rebuild_once(dir: &Path) -> Result<Tree, StoreError> {
     let aside = dir.join(ASIDE);
     set_aside(dir, &aside)?;
     tracing::warn!(dir = %dir.display(), "rebuilding the damaged store from its intact data");

@@ -360,6 +360,47 @@ fn a_rebuild_continues_from_any_step_without_its_request() {
 }
 
 #[test]
+fn a_rebuild_continues_although_its_new_tree_is_damaged() {
+    let temp = tempfile::tempdir().unwrap();
+    let (dir, held) = (&temp.path().join("store"), temp.path().join("held"));
+    drop(whole_store(&held));
+    fs::write(held.join("moved"), "").unwrap();
+    // This trace stands for a partition that is copied already.
+    let copied = Trace::new(9999, 2, 1).fragment(1);
+    let new_tree = EmbeddedStore::open(dir).unwrap();
+    new_tree.put(&[copied]).unwrap();
+    drop(new_tree);
+    fs::rename(held, dir.join("damaged")).unwrap();
+    fs::remove_file(dir.join("version")).unwrap();
+    let (found, partial) = scan(&EmbeddedStore::open(dir).unwrap());
+    assert_eq!((found.len(), partial), (TRACES + 1, None));
+    assert!(!dir.join("damaged-earlier").exists());
+}
+
+#[test]
+fn a_deleted_partition_is_refused_and_an_expired_one_is_not() {
+    let temp = tempfile::tempdir().unwrap();
+    let (dir, away) = (&temp.path().join("store"), temp.path().join("away"));
+    fill(dir);
+    let oldest = dir.join("keyspaces/3");
+    fs::rename(&oldest, &away).unwrap();
+    let error = EmbeddedStore::open(dir).unwrap_err();
+    assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
+    assert!(!oldest.exists());
+
+    fs::rename(&away, &oldest).unwrap();
+    let store = EmbeddedStore::open(dir).unwrap();
+    let retention = Retention {
+        max_age: Duration::from_secs(3600),
+        max_bytes: 0,
+    };
+    assert!(store.expire(&retention).unwrap().traces > 0);
+    drop(store);
+    assert!(EmbeddedStore::open(dir).unwrap().damage().is_none());
+    assert!(!oldest.exists());
+}
+
+#[test]
 fn the_remains_of_a_complete_rebuild_cost_nothing() {
     // Release 0.5 deleted the folder under its first name, and its files in any order.
     for remains in [

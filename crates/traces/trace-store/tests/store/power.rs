@@ -2,7 +2,8 @@
 
 use crate::support::{Trace, trace_id};
 use quorate_lockstep::{Host, simulate};
-use quorate_trace_store::{EmbeddedStore, Lost, TraceStore};
+use quorate_storage::lsm::formats::read_journal;
+use quorate_trace_store::{EmbeddedStore, Lost, Retention, StoreError, TraceStore};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use std::{env, fs, thread};
@@ -28,6 +29,28 @@ fn the_names_of_lost_traces_survive_a_power_failure() {
         let damage = EmbeddedStore::open(&copy).unwrap().damage();
         let names = Vec::from_iter(damage.traces.iter().map(|it| it.trace));
         assert_eq!(names, [trace_id(9)]);
+    });
+}
+
+#[test]
+fn damage_to_the_last_put_is_noticed_after_a_power_failure() {
+    simulate(4, || {
+        let (host, root) = (Host::named("node"), env::temp_dir());
+        let (dir, copy) = (root.join("data"), root.join("copy"));
+        let store = host.run(|| filled(&dir));
+        let retention = Retention {
+            max_age: Duration::from_secs(3600),
+            max_bytes: u64::MAX,
+        };
+        host.run(|| store.expire(&retention)).unwrap();
+        host.copy_files(&dir, &copy, true);
+        let journal = copy.join("0.jnl");
+        let mut bytes = read_journal(&journal).unwrap();
+        let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+        bytes[end - 20] ^= 1;
+        fs::write(journal, bytes).unwrap();
+        let error = EmbeddedStore::open(&copy).unwrap_err();
+        assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
     });
 }
 
