@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use flate2::Crc;
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 use quorate_trace::TraceId;
@@ -68,11 +69,19 @@ struct Part {
 
 /// A file that is opened for each write, so that many services do not use up the file descriptors. The Parquet writer
 /// buffers small writes.
-struct Spool(PathBuf);
+struct Spool {
+    path: PathBuf,
+    written: Crc,
+}
 
 impl Write for Spool {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        File::options().append(true).open(&self.0)?.write(bytes)
+        let length = File::options()
+            .append(true)
+            .open(&self.path)?
+            .write(bytes)?;
+        self.written.update(&bytes[..length]);
+        Ok(length)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -87,6 +96,8 @@ pub(crate) struct Finished {
     /// Where it belongs: partition and name.
     pub(crate) path: String,
     pub(crate) bytes: u64,
+    /// The CRC-32 of the bytes that were written.
+    pub(crate) checksum: u32,
     pub(crate) spans: u64,
 }
 
@@ -198,8 +209,12 @@ impl OpenFile {
         let mut finished = Vec::new();
         for mut part in self.parts {
             part.flush()?;
-            part.writer.map(SerializedFileWriter::close).transpose()?;
+            let spool = part
+                .writer
+                .map(SerializedFileWriter::into_inner)
+                .transpose()?;
             finished.push(Finished {
+                checksum: spool.map_or(0, |it| it.written.sum()),
                 bytes: fs::metadata(&part.spool)?.len(),
                 path: self.naming.path(self.sealed_at_ms, &part.service, &stem),
                 spool: part.spool,
@@ -227,7 +242,8 @@ impl Part {
             Some(writer) => writer,
             None => {
                 File::create(&self.spool)?;
-                let (spool, properties) = (Spool(self.spool.clone()), Arc::new(properties()?));
+                let (path, written) = (self.spool.clone(), Crc::new());
+                let (spool, properties) = (Spool { path, written }, Arc::new(properties()?));
                 let writer = SerializedFileWriter::new(spool, schema()?, properties)?;
                 self.writer.insert(writer)
             }

@@ -6,6 +6,7 @@
 use quorate_process::task::SpawnBoxed;
 use std::time::Duration;
 
+use flate2::Crc;
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt};
 use tokio::fs::File;
@@ -28,6 +29,47 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Parts = JoinSet<object_store::Result<()>>;
 
+/// Reads a finished file from the local disk, which may have damaged it since.
+struct Reader {
+    file: File,
+    part_bytes: usize,
+    read: Crc,
+    checksum: u32,
+}
+
+impl Reader {
+    async fn open(finished: &Finished) -> Result<Self, Failure> {
+        Ok(Reader {
+            file: File::open(&finished.spool).await.map_err(Failure::Spool)?,
+            part_bytes: finished.bytes.min(PART_BYTES) as usize,
+            read: Crc::new(),
+            checksum: finished.checksum,
+        })
+    }
+
+    /// Returns an empty part at the end of the file.
+    async fn next_part(&mut self) -> Result<Vec<u8>, Failure> {
+        let mut part = Vec::with_capacity(self.part_bytes);
+        let mut limited = (&mut self.file).take(PART_BYTES);
+        limited
+            .read_to_end(&mut part)
+            .await
+            .map_err(Failure::Spool)?;
+        self.read.update(&part);
+        Ok(part)
+    }
+
+    /// Checks that the parts so far are the whole file as it was written.
+    fn verify(&self) -> Result<(), Failure> {
+        match self.read.sum() == self.checksum {
+            true => Ok(()),
+            false => Err(Failure::Spool(std::io::Error::other(
+                "its checksum does not match",
+            ))),
+        }
+    }
+}
+
 /// Puts the file at `location`, where it appears when it is whole. `failures` attempts were made before.
 pub(super) async fn upload(
     store: &dyn ObjectStore,
@@ -36,10 +78,10 @@ pub(super) async fn upload(
     failures: u32,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), Failure> {
-    let mut file = File::open(&finished.spool).await?;
+    let mut file = Reader::open(finished).await?;
     if finished.bytes <= PART_BYTES {
-        let mut whole = Vec::new();
-        file.read_to_end(&mut whole).await?;
+        let whole = file.next_part().await?;
+        file.verify()?;
         tokio::select! {
             put = store.put(location, whole.into()) => drop(put?),
             _ = stopped.wait_for(|stopped| *stopped) => return Err(Failure::Stopped),
@@ -63,13 +105,12 @@ pub(super) async fn upload(
 
 async fn put_parts(
     upload: &mut dyn MultipartUpload,
-    file: &mut File,
+    file: &mut Reader,
     parts: &mut Parts,
     most: usize,
 ) -> Result<(), Failure> {
     loop {
-        let mut part = Vec::with_capacity(PART_BYTES as usize);
-        (&mut *file).take(PART_BYTES).read_to_end(&mut part).await?;
+        let part = file.next_part().await?;
         let is_end = part.is_empty();
         while parts.len() >= if is_end { 1 } else { most }
             && let Some(put) = parts.join_next().await
@@ -81,6 +122,7 @@ async fn put_parts(
         }
         parts.spawn_boxed(upload.put_part(part.into()));
     }
+    file.verify()?;
     upload.complete().await?;
     Ok(())
 }

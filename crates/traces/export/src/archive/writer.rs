@@ -92,6 +92,8 @@ pub(super) enum Failure {
     Local(#[from] ParquetError),
     #[error("a Parquet file cannot be written or read: {0}")]
     Io(#[from] std::io::Error),
+    #[error("a finished Parquet file cannot be read back, and is written again: {0}")]
+    Spool(std::io::Error),
     #[error("the queue cannot be written: {0}")]
     Queue(#[from] OfferError),
     #[error("{0}")]
@@ -290,6 +292,7 @@ impl Writer {
                     return Ok(());
                 }
                 Err(Failure::Stopped) => break,
+                Err(damage @ Failure::Spool(_)) => return Err(damage),
                 Err(error) => {
                     failures += 1;
                     self.failed(format!("{location} cannot be uploaded: {error}"));

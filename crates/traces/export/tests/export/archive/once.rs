@@ -117,6 +117,26 @@ async fn a_local_disk_that_fails_is_tried_again() {
     assert_eq!(place.spans(), spans_of(1..=3));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_damaged_before_its_upload_is_made_again() {
+    let damages: [fn(&Path); 2] = [
+        |spool| fs::remove_file(spool).unwrap(),
+        |spool| fs::write(spool, vec![0; fs::read(spool).unwrap().len()]).unwrap(),
+    ];
+    for damage in damages {
+        let place = Place::new();
+        let archive = place.open(hasty());
+        let in_the_way = place.files().join("date=2026-11-21");
+        fs::write(&in_the_way, "").unwrap();
+        offer(&archive, &[trace(1)]);
+        until("a failed upload", || archive.figures().failures >= 1).await;
+        damage(&place.queue().join("open/0.parquet"));
+        fs::remove_file(in_the_way).unwrap();
+        until_archived(&archive).await;
+        assert_eq!(place.spans(), spans_of(1..=1));
+    }
+}
+
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
