@@ -137,6 +137,10 @@ impl Journal {
             .unwrap_or_default())
     }
 
+    pub(crate) fn is_damaged(&self) -> bool {
+        !self.log.unreadable().is_empty()
+    }
+
     /// Lets the log delete the items up to `position`, and outdated progress.
     pub(crate) fn release(&self, position: Position) {
         self.log.release(ITEMS, position);

@@ -210,6 +210,12 @@ impl Outbox {
         }
     }
 
+    /// Whether a read has found that a waiting item is damaged. The delivery cannot get past that item.
+    #[doc(hidden)]
+    pub fn is_damaged(&self) -> bool {
+        self.journal.is_damaged()
+    }
+
     /// Writes what is queued, and refuses further items. Blocks.
     ///
     /// # Errors

@@ -3,9 +3,9 @@
 //! Other nodes have copies, so the node continues without an operator. A store is rebuilt from its intact data. A log cannot be
 //! read in part, so it moves to the folder `set-aside`, and stays there until its spans would have expired.
 
-use crate::directory::MARK;
+use crate::directory::{MARK, MEMBER};
 use crate::inventory;
-use quorate::storage::{Disk, OpenError, Options, RecordLog};
+use quorate::storage::{Disk, OpenError, Options, RecordLog, is_unreadable};
 use quorate_process::disk::{create_private_dir, sync_dir};
 use quorate_trace_store::{EmbeddedStore, StoreError};
 use std::fs;
@@ -24,7 +24,7 @@ const FOLDER: &str = "set-aside";
 pub fn open_store(dir: &Path) -> Result<EmbeddedStore, StoreError> {
     let path = dir.join("store");
     match EmbeddedStore::open(&path) {
-        Err(error @ StoreError::Damaged { .. }) if crate::is_member(dir) => {
+        Err(error @ StoreError::Damaged { .. }) if belongs_to_node(dir) => {
             tracing::error!(
                 problem = without_advice(&error),
                 "the store cannot be opened"
@@ -45,8 +45,8 @@ pub fn open_store(dir: &Path) -> Result<EmbeddedStore, StoreError> {
 pub fn open_log(dir: &Path, options: &Options) -> Result<RecordLog, OpenError> {
     let path = dir.join("log");
     let open = || RecordLog::open(&path, options.clone(), Disk::real());
-    match open() {
-        Err(error @ OpenError::Damaged { .. }) if crate::is_member(dir) => {
+    match open_twice(open) {
+        Err(error) if is_damage(&error) && belongs_to_node(dir) => {
             let moved = inventory::distrust_log(dir).and_then(|()| set_aside(dir, "log", &error));
             moved.map_err(|source| OpenError::Io {
                 action: "setting aside",
@@ -57,6 +57,31 @@ pub fn open_log(dir: &Path, options: &Options) -> Result<RecordLog, OpenError> {
         }
         opened => opened,
     }
+}
+
+/// Whether a record log was refused for its contents, or for a bad sector.
+///
+/// A disk that fails as a whole gives the same error as a bad sector. No folder is set aside then, because that needs writes.
+#[doc(hidden)]
+pub fn is_damage(error: &OpenError) -> bool {
+    matches!(error, OpenError::Damaged { .. }) || is_bad_sector(error)
+}
+
+fn is_bad_sector(error: &OpenError) -> bool {
+    matches!(error, OpenError::Io { action: "reading", source, .. } if is_unreadable(source))
+}
+
+/// A read that fails only once must not cost the log.
+fn open_twice(open: impl Fn() -> Result<RecordLog, OpenError>) -> Result<RecordLog, OpenError> {
+    match open() {
+        Err(error) if is_bad_sector(&error) => open(),
+        opened => opened,
+    }
+}
+
+/// Includes a node that has lost `cluster.json`. Its start must get as far as the advice for that.
+fn belongs_to_node(dir: &Path) -> bool {
+    crate::is_member(dir) || dir.join(MEMBER).exists()
 }
 
 /// The advice in the messages of the storage is meant for an operator, who need not act here.
@@ -76,17 +101,28 @@ fn without_advice(error: &dyn std::error::Error) -> String {
 /// The error of `open`.
 #[doc(hidden)]
 pub fn open_queue<T, E>(dir: &Path, folder: &str, open: impl Fn() -> Result<T, E>) -> Result<T, E> {
-    let (opened, path) = (open(), dir.join(folder));
-    if opened.is_ok() || !crate::is_member(dir) || !path.exists() {
-        return opened;
+    match open() {
+        Err(_) if belongs_to_node(dir) && set_queue_aside(dir, folder) => open(),
+        opened => opened,
     }
-    match RecordLog::open(&path, Options::default(), Disk::real()) {
-        Err(error @ OpenError::Damaged { .. }) if set_aside(dir, folder, &error).is_ok() => {
-            tracing::error!("the spans that waited in `{folder}` are not delivered");
-            open()
-        }
-        _ => opened,
+}
+
+/// Sets the queue in this `folder` of the data directory aside if it is damaged, and returns whether it has done so. Blocks.
+#[doc(hidden)]
+pub fn set_queue_aside(dir: &Path, folder: &str) -> bool {
+    let path = dir.join(folder);
+    // Queues keep no space in reserve.
+    let options = Options {
+        spare_bytes: 0,
+        ..Options::default()
+    };
+    let open = || RecordLog::open(&path, options.clone(), Disk::real());
+    let is_moved = path.exists()
+        && open_twice(open).is_err_and(|it| is_damage(&it) && set_aside(dir, folder, &it).is_ok());
+    if is_moved {
+        tracing::error!("the spans that waited in `{folder}` are not delivered");
     }
+    is_moved
 }
 
 /// Moves the contents of a damaged `folder` of the data directory away; blocks.

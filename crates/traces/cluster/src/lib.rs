@@ -92,7 +92,7 @@ mod proto {
 }
 
 pub use admin::AdminError;
-pub use aside::{open_log, open_queue, open_store};
+pub use aside::{is_damage, open_log, open_queue, open_store, set_queue_aside};
 pub use compare::scrub;
 pub use directory::is_member;
 pub use findings::describe_loss;

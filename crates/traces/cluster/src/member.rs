@@ -10,7 +10,6 @@ use crate::peers::peer_tls;
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, aside, inventory, seeds};
 use quorate::node::RepairError;
-use quorate::storage::OpenError;
 use quorate::transport::FetchError;
 use quorate::{GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning};
 use quorate_ownership::Table;
@@ -118,7 +117,7 @@ async fn open(
         opened => return opened.map_err(StartError::directory),
     };
     match &error {
-        OpenError::Damaged { .. } => {}
+        _ if aside::is_damage(&error) => {}
         // The disk has lost writes, which need not have been those of this folder alone.
         _ if error.lacks_entries() => {
             let noted = inventory::distrust_store(dir).and_then(|()| inventory::distrust_log(dir));

@@ -5,7 +5,8 @@
 use crate::failures::Failures;
 use crate::{Shared, blocking};
 use parking_lot::Mutex;
-use std::fs::File;
+use quorate::storage::is_unreadable;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -58,10 +59,15 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         blocking(move || {
             let mut options = File::options();
             let file = options.write(true).create(true).truncate(false);
-            let synced = file.open(own.options.dir.join(FILE)).and_then(|file| {
+            let path = own.options.dir.join(FILE);
+            let synced = file.open(&path).and_then(|file| {
                 let sync = || file.write_all_at(&[0], 0).and_then(|()| file.sync_data());
                 own.syncs.measure(sync)
             });
+            if synced.as_ref().is_err_and(is_unreadable) {
+                // The kernel reads a sector to overwrite a part of it, so one bad sector would pass for a failing disk.
+                let _ = fs::remove_file(&path);
+            }
             own.syncs.failures.note(&synced, Instant::now());
             // The directory is gone. The store may still answer from open files, but only until the process ends.
             let is_gone = synced.is_err_and(|error| error.kind() == ErrorKind::NotFound);

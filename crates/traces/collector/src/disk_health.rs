@@ -1,4 +1,4 @@
-//! The collector's measurements of its own disk: damage in the store, and spans that wait for a sync.
+//! The collector's measurements of its own disk: damage in the store and the queues, and spans that wait for a sync.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,6 +9,10 @@ use parking_lot::Mutex;
 use quorate_trace_store::TraceStore;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+
+use crate::cluster::IntakeOutbox;
+use crate::pipeline::Pipeline;
+use crate::region::Region;
 
 /// The pause between two readings of the whole store of a collector that runs alone, and the one before the first or after a failed read.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
@@ -21,7 +25,8 @@ const STALL: Duration = Duration::from_secs(4);
 #[derive(Default)]
 pub(crate) struct DamageWatch {
     losses: Mutex<(usize, bool)>,
-    needs_rebuild: watch::Sender<bool>,
+    /// Why the collector must start again, if it must.
+    restart: watch::Sender<Option<&'static str>>,
     read_error: watch::Sender<Option<String>>,
 }
 
@@ -35,8 +40,14 @@ impl DamageWatch {
         }
         if damage.needs_rebuild {
             before_rebuild();
-            self.needs_rebuild.send_replace(true);
+            self.request_restart(
+                "the store is damaged; the collector must start again to rebuild it",
+            );
         }
+    }
+
+    pub(crate) fn request_restart(&self, reason: &'static str) {
+        self.restart.send_replace(Some(reason));
     }
 
     /// The number of lost traces, and whether there may be further ones.
@@ -49,10 +60,24 @@ impl DamageWatch {
         self.read_error.subscribe()
     }
 
-    /// Returns when the collector must start again, so that its store is rebuilt.
-    pub(crate) async fn needs_rebuild(&self) {
+    /// Returns the reason when the collector must start again to repair its files.
+    pub(crate) async fn needs_restart(&self) -> &'static str {
+        let mut restart = self.restart.subscribe();
         // The sender is in `self`, so this cannot fail.
-        let _ = self.needs_rebuild.subscribe().wait_for(|it| *it).await;
+        let reason = restart.wait_for(Option::is_some).await;
+        reason.ok().and_then(|it| *it).unwrap_or_default()
+    }
+}
+
+/// Restarts a node that cannot read an item of a queue, because the queue would stop at that item for good. The start sets the
+/// queue aside. A collector that runs alone would refuse to start, so it only reports the problem.
+pub(crate) fn check_queues(pipeline: &Pipeline) {
+    let is_damaged = (pipeline.outbox.as_ref()).is_some_and(IntakeOutbox::is_damaged)
+        || pipeline.region.as_deref().is_some_and(Region::is_damaged)
+        || pipeline.exports.has_damaged_queue();
+    if is_damaged && pipeline.cluster.get().is_some() {
+        let reason = "a queue is damaged; the collector must start again to set it aside";
+        pipeline.damage.request_restart(reason);
     }
 }
 

@@ -209,6 +209,14 @@ impl Exports {
         0
     }
 
+    pub(crate) fn has_damaged_queue(&self) -> bool {
+        #[cfg(feature = "parquet")]
+        if self.archive.as_ref().is_some_and(|it| it.to.is_damaged()) {
+            return true;
+        }
+        self.forwarder.as_ref().is_some_and(|it| it.to.is_damaged())
+    }
+
     /// The state of each export.
     pub(crate) fn states(&self) -> Vec<State> {
         let mut states = Vec::new();

@@ -191,6 +191,10 @@ impl Region {
     pub(crate) fn close(&self) -> Result<(), String> {
         self.outbox.close().map_err(|error| error.to_string())
     }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.outbox.is_damaged()
+    }
 }
 
 /// Delivers the outbox, and compares the stored traces with each peer.

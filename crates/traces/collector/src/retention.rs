@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use quorate_cluster::Cluster;
 use quorate_trace_store::Retention;
 
-use crate::disk;
 use crate::pipeline::Pipeline;
 use crate::server::save_history;
+use crate::{disk, disk_health};
 
 /// How often it is looked for what has to go.
 const RETENTION: Duration = Duration::from_secs(1);
@@ -39,6 +39,7 @@ pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
             );
             let note = || cluster.into_iter().for_each(Cluster::note_expiry);
             own.damage.refresh(&*own.store, note);
+            disk_health::check_queues(&own);
             build_index(&own);
             if is_due {
                 save_history(&own, &history);

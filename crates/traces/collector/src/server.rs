@@ -331,9 +331,9 @@ impl Collector {
                 self.must_restart = matches!(ending, Ending::Superseded | Ending::Damaged);
                 ending.to_string()
             }
-            () = self.pipeline.damage.needs_rebuild() => {
+            reason = self.pipeline.damage.needs_restart() => {
                 self.must_restart = true;
-                "the store is damaged; the collector must start again to rebuild it".to_owned()
+                reason.to_owned()
             }
             Some(ended) = self.intake.join_next() => {
                 format!("spans can no longer be accepted: {ended:?}")
@@ -485,12 +485,12 @@ fn open(
 }
 
 fn unusable_log(dir: &Path, error: &quorate_storage::OpenError) -> StartError {
-    StartError::Data(match error {
-        quorate_storage::OpenError::Damaged { .. } => format!(
+    StartError::Data(match quorate_cluster::is_damage(error) {
+        true => format!(
             "the log of accepted spans: {error}. Move {} away to start without its open traces; stored traces are kept",
             dir.join("log").display()
         ),
-        _ => format!("the log of accepted spans: {error}"),
+        false => format!("the log of accepted spans: {error}"),
     })
 }
 

@@ -439,6 +439,12 @@ impl Archive {
         Err(ArchiveError::Marker { location, problem })
     }
 
+    /// Whether a read has found that waiting traces are damaged. The export cannot get past them.
+    #[doc(hidden)]
+    pub fn is_damaged(&self) -> bool {
+        self.queue.is_damaged()
+    }
+
     /// Current statistics, for metrics.
     pub fn figures(&self) -> Figures {
         self.counters.figures(&self.queue)

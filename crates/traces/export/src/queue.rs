@@ -194,6 +194,12 @@ impl Queue {
         self.state.lock().waiting_bytes
     }
 
+    /// Whether a batch that is still needed could not be read.
+    pub(crate) fn is_damaged(&self) -> bool {
+        let log = self.log.lock().clone();
+        log.is_some_and(|log| !log.unreadable().is_empty())
+    }
+
     /// How many references wait.
     pub(crate) fn waiting_references(&self) -> u64 {
         self.state.lock().waiting_references

@@ -236,6 +236,23 @@ async fn a_raft_log_waits_for_its_repair_and_is_restored_only_if_it_cannot_be_op
 }
 
 #[simulated]
+async fn an_outbox_that_is_damaged_while_its_node_runs_does_not_block_later_spans() {
+    // Two copies need a second node, so the spans wait. After a restart they are only on the disk.
+    let mut cluster = CollectorCluster::create(2, SECTIONS, "mode = \"ap\"\n");
+    cluster.nodes[0].run().await;
+    cluster.send(0, &noisy(0)).await;
+    cluster.nodes[0].kill();
+    cluster.nodes[0].run().await;
+    flip(&cluster.nodes[0].data(), "outbox/segments/.raftlog", 50);
+    let log = || cluster.nodes[0].log_text().unwrap();
+    let is_given_up = || log().contains("waited in `outbox` are not delivered");
+    until("the outbox is set aside", is_given_up).await;
+    cluster.launch(1);
+    cluster.send(0, &spans(OPEN, 1)).await;
+    sealed_with(&cluster.nodes[1], OPEN.start, 1).await;
+}
+
+#[simulated]
 #[ignore = "takes minutes"]
 async fn a_bit_in_every_kind_of_file_of_one_node_is_repaired() {
     every_kind_of_file(1).await;

@@ -100,6 +100,8 @@ async fn a_recovery_keeps_all_outboxes_and_does_not_count_a_survivor_that_was_be
     cluster.nodes[1].run().await;
     cluster.send(1, &spans(first_traces(), 1)).await;
     cluster.nodes[1].kill();
+    // A damaged outbox costs only its own spans.
+    std::fs::write(cluster.nodes[0].data().join("outbox/log-id"), "damaged").unwrap();
 
     // The first node has not copied the slots for which it stands in, and the second one lacks their latest ledgers.
     let output = recover(&cluster, &[0, 1]).unwrap();

@@ -3,6 +3,7 @@
 // A failed `unwrap` in a helper fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
+mod aside;
 #[path = "../../../trace-store/tests/store/bad_disk.rs"]
 mod bad_disk;
 mod cadence;

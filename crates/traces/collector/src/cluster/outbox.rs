@@ -73,6 +73,10 @@ impl IntakeOutbox {
         }
     }
 
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.outbox.is_damaged()
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.outbox.backlog().is_full
     }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_cluster::Recovered;
+use quorate_cluster::{Recovered, set_queue_aside};
 use quorate_replication::{Batch, Outbox};
 
 use super::outbox;
@@ -12,6 +12,14 @@ use crate::StartError;
 
 /// The folders of the queues that a recovery does not take over.
 const EXPORT_QUEUES: [&str; 3] = ["forward", "archive", "region"];
+
+/// The record logs of all queues of a node.
+const QUEUE_LOGS: [&str; 4] = [
+    outbox::FOLDER,
+    "forward/queue",
+    "archive/queue",
+    "region/outbox",
+];
 
 /// Makes the directory `dir` of a stopped node the first one of a new cluster, and adds the traces and outboxes of the
 /// directories of `others`. The outboxes of `others` are empty afterwards. Blocks between its waits.
@@ -23,7 +31,12 @@ const EXPORT_QUEUES: [&str; 3] = ["forward", "archive", "region"];
 pub async fn recover_cluster(dir: &Path, others: &[PathBuf]) -> Result<Recovered, StartError> {
     let recovered = quorate_cluster::recover(dir, others).await;
     let mut recovered = recovered.map_err(|error| StartError::Data(error.to_string()))?;
+    // The directory no longer belongs to a node, so its next start would refuse a damaged queue.
+    for folder in QUEUE_LOGS {
+        set_queue_aside(dir, folder);
+    }
     for other in others {
+        set_queue_aside(other, outbox::FOLDER);
         let from = other.join(outbox::FOLDER);
         if from.exists() {
             let moved = move_outbox(&from, &dir.join(outbox::FOLDER)).await;
