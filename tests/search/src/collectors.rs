@@ -29,6 +29,13 @@ use traces::Traces;
 /// A request waits eight seconds for its owners, so a node has had this time to notice why it refuses one.
 const REFUSAL_TIME: Duration = Duration::from_secs(8);
 
+/// The errors of a start that reads a file twice, and finds damage only the second time.
+const LATE_DAMAGE: [&str; 3] = [
+    "are damaged at batch",
+    "other data at each reading",
+    "Input/output error",
+];
+
 /// The operator's settings, and the progress of removals.
 struct Settings {
     copies: u8,
@@ -348,6 +355,10 @@ impl Deployment for Collectors {
             }
             // A restore of the Raft node waits for a minute for all other nodes, and a repair for five.
             _ if last.contains("cannot restore the damaged folder") => Reaction::Restart,
+            // A start fails if damage comes after it has checked the file. The next start must repair that.
+            _ if exit.is_damaged && LATE_DAMAGE.iter().any(|words| last.contains(words)) => {
+                Reaction::Restart
+            }
             // A node repairs all damage by itself, unless two of the three files with its identity are hit.
             _ if exit.is_damaged && last.contains("Move the directory away") => Reaction::Repair,
             _ => Reaction::Fail,

@@ -2,6 +2,7 @@
 
 mod damage;
 mod injection;
+mod last_writes;
 mod record_log;
 
 pub(crate) use injection::inject;

@@ -26,12 +26,20 @@ impl Collectors {
         for &node in lost {
             self.traces.lock().lose_directory(node);
         }
-        if self.may_have_lost() {
+        let may_have_lost = self.may_have_lost();
+        let is_whole = |node| !self.traces.lock().casualties.contains(node);
+        if may_have_lost && !survivors.iter().all(is_whole) {
             self.give_up_traces();
         }
         self.traces.lock().merge_directories();
 
-        self.merge_into(nodes[0], &survivors[1..]);
+        let output = self.merge_into(nodes[0], &survivors[1..]);
+        if may_have_lost {
+            match incomplete_slots(&output) {
+                Some(slots) => self.traces.lock().keep_sealed_outside(&slots),
+                None => self.give_up_traces(),
+            }
+        }
         for &node in &nodes[1..] {
             self.world.erase_data(node);
         }
@@ -40,10 +48,12 @@ impl Collectors {
             self.world.start(node);
         }
         self.world.wait_until_green();
+        let search = || self.search_confirmed(nodes[0]);
+        self.world.wait_for("a search is complete", search);
     }
 
-    /// Copies the directories of `others` to the host of `first`, and runs `quorate collector recover` there.
-    fn merge_into(&self, first: Node, others: &[Node]) {
+    /// Copies the directories of `others` to the host of `first`, runs `quorate collector recover` there, and returns its output.
+    fn merge_into(&self, first: Node, others: &[Node]) -> String {
         let data = self.world.data(first);
         let mut command = Command::new(self.world.program("quorate"));
         command.args(["collector", "recover", "--data"]).arg(&data);
@@ -57,5 +67,15 @@ impl Collectors {
             self.world.run(Some(first), &mut command)
         });
         self.world.note(&output.trim().replace('\n', "; "));
+        output
     }
+}
+
+/// The slots in which the command says that traces may be missing; `None` if it does not know them.
+fn incomplete_slots(output: &str) -> Option<Vec<u8>> {
+    if output.contains("had all 256 slots") {
+        return Some(Vec::new());
+    }
+    let numbers = output.split_once("of 256 slots: ")?.1.lines().next()?;
+    numbers.split(' ').map(|it| it.parse().ok()).collect()
 }

@@ -5,6 +5,7 @@ use crate::world::Node;
 use fastrand::Rng;
 use quorate_tests::spans::{Span, TraceNumber, attribute, request, span};
 use std::collections::{BTreeMap, BTreeSet};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The limit of each store. A sixteenth of it is a partition, so a small limit lets spans reach their final files soon.
 pub(super) const STORE_BYTES: usize = 4 << 20;
@@ -218,6 +219,19 @@ impl Traces {
             trace.acknowledged.clear();
             trace.confirmed.clear();
             trace.sealed = 0;
+        }
+    }
+
+    /// Withdraws the promises that a recovery from too few nodes cannot keep: those for the `slots` that it names, and for the
+    /// spans that the survivors may not have got before they were stopped.
+    pub(super) fn keep_sealed_outside(&mut self, slots: &[u8]) {
+        for (number, trace) in &mut self.all {
+            trace.acknowledged.clear();
+            trace.confirmed.clear();
+            let slot = xxh3_64(&number.to_be_bytes()).to_be_bytes()[0];
+            if slots.contains(&slot) {
+                trace.sealed = 0;
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! Most damage hits bytes that were written recently, because recovery must distinguish those from a torn write.
 
 use super::Kind;
+use super::last_writes::{recorded_bytes, unrecorded_log};
 use crate::deployment::Hit;
 use crate::plan::magnitude;
 use crate::world::{Node, World};
@@ -176,12 +177,21 @@ impl Files {
         &self,
         world: &World,
         node: Node,
-        (path, offset): (&Path, usize),
-        harm: Harm,
+        (path, mut offset): (&Path, usize),
+        mut harm: Harm,
         rng: &mut Rng,
     ) -> Option<String> {
-        world.mark_damaged(node);
         let (bytes, groups) = (&self.0[path], Some(BTreeSet::new()));
+        if harm != Harm::Unreadable {
+            let rest = &bytes[harm.range(offset, bytes.len()).end..];
+            if unrecorded_log(path).is_some_and(|log| !log.is_settled(rest)) {
+                harm = Harm::Flip;
+            }
+            if let Some(end) = recorded_bytes(path, written(bytes)).filter(|end| offset >= *end) {
+                offset = rng.choice(0..end)?;
+            }
+        }
+        world.mark_damaged(node);
         Damage {
             harm,
             path,
@@ -230,6 +240,11 @@ fn choose_by_length<'a>(
         }
     }
     unreachable!("the position is below the sum of the lengths")
+}
+
+/// The contents of a file without the space that is allocated ahead.
+pub(super) fn written(bytes: &[u8]) -> &[u8] {
+    &bytes[..changed_range(&[], bytes).map_or(0, |range| range.end)]
 }
 
 /// The range from the first to the last byte that differs. New zeros do not count, because files are allocated ahead.

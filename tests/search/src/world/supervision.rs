@@ -15,6 +15,9 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// While a minority is lost, a command must end within this time after the last other fault.
 const COMMAND_TIME: Duration = Duration::from_secs(45);
 
+/// The time for which a collector's command waits for an answer. A node that has lost power does not close the connection.
+const COLLECTOR_ANSWER_TIME: Duration = Duration::from_secs(61);
+
 /// The errors of a start whose log has changed between two readings.
 const LATE_DAMAGE: [&str; 2] = ["are damaged at batch", "other data at each reading"];
 
@@ -42,6 +45,9 @@ impl World {
         let is_calm = state.active_faults == 0 && !state.lost.is_empty();
         if let (true, Some((begun, line))) = (is_calm, state.commands.first())
             && self.now() > state.calm_since.max(*begun) + COMMAND_TIME
+            && !(line.starts_with("collector")
+                && *begun < state.calm_since
+                && self.now() < state.calm_since + COLLECTOR_ANSWER_TIME)
         {
             let finding = format!(
                 "with a minority down, `{line}` has neither succeeded nor been refused in {COMMAND_TIME:?}"

@@ -7,7 +7,8 @@ use super::aimed::list;
 use super::repairable::Aim;
 use super::{Crash, Injection, POLL};
 use crate::deployment::Hit;
-use crate::faults::damage::files_below;
+use crate::faults::damage::{files_below, written};
+use crate::faults::last_writes::{recorded_bytes, unrecorded_log};
 use crate::faults::record_log::{END, RecordLog};
 use crate::plan::{Fault, time};
 use crate::world::{Node, World};
@@ -37,6 +38,11 @@ pub(super) fn copy_directories(world: &World, fault: Fault) {
 fn relative_files(dir: &Path) -> Vec<PathBuf> {
     let relative = |path: PathBuf| Some(path.strip_prefix(dir).ok()?.to_owned());
     files_below(dir).into_iter().filter_map(relative).collect()
+}
+
+fn has_unrecorded_end(path: &Path) -> bool {
+    let bytes = fs::read(path).unwrap_or_default();
+    unrecorded_log(path).is_some() || recorded_bytes(path, written(&bytes)).is_some()
 }
 
 impl Injection<'_> {
@@ -114,6 +120,9 @@ impl Injection<'_> {
         let hides_groups = entry.ends_with(END) && world.with(node, |it| it.rot.is_some());
         let hits_all = hides_groups || log.as_ref().is_some_and(has_frames);
         let groups = (!hits_all).then(Default::default);
+        // The node's Raft log is in one of the folders, with the record of its end.
+        let hides_loss =
+            log.is_none() && copy.is_some() && (path.is_dir() || has_unrecorded_end(&path));
 
         let removed = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
         let result =
@@ -127,8 +136,7 @@ impl Injection<'_> {
         world.deployment().admit(node, &Hit { entry, groups });
         let is_unnoticeable = match log {
             Some(log) => (log.durable_round().max(1)..last_round).contains(&log.last_round()),
-            // The node's Raft log is in one of the folders, with the record of its end.
-            None => copy.is_some() && path.is_dir(),
+            None => hides_loss,
         };
         if is_unnoticeable {
             world.excuse(OLDER_STATE);
