@@ -413,6 +413,41 @@ async fn resources_whose_first_key_is_empty_keep_their_own_service() {
     assert_eq!(services.collect::<Vec<_>>(), ["cart", "bank"]);
 }
 
+/// *Save & test* runs before a new collector has any traces.
+#[tokio::test]
+async fn the_health_checks_pass_on_an_empty_store() {
+    use quorate_query::tempopb::{SearchRequest, SearchResponse};
+    let router = router_of(Node::new());
+    assert_eq!(call(&router, "/tempo/api/echo", &[]).await.status, 200);
+    assert_eq!(json(&router, "/api/services", &[]).await["data"], json!([]));
+    let services = json(&router, "/api/v3/services", &[]).await;
+    assert_eq!(services["services"], json!([]));
+    let request = SearchRequest {
+        query: "{}".to_owned(),
+        start: 1_699_999_100,
+        end: 1_700_000_000,
+        limit: 1,
+        ..SearchRequest::default()
+    };
+    let (_, message) = rpc(&router, "/tempopb.StreamingQuerier/Search", &request).await;
+    let found = SearchResponse::decode(message).unwrap();
+    assert!(found.traces.is_empty() && found.metrics.is_some());
+}
+
+/// Jaeger's data source sends milliseconds here, although its searches have microseconds.
+#[tokio::test]
+async fn a_trace_is_found_with_the_time_range_of_a_dashboard() {
+    let router = Double::new().router();
+    let range = [("start", "1699999990000"), ("end", "1700000010000")];
+    let found = json(&router, &format!("/api/traces/{CHECKOUT:032x}"), &range).await;
+    assert_eq!(found["data"][0]["traceID"], format!("{CHECKOUT:032x}"));
+    // The data source does not escape the plus sign.
+    let range = "start_time=2023-11-14T23:13:10+01:00&end_time=2023-11-14T23:13:30+01:00";
+    let request = Request::get(format!("/api/v3/traces/{CHECKOUT:032x}?{range}"));
+    let answer = send(&router, request.body(Body::empty()).unwrap()).await;
+    assert!(answer.json()["result"]["resourceSpans"][0].is_object());
+}
+
 /// Drilldown's tab *Comparison* sends such a step.
 #[tokio::test]
 async fn a_step_as_long_as_the_range_covers_exactly_the_range() {
