@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::task;
 use quorate::{
-    GroupId, GroupSet, GroupSetError, Node, NodeId, NodeOptions, NotReady, Outcome, RequestError,
-    RestoreError, RoleName, SessionId,
+    GroupId, GroupSet, GroupSetError, MembershipStatus, Node, NodeId, NodeOptions, NotReady,
+    Outcome, RequestError, RestoreError, RoleName, SessionId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -90,7 +90,13 @@ async fn run(settings: Settings) -> Result<(), StoreError> {
             task::spawn(member.clone().serve(listener.accept().await?.0));
         }
     };
+    let mut membership = node.membership_status();
+    let refusal = async {
+        let refused = membership.wait_for(|it| matches!(it, MembershipStatus::Refused(_)));
+        refused.await.map(|status| status.to_string())
+    };
     tokio::select! {
+        Ok(why) = refusal => return Err(why.into()),
         result = serve => return result,
         loss = node.data_loss() => return Err(loss.to_string().into()),
         _ = terminate.recv() => {}
