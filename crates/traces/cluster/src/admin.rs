@@ -116,7 +116,10 @@ impl Cluster {
         if force {
             return self.change(remove).await;
         }
-        let is_down = !self.is_reachable(node);
+        if !self.is_reachable(node) {
+            self.await_probes(node).await;
+        }
+        let (table, is_down) = (self.table(), !self.is_reachable(node));
         if is_down && table.members().contains_key(&node) {
             self.0.check_removal(&table, node)?;
         }
@@ -124,6 +127,19 @@ impl Cluster {
         match is_down {
             true => self.change(remove).await,
             false => Ok(()),
+        }
+    }
+
+    /// Waits until the members other than `node` have answered a new probe, if they run. A member that has just started may
+    /// have lost traces of which `node` has the other copy, and only its answer shows that.
+    async fn await_probes(&self, node: NodeId) {
+        let (table, begun) = (self.table(), Instant::now());
+        let is_current = |other: &NodeId| {
+            let received = self.0.monitor.received(*other);
+            *other == node || received.is_some_and(|it| it.at > begun)
+        };
+        while !table.members().keys().all(is_current) && begun.elapsed() < NEXT_PROBE_TIMEOUT {
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
