@@ -6,16 +6,12 @@
 use std::env;
 use std::fmt::Display;
 use std::str::FromStr;
-use std::time::Duration;
 
 /// Names the seed of a test in real time, in place of a random one.
 const SEED: &str = "QUORATE_TEST_SEED";
 
 /// How many times as much as by default a test is to do.
 const SCALE: &str = "QUORATE_TEST_SCALE";
-
-/// For how many minutes a test with rounds in real time continues.
-const MINUTES: &str = "QUORATE_TEST_MINUTES";
 
 /// The seed of the simulation. In real time it is a random one, printed so that a failure shows it.
 ///
@@ -49,15 +45,6 @@ pub fn share<T>(
 ) -> impl Iterator<Item = T> {
     let (first, step) = if scale() > 1 { (0, 1) } else { (turn, turns) };
     items.into_iter().skip(first).step_by(step)
-}
-
-/// For how long a test with rounds begins further ones: no time unless the environment says otherwise.
-///
-/// # Panics
-///
-/// If the variable is not a number.
-pub fn duration() -> Duration {
-    Duration::from_secs(60 * variable(MINUTES).unwrap_or(0))
 }
 
 fn variable<T: FromStr<Err: Display>>(name: &str) -> Option<T> {

@@ -4,7 +4,7 @@ use crate::binary;
 use crate::links::Links;
 use crate::namespaces::Namespaces;
 pub use crate::process::Ended;
-use crate::process::{Process, free_addresses, host_of};
+use crate::process::{Process, free_addresses, host_of, memory_mib};
 use crate::wait::eventually;
 use quorate_kv::proto::StatusResponse;
 use quorate_kv::{Client, ClientOptions};
@@ -296,18 +296,7 @@ impl Cluster {
 
     /// The memory of member `id`, in MiB; nothing if it does not run.
     pub fn memory_mib(&self, id: u32) -> Option<u64> {
-        let pid = self.pid(id)?;
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-        let resident = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:"))?;
-        let kib: u64 = resident.split_whitespace().next()?.parse().ok()?;
-        Some(kib >> 10)
-    }
-
-    /// The network of namespaces, if there is one.
-    pub fn network(&self) -> Option<&Namespaces> {
-        self.network.as_ref()
+        memory_mib(self.pid(id)?)
     }
 
     /// The host of member `id` in a simulation.

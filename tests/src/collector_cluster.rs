@@ -3,7 +3,6 @@
 use crate::binary;
 use crate::collector::Collector;
 use crate::links::Links;
-use crate::namespaces::Namespaces;
 use crate::process::free_addresses;
 use crate::wait::eventually;
 use rustix::process::Signal;
@@ -25,8 +24,6 @@ pub struct CollectorCluster {
     pub nodes: Vec<Collector>,
     /// The peer address of each node.
     pub peers: Vec<String>,
-    // After the nodes, so that their processes have ended when it is removed.
-    network: Option<Namespaces>,
 }
 
 impl CollectorCluster {
@@ -46,24 +43,9 @@ impl CollectorCluster {
 
     /// Nodes that do not run yet. Node 0 founds the cluster, and the others join any node.
     pub fn create(count: usize, sections: &str, keys: &str) -> Self {
-        CollectorCluster::create_in(count, sections, keys, None)
-    }
-
-    /// Like [`CollectorCluster::create`], with each node in a namespace of `network` if there is one.
-    pub fn create_in(
-        count: usize,
-        sections: &str,
-        keys: &str,
-        network: Option<Namespaces>,
-    ) -> Self {
-        let addresses = |node: usize| match &network {
-            Some(network) => {
-                [1, 2, 3, 4].map(|port| format!("{}:400{port}", network.host(node as u32 + 1)))
-            }
-            None => {
-                let [[grpc, http], [query, peer]] = free_addresses();
-                [grpc, http, query, peer]
-            }
+        let addresses = |_| {
+            let [[grpc, http], [query, peer]] = free_addresses();
+            [grpc, http, query, peer]
         };
         let addresses: Vec<[String; 4]> = (0..count).map(addresses).collect();
         let peers: Vec<String> = addresses.iter().map(|[.., peer]| peer.clone()).collect();
@@ -75,7 +57,6 @@ impl CollectorCluster {
         CollectorCluster {
             nodes: addresses.into_iter().enumerate().map(node).collect(),
             peers,
-            network,
         }
     }
 
@@ -88,13 +69,7 @@ impl CollectorCluster {
 
     /// Starts the process of a node.
     pub fn launch(&mut self, node: usize) {
-        match &self.network {
-            Some(network) => {
-                let space = network.space(node as u32 + 1);
-                self.nodes[node].launch_under(&["ip", "netns", "exec", &space]);
-            }
-            None => self.nodes[node].launch(),
-        }
+        self.nodes[node].launch();
     }
 
     /// Stops a node with SIGTERM, and checks that it exits in good order.
@@ -107,18 +82,6 @@ impl CollectorCluster {
     pub fn lose_disk(&mut self, node: usize) {
         self.nodes[node].kill();
         fs::remove_dir_all(self.nodes[node].data()).expect("a data directory can be deleted");
-    }
-
-    /// In real time, cuts a node off from the other nodes but not from clients, or ends that. Without namespaces its process is
-    /// paused instead, which the test must have reported through [`Namespaces::create`].
-    pub fn partition(&self, node: usize, is_cut: bool) {
-        let Some(network) = &self.network else {
-            return self.nodes[node].signal(if is_cut { Signal::STOP } else { Signal::CONT });
-        };
-        for other in (0..self.nodes.len()).filter(|other| *other != node) {
-            network.deafen(node as u32 + 1, other as u32 + 1, is_cut);
-            network.deafen(other as u32 + 1, node as u32 + 1, is_cut);
-        }
     }
 
     /// Cuts the link between two nodes of a simulation.

@@ -18,15 +18,10 @@ pub struct Clock {
 impl Clock {
     /// A clock whose offset is in `file`. If libfaketime is not installed, reports a skip and returns `None`.
     pub fn new(file: &Path) -> Option<Self> {
-        Clock::new_or_skip(file, "clock jumps")
-    }
-
-    /// Like [`Clock::new`], for a test that injects another fault instead, which `skipped` must name.
-    pub fn new_or_skip(file: &Path, skipped: &str) -> Option<Self> {
         let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
         let Some(library) = libraries.find(|library| library.exists()) else {
-            skip(skipped, "libfaketime is not installed");
+            skip("clock jumps", "libfaketime is not installed");
             return None;
         };
         let mut clock = Clock {

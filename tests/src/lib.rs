@@ -19,7 +19,6 @@
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`collector_cluster`]: several of them as a cluster.
-//! - [`operations`]: the test that plays the operator, for any kind of cluster.
 //! - [`http`]: an HTTP client that uses no proxy.
 //! - [`released`]: the program of an earlier release.
 //! - [`manual`]: the code blocks and links of the manual.
@@ -42,7 +41,6 @@ pub mod load;
 pub mod manual;
 pub mod namespaces;
 pub mod nemesis;
-pub mod operations;
 pub mod process;
 pub mod progress;
 pub mod registers;

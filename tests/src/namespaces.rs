@@ -53,12 +53,9 @@ fn lock_interfaces(lock: fn(&File) -> io::Result<()>) -> io::Result<File> {
 impl Namespaces {
     /// Creates three. If that is not possible here, reports with [`skip`] that the test omits `skipped`.
     pub fn create(skipped: &str) -> Option<Self> {
-        Namespaces::create_many(3, skipped)
-    }
-
-    /// Like [`Namespaces::create`], for the members from 1 to `count`.
-    pub fn create_many(count: u32, skipped: &str) -> Option<Self> {
-        match Namespaces::try_create(count) {
+        let number: u16 = rand::rng().random_range(0..0x4000);
+        let subnet = format!("10.{}.{}", 192 + number / 256, number % 256);
+        match Namespaces::try_create(format!("q{number:04x}"), subnet, 3) {
             Ok(network) => Some(network),
             Err(why) => {
                 skip(
@@ -70,11 +67,22 @@ impl Namespaces {
         }
     }
 
-    fn try_create(count: u32) -> Result<Self, String> {
-        let number: u16 = rand::rng().random_range(0..0x4000);
+    /// Creates only the bridge, with the addresses 10.0.0.x. The process must have its own network and its own `/run/netns`,
+    /// which end with it.
+    pub fn create_private() -> Self {
+        let network = Namespaces::try_create("q".to_owned(), "10.0.0".to_owned(), 0);
+        network.expect("the process may change its own network")
+    }
+
+    /// Adds the namespace of member `id` to a [private](Namespaces::create_private) network.
+    pub fn add(&self, id: u32) {
+        must(self.try_add(id));
+    }
+
+    fn try_create(tag: String, subnet: String, count: u32) -> Result<Self, String> {
         let network = Namespaces {
-            tag: format!("q{number:04x}"),
-            subnet: format!("10.{}.{}", 192 + number / 256, number % 256),
+            tag,
+            subnet,
             count,
             _lock: lock_interfaces(File::lock_shared).map_err(|error| error.to_string())?,
         };
@@ -82,27 +90,24 @@ impl Namespaces {
         ip(&format!("link add {tag}br type bridge"))?;
         ip(&format!("addr add {subnet}.254/24 dev {tag}br"))?;
         ip(&format!("link set {tag}br up"))?;
-        for id in 1..=count {
-            let (space, inner, outer) =
-                (network.space(id), format!("{tag}i{id}"), network.link(id));
-            ip(&format!("netns add {space}"))?;
-            ip(&format!("link add {outer} type veth peer name {inner}"))?;
-            ip(&format!("link set {inner} netns {space}"))?;
-            ip(&format!("link set {outer} master {tag}br up"))?;
-            ip(&format!("-n {space} addr add {subnet}.{id}/24 dev {inner}"))?;
-            ip(&format!("-n {space} link set {inner} up"))?;
-            ip(&format!("-n {space} link set lo up"))?;
-        }
+        (1..=count).try_for_each(|id| network.try_add(id))?;
         Ok(network)
     }
 
-    /// The IP address of member `id`. Number 254 is the test's own end of the bridge.
-    pub fn host(&self, id: u32) -> String {
-        format!("{}.{id}", self.subnet)
+    fn try_add(&self, id: u32) -> Result<(), String> {
+        let Namespaces { tag, subnet, .. } = self;
+        let (space, inner, outer) = (self.space(id), format!("{tag}i{id}"), self.link(id));
+        ip(&format!("netns add {space}"))?;
+        ip(&format!("link add {outer} type veth peer name {inner}"))?;
+        ip(&format!("link set {inner} netns {space}"))?;
+        ip(&format!("link set {outer} master {tag}br up"))?;
+        ip(&format!("-n {space} addr add {subnet}.{id}/24 dev {inner}"))?;
+        ip(&format!("-n {space} link set {inner} up"))?;
+        ip(&format!("-n {space} link set lo up"))
     }
 
     /// The name of the namespace of member `id`.
-    pub fn space(&self, id: u32) -> String {
+    fn space(&self, id: u32) -> String {
         format!("{}n{id}", self.tag)
     }
 
@@ -117,14 +122,18 @@ impl Namespaces {
     }
 
     /// The command `inner`, in the namespace of member `id`. The process becomes that of the command.
-    pub(crate) fn command(&self, id: u32, inner: &Command) -> Command {
+    pub fn command(&self, id: u32, inner: &Command) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.space(id)]);
         command.arg(inner.get_program()).args(inner.get_args());
         for (name, value) in inner.get_envs() {
-            if let Some(value) = value {
-                command.env(name, value);
-            }
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        if let Some(directory) = inner.get_current_dir() {
+            command.current_dir(directory);
         }
         command
     }

@@ -161,8 +161,18 @@ pub fn host_of(log: &Path) -> Host {
     Host::named(&log.to_string_lossy())
 }
 
+/// The resident memory of a process, in MiB; nothing if it does not run.
+pub fn memory_mib(pid: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let resident = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kib: u64 = resident.split_whitespace().next()?.parse().ok()?;
+    Some(kib >> 10)
+}
+
 /// In half of the calls in a simulation, cuts the power of `host` and restores it at once. Returns whether it has.
-pub(crate) fn maybe_lose_power(host: Host) -> bool {
+fn maybe_lose_power(host: Host) -> bool {
     let loses_power = is_simulated() && rand::random();
     if loses_power {
         host.lose_power();

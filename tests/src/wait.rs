@@ -19,7 +19,7 @@ pub fn deadline() -> Duration {
 }
 
 /// The pause before the next attempt of a wait. It grows, because an attempt may cost a whole process.
-pub(crate) fn pause_after(waited: Duration) -> Duration {
+fn pause_after(waited: Duration) -> Duration {
     (waited / 2).clamp(Duration::from_millis(10), Duration::from_millis(500))
 }
 

@@ -7,8 +7,13 @@ mod exports;
 mod http;
 mod procedures;
 mod recovery;
+mod sdk;
+mod surroundings;
 mod traces;
 mod workload;
+
+pub use procedures::{COLLECTOR_COMMANDS, COLLECTOR_TASKS};
+pub(crate) use sdk::install_sdk;
 
 use crate::deployment::{Check, Deployment, Hit, Reaction};
 use crate::faults::Kind;
@@ -19,7 +24,7 @@ use fastrand::Rng;
 use http::Api;
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -36,6 +41,12 @@ const LATE_DAMAGE: [&str; 3] = [
     "Input/output error",
 ];
 
+/// A node with seeds must never have a reason to log this.
+const SECOND_FOUNDING: &str = "has founded a cluster, but its own cluster exists already";
+
+/// Sampling keeps the traces that have this attribute.
+const MARKED: &str = "[[sampling.policy]]\nname = 'marked'\ntype = 'string_attribute'\nkey = 'keep'\nvalues = ['yes']\n";
+
 /// The operator's settings, and the progress of removals.
 struct Settings {
     copies: u8,
@@ -44,6 +55,12 @@ struct Settings {
     leaving: BTreeSet<Node>,
     /// The removed nodes that have reported that they have passed on everything.
     drained: BTreeSet<Node>,
+    /// The nodes that have the peer address of another node's machine.
+    exchanged: BTreeMap<Node, Node>,
+    /// The node whose store has almost no room.
+    small_store: Option<Node>,
+    /// The node whose directory this round has copied.
+    copied: Option<Node>,
 }
 
 struct Collectors {
@@ -60,18 +77,28 @@ struct Collectors {
     history_seed: u64,
     settings: Mutex<Settings>,
     traces: Mutex<Traces>,
+    sdk: Mutex<sdk::Sdk>,
     /// Whether a thread is following the advice of the status.
     is_advised: AtomicBool,
 }
 
 pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment> {
-    let (copies, is_ap) = ([1, 2, 2, 2, 2, 3][rng.usize(0..6)], rng.u32(0..4) == 0);
-    let count = if rng.u32(0..3) == 0 { 4 } else { 3 };
-    let deadline = if rng.bool() { "3s" } else { "1h" };
-    let mode = mode(is_ap);
+    let is_simulated = world.site().is_none();
+    let copies = world.setting("copies", [1, 2, 2, 2, 2, 3][rng.usize(0..6)]);
+    let is_ap = world.setting("ap", rng.u32(0..4) == 0 && is_simulated);
+    let count = world.setting("nodes", if rng.u32(0..3) == 0 { 4 } else { 3 });
+    // The comparison of the stores in real time needs sealed traces.
+    let deadline = if rng.bool() || !is_simulated {
+        "3s"
+    } else {
+        "1h"
+    };
     world.note(&format!(
-        "{count} collectors, {copies} copies, mode {mode}, deadline {deadline}"
+        "nodes: {count}, copies: {copies}, ap: {is_ap}, deadline {deadline}"
     ));
+    if is_simulated {
+        surroundings::resolve_names(true);
+    }
     let collectors = Collectors {
         world,
         api: Api::new(),
@@ -85,8 +112,16 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
             is_ap,
             leaving: BTreeSet::new(),
             drained: BTreeSet::new(),
+            exchanged: BTreeMap::new(),
+            small_store: None,
+            copied: None,
         }),
-        traces: Mutex::new(Traces::new(copies, is_ap)),
+        traces: Mutex::new(Traces::new(
+            copies,
+            is_ap,
+            world.has(Feature::Sampling) && is_simulated,
+        )),
+        sdk: Mutex::default(),
         is_advised: AtomicBool::new(false),
     };
     let nodes = Vec::from_iter((0..count).map(|_| collectors.add_machine()));
@@ -142,21 +177,32 @@ impl Collectors {
 
     /// Sets the command of a node's next starts. All present nodes are its seeds.
     fn configure(&self, node: Node) {
-        let peer = |node| http::address(node, http::PEER_PORT);
-        let join = Vec::from_iter(self.world.nodes().into_iter().map(peer));
+        let is_simulated = self.world.site().is_none();
+        let peer = |node| self.peer_address(node);
+        let seed = |node| peer(node).replace("10.0.0.", if is_simulated { "c" } else { "10.0.0." });
+        let join = Vec::from_iter(self.world.nodes().into_iter().map(seed));
         let [grpc, intake, query] = [http::GRPC_PORT, http::INTAKE_PORT, http::QUERY_PORT]
             .map(|port| http::address(node, port));
         let (data, peer, deadline) = (self.world.data(node), peer(node), self.deadline);
         let settings = self.settings.lock();
         let (copies, mode) = (settings.copies, mode(settings.is_ap));
-        let max_bytes = traces::STORE_BYTES;
+        let max_bytes = match is_simulated {
+            true if settings.small_store == Some(node) => 1 << 10,
+            true => traces::STORE_BYTES,
+            false => 1 << 30,
+        };
+        let sampling = match is_simulated {
+            true if self.world.has(Feature::Sampling) => MARKED.to_owned(),
+            true => String::new(),
+            false => MARKED.to_owned() + sdk::RATE_LIMIT,
+        };
         let config = format!(
             "[data]\ndir = {data:?}\n\
              [listen]\ngrpc = {grpc:?}\nhttp = {intake:?}\nquery = {query:?}\n\
              [assembly]\nquiet = \"300ms\"\ndeadline = {deadline:?}\n\
              [store]\nmax_size = \"{max_bytes} B\"\n\
              [cluster]\nname = \"search\"\npeer = {peer:?}\njoin = {join:?}\ncopies = {copies}\nmode = {mode:?}\n\
-             compare_interval = \"20s\"\n"
+             compare_interval = \"20s\"\n{sampling}"
         ) + &self.export_sections(node);
         let name = format!("{}-{mode}.toml", self.world.name(node));
         let path = self.world.directory().join(name);
@@ -260,6 +306,30 @@ impl Deployment for Collectors {
         }
     }
 
+    fn own_faults(&self) -> Vec<Kind> {
+        use Kind::*;
+        let mut kinds = vec![
+            KilledCommand,
+            SlowLinks,
+            VerySlowDisk,
+            ClockAhead,
+            ExchangedAddresses,
+            NewAddresses,
+            LateNames,
+        ];
+        kinds.extend((!self.has_one_copy).then_some(SmallStore));
+        kinds.extend(self.backend.as_ref().map(|_| StuckBackend));
+        kinds
+    }
+
+    fn switch(&self, kind: Kind, nodes: &[Node], is_on: bool) {
+        self.switch_fault(kind, nodes, is_on);
+    }
+
+    fn reports(&self, kind: Kind, target: Node) -> Result<(), String> {
+        self.is_reported(kind, target)
+    }
+
     fn admit(&self, node: Node, hit: &Hit) {
         self.traces.lock().admit(node, hit);
     }
@@ -273,6 +343,9 @@ impl Deployment for Collectors {
     }
 
     fn operate(&self, _client: usize, rng: &mut Rng) {
+        if self.world.site().is_some() {
+            self.start_sdk();
+        }
         match rng.u32(0..12) {
             0..7 => self.send_some(rng),
             7..11 => self.read_one(rng),
@@ -284,7 +357,8 @@ impl Deployment for Collectors {
 
     fn procedures(&self) -> Vec<&'static str> {
         let allowed = procedures::ALL.into_iter();
-        let allowed = allowed.filter(|it| !self.has_one_copy || *it != procedures::REPLACE_DISK);
+        let allowed =
+            allowed.filter(|it| !self.has_one_copy || !procedures::LOSE_A_COPY.contains(it));
         allowed.collect()
     }
 
@@ -295,6 +369,13 @@ impl Deployment for Collectors {
     fn required_procedures(&self) -> Vec<&'static str> {
         let is_required = self.world.has(Feature::LostMajority);
         Vec::from_iter(is_required.then_some(procedures::RECOVER))
+    }
+
+    fn prepare(&self, procedure: &str, rng: &mut Rng) -> bool {
+        if procedure == procedures::OLDER_COPY {
+            self.take_copy(rng);
+        }
+        false
     }
 
     fn perform(&self, procedure: &str, rng: &mut Rng) {
@@ -361,6 +442,9 @@ impl Deployment for Collectors {
             }
             // A node repairs all damage by itself, unless two of the three files with its identity are hit.
             _ if exit.is_damaged && last.contains("Move the directory away") => Reaction::Repair,
+            _ if exit.is_damaged && last.contains("move the data directory away") => {
+                Reaction::Repair
+            }
             _ => Reaction::Fail,
         }
     }
@@ -375,5 +459,19 @@ impl Deployment for Collectors {
             false => self.check_partial_answers(),
         }
         self.check_exports();
+        for node in self.world.nodes() {
+            // The node corrects that by itself, so the status soon hides it.
+            if self.world.whole_log(node).contains(SECOND_FOUNDING) {
+                let finding = format!("{} {SECOND_FOUNDING}", self.world.name(node));
+                self.world.fail(Check::Recovery, &finding);
+            }
+        }
+        self.check_sdk();
+    }
+
+    fn finish(&self) {
+        if self.world.site().is_some() {
+            self.check_stores();
+        }
     }
 }

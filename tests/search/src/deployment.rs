@@ -33,6 +33,14 @@ pub(crate) trait Deployment: Send + Sync {
         !matches!(kind, Kind::StuckStore | Kind::FailingStore)
     }
 
+    /// The [special](Kind::is_special) kinds of faults that this deployment has.
+    fn own_faults(&self) -> Vec<Kind> {
+        Vec::new()
+    }
+
+    /// Begins or ends one of those that change its surroundings, or the configurations of the killed `nodes`.
+    fn switch(&self, _kind: Kind, _nodes: &[Node], _is_on: bool) {}
+
     /// The directory of the node's record log, if the node repairs that by itself. After damage to that log or to the small
     /// files beside it, no exit or [repair](Deployment::repair) may follow.
     fn record_log(&self, _node: Node) -> Option<PathBuf> {
@@ -67,12 +75,23 @@ pub(crate) trait Deployment: Send + Sync {
     /// The procedures that are drawn while a minority is [lost](World::lost). Each must work, or be refused without harm.
     fn procedures_without_minority(&self) -> Vec<&'static str>;
 
+    /// Takes the steps of a procedure that come before the round's faults and clients, so that the faults meet its later steps.
+    /// Returns whether the clients must wait until it has ended.
+    fn prepare(&self, _procedure: &str, _rng: &mut Rng) -> bool {
+        false
+    }
+
     /// Performs a procedure as the manual describes it. The status was green when the round began, but faults come at any
     /// step, so each step that may fail is repeated with [`World::wait_for`].
     fn perform(&self, procedure: &str, rng: &mut Rng);
 
     /// Whether the status is green, which means that the manual allows the operator to stop any one node.
     fn status(&self) -> Result<(), String>;
+
+    /// Whether the nodes report a lasting fault of `target`, if the manual promises that.
+    fn reports(&self, _kind: Kind, _target: Node) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Checks what the nodes promise while one fault lasts. An audit calls this before it asks for the status.
     fn audit(&self, _rng: &mut Rng) {}
@@ -102,6 +121,9 @@ pub(crate) trait Deployment: Send + Sync {
     /// Checks that nothing acknowledged is lost, and checks the histories. Called after each round, when the status is green,
     /// no fault is active and no client works.
     fn check(&self);
+
+    /// Makes the checks that need stopped nodes, after the last round.
+    fn finish(&self) {}
 }
 
 /// The data of a node that a fault has damaged or removed.
@@ -148,6 +170,8 @@ pub(crate) enum Check {
     Commands,
     /// After the last fault, the status becomes green and procedures end within [`Deployment::recovery_time`].
     Recovery,
+    /// In real time, the memory of a node does not grow without a limit.
+    Memory,
 }
 
 impl fmt::Display for Check {
@@ -159,6 +183,7 @@ impl fmt::Display for Check {
             Check::GreenIsTrue => "a green status is true",
             Check::Commands => "a command does what it says",
             Check::Recovery => "the cluster recovers in time",
+            Check::Memory => "memory is bounded",
         })
     }
 }

@@ -5,6 +5,7 @@ mod injection;
 mod last_writes;
 mod record_log;
 
+pub(crate) use damage::files_below;
 pub(crate) use injection::inject;
 
 use clap::ValueEnum;
@@ -101,6 +102,26 @@ pub(crate) enum Kind {
     PowerInRepair,
     /// A node loses power soon after its repair or restore, alone or with all nodes that have its writes.
     PowerAfterRepair,
+    /// A node stops cleanly, and returns without the end of its log.
+    TruncatedLog,
+    /// The operator's commands get SIGKILL, and are run again.
+    KilledCommand,
+    /// All links are limited to 2 Mbit/s.
+    SlowLinks,
+    /// Each sync of a host takes five seconds.
+    VerySlowDisk,
+    /// A wall clock is eight days ahead.
+    ClockAhead,
+    /// Two nodes restart at each other's address, and one of them is late.
+    ExchangedAddresses,
+    /// All nodes restart at new addresses.
+    NewAddresses,
+    /// The names of the nodes do not resolve.
+    LateNames,
+    /// A node restarts with so small a store that it deletes its traces.
+    SmallStore,
+    /// The backend of the exports does not answer.
+    StuckBackend,
 }
 
 impl Kind {
@@ -108,9 +129,25 @@ impl Kind {
     pub(crate) fn is_damage(self) -> bool {
         use Kind::*;
         let repairs = matches!(self, PowerInRepair | PowerAfterRepair);
-        let sectors = matches!(self, BadSector | LostWrite | MisdirectedWrite);
+        let sectors = matches!(
+            self,
+            BadSector | LostWrite | MisdirectedWrite | TruncatedLog
+        );
         let bits = matches!(self, Damage | DamageRunning | DamageTwo | BitRot);
         repairs || sectors || bits || self.may_need_restore()
+    }
+
+    /// Whether only the deployments that [name it](crate::deployment::Deployment::own_faults) have the kind.
+    pub(crate) fn is_special(self) -> bool {
+        use Kind::*;
+        let hosts = matches!(self, TruncatedLog | SlowLinks | VerySlowDisk | ClockAhead);
+        hosts || self.reconfigures() || matches!(self, KilledCommand | LateNames | StuckBackend)
+    }
+
+    /// Whether the kind restarts nodes with other configurations.
+    pub(crate) fn reconfigures(self) -> bool {
+        use Kind::*;
+        matches!(self, ExchangedAddresses | NewAddresses | SmallStore)
     }
 
     /// Whether a node may refuse to start afterwards. A restore needs all other nodes, so no procedure runs in such a round.
@@ -129,7 +166,8 @@ impl Kind {
             self,
             FailedJournalSync | KillInNewKeyspace | PowerInRepair | PowerAfterRepair
         );
-        aimed || matches!(self, SlowDisk | StuckStore | FailingStore)
+        let addresses = matches!(self, ExchangedAddresses | NewAddresses);
+        aimed || addresses || matches!(self, SlowDisk | SlowLinks | StuckStore | FailingStore)
     }
 
     /// Whether the kind is drawn at any time of a round that is no audit.
@@ -143,8 +181,9 @@ impl Kind {
         use Kind::*;
         let disks = matches!(self, SlowDisk | StuckDisk | StalledDisk | LastingFullDisk);
         let links = matches!(self, Delay | Rate | LastingCut | LargePackets);
-        let stores = matches!(self, StuckStore | FailingStore);
-        disks || links || stores || matches!(self, ClockJump | Drift | Pause)
+        let stores = matches!(self, StuckStore | FailingStore | SmallStore);
+        let noticed = matches!(self, VerySlowDisk | ClockAhead | ExchangedAddresses);
+        disks || links || stores || noticed || matches!(self, ClockJump | Drift | Pause)
     }
 
     /// How often the kind is drawn in relation to the others, before a seed draws its own rates.

@@ -19,6 +19,14 @@ pub(crate) enum Feature {
     LostMajority,
     /// A client renews a lease through all members (etcd).
     Leases,
+    /// The data includes locks, sagas, the feed, keys that expire, and each kind of key space (members).
+    Services,
+    /// As `services`, with TLS and access rules. One round replaces a token and the CA (members).
+    Secure,
+    /// The members are a program with a state machine of its own (members).
+    Application,
+    /// Sampling drops some traces (collectors).
+    Sampling,
 }
 
 impl fmt::Display for Feature {
@@ -32,8 +40,8 @@ impl Feature {
     /// One seed in this many has the feature.
     fn rarity(self) -> u32 {
         match self {
-            // The load doubles the CPU time of a run.
-            Feature::BulkLoad => 16,
+            // Each of these doubles the CPU time of a run.
+            Feature::BulkLoad | Feature::Secure => 16,
             Feature::Leases => 2,
             _ => 8,
         }

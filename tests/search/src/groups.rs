@@ -95,7 +95,7 @@ impl Groups {
             restores,
         };
         let settings = serde_json::to_string(&settings).expect("the paths are UTF-8");
-        let mut command = Command::new(std::env::current_exe().expect("a program has a path"));
+        let mut command = self.world.own_program();
         command.args([MEMBER_PROGRAM, &settings]);
         command
     }

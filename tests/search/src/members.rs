@@ -1,22 +1,29 @@
 //! The deployment `members`: processes of `quorate node`, on each consensus protocol.
 
+pub(crate) mod application;
+mod backups;
+mod disks;
 mod procedures;
+mod security;
 mod session;
 mod workload;
 
-use crate::deployment::{Deployment, Hit, Reaction};
+pub use procedures::MEMBER_COMMANDS;
+
+use crate::deployment::{Check, Deployment, Hit, Reaction};
+use crate::faults::Kind;
 use crate::features::Feature;
 use crate::world::{Exit, Node, World};
 use fastrand::Rng;
 use procedures::Backup;
+use quorate_certificates::Authority;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
-use workload::Workload;
+use workload::{Data, Workload};
 
 /// The exit status of a member after a local failure, such as a damaged data directory.
 const LOCAL_FAILURE: i32 = 4;
@@ -28,9 +35,16 @@ const DISK_FAILURE: i32 = 74;
 const LOST_STORE: [&str; 2] = ["damage_lost", "transactions_lost"];
 
 const BULK_LOAD: &str = "bulk load";
+const RENEW_CREDENTIALS: &str = "renew the credentials";
+
+const PROTOCOLS: [&str; 3] = ["raft", "multi-paxos", "zab"];
+
+const PEER_PORT: u16 = 7101;
+const CLIENT_PORT: u16 = 7201;
 
 #[derive(Clone, Copy, Debug)]
 struct Settings {
+    /// The protocol of the first cluster.
     consensus: &'static str,
     founders: usize,
     lease_reads: bool,
@@ -39,23 +53,55 @@ struct Settings {
     batch_entries: usize,
     registers: bool,
     ap_space: bool,
-    /// Whether the founders' stores get transactions. The founders then stay members and keep their disks.
     transactions: bool,
+    /// The next settings are [features](Feature).
+    services: bool,
+    secure: bool,
+    application: bool,
 }
 
 impl Settings {
-    fn draw(rng: &mut Rng) -> Self {
-        let consensus = ["raft", "raft", "multi-paxos", "zab"][rng.usize(0..4)];
+    fn draw(world: &World, rng: &mut Rng) -> Self {
+        let drawn = ["raft", "raft", "multi-paxos", "zab"][rng.usize(0..4)];
+        let name = world.setting("consensus", drawn.to_owned());
+        let consensus = PROTOCOLS.into_iter().find(|it| *it == name);
+        let secure = world.has(Feature::Secure);
+        let services = secure || world.has(Feature::Services);
         Settings {
-            consensus,
-            founders: if rng.u32(0..8) == 0 { 5 } else { 3 },
-            lease_reads: consensus == "raft" && rng.bool(),
-            threads: if rng.u32(0..4) == 0 { 2 } else { 1 },
-            batch_entries: if rng.u32(0..4) == 0 { 2 } else { 1024 },
-            registers: rng.bool(),
-            ap_space: rng.bool(),
-            transactions: rng.u32(0..3) == 0,
+            consensus: consensus.expect("the options name a protocol"),
+            founders: world.setting("founders", if rng.u32(0..8) == 0 { 5 } else { 3 }),
+            lease_reads: world.setting("lease_reads", rng.bool()),
+            threads: world.setting("threads", if rng.u32(0..4) == 0 { 2 } else { 1 }),
+            batch_entries: world
+                .setting("batch_entries", if rng.u32(0..4) == 0 { 2 } else { 1024 }),
+            registers: world.setting("registers", rng.bool()) || services,
+            ap_space: world.setting("ap_space", rng.bool()) || services,
+            transactions: world.setting("transactions", rng.u32(0..3) == 0)
+                || world.has(Feature::BulkLoad),
+            services,
+            secure,
+            application: world.has(Feature::Application),
         }
+    }
+
+    /// The kinds of data, apart from shared keys and transactions.
+    fn kinds(self) -> Vec<Data> {
+        use Data::*;
+        let mut kinds = vec![Keys, ChangedKeys, Messages];
+        kinds.extend(self.registers.then_some(Registers));
+        kinds.extend(self.ap_space.then_some(ApLastWriter));
+        kinds.extend(self.application.then_some(UserMachine));
+        if self.services {
+            kinds.extend([
+                CpSpace,
+                ExpiringKeys,
+                ApMergeFields,
+                ApSiblings,
+                Sagas,
+                Locks,
+            ]);
+        }
+        kinds
     }
 }
 
@@ -73,11 +119,17 @@ struct Operator {
     leaving: BTreeSet<Node>,
     /// The backup that this round has saved.
     backup: Option<Backup>,
+    /// The file that this round restores.
+    saved: Option<backups::Saved>,
+    /// The member whose copy this round has made differ.
+    differing: Option<Node>,
+    /// The protocol of the present cluster.
+    consensus: &'static str,
+    authority: Option<Authority>,
 }
 
 pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment> {
-    let mut settings = Settings::draw(rng);
-    settings.transactions |= world.has(Feature::BulkLoad);
+    let settings = Settings::draw(world, rng);
     world.note(&format!("{settings:?}"));
     world.count("protocols", settings.consensus);
     let members = Members {
@@ -86,10 +138,16 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
         workload: Workload::new(world, settings),
         operator: Mutex::default(),
     };
+    members.operator().consensus = settings.consensus;
+    if settings.secure {
+        members.set_up_security();
+    }
     let add = |node| world.add_node(&format!("n{}", id(node)));
     for node in Vec::from_iter((0..settings.founders).map(add)) {
+        members.issue_certificate(node);
         members.configure(node, &[]);
     }
+    members.workload.connect();
     Box::new(members)
 }
 
@@ -97,67 +155,137 @@ fn id(node: Node) -> u32 {
     node as u32 + 1
 }
 
-fn client_address(node: Node) -> String {
-    format!("10.0.0.{}:7201", id(node))
-}
-
 impl Members {
     fn operator(&self) -> MutexGuard<'_, Operator> {
         self.operator.lock().expect("a panic ends the run")
     }
 
-    fn config(&self, node: Node) -> PathBuf {
-        self.world.directory().join(format!("n{}.toml", id(node)))
-    }
-
     /// Writes a member's configuration with all present nodes, and sets its command.
     fn configure(&self, node: Node, options: &[&str]) {
         let Settings {
-            consensus,
-            lease_reads,
             threads,
             batch_entries,
+            services,
+            secure,
             ..
         } = self.settings;
-        let (own, data) = (id(node), self.world.data(node));
+        let (own, data, consensus) = (id(node), self.world.data(node), self.operator().consensus);
+        let lease_reads = self.settings.lease_reads && consensus == "raft";
         let mut text = format!(
             "cluster = 'search'\nid = {own}\ndata = {data:?}\nconsensus = '{consensus}'\nthreads = {threads}\nplain_text = true\n\
-             [raft]\nlease_reads = {lease_reads}\nbatch_entries = {batch_entries}\n"
+             raft = {{ lease_reads = {lease_reads}, batch_entries = {batch_entries} }}\n"
         );
-        for member in self.world.nodes() {
-            let (id, client) = (id(member), client_address(member));
-            text += &format!("[members.{id}]\npeer = '10.0.0.{id}:7101'\nclient = '{client}'\n");
+        if services {
+            text += &format!(
+                "sagas.participants = ['http://{}']\nsagas.ttl_seconds = 3\n",
+                workload::participant::ADDRESS
+            );
         }
-        fs::write(self.config(node), text).expect("the test's host has no faults");
-        let mut command = Command::new(self.world.program("quorate"));
-        command
-            .args(["node", "--config"])
-            .arg(self.config(node))
-            .args(options);
+        if secure {
+            text += "access.rules = 'access.toml'\nsagas.auth_token_file = 'worker.token'\n";
+            text += &format!(
+                "tls.peers = {{ ca = 'trusted.crt', cert = 'n{own}.pem', key = 'n{own}.pem' }}\n"
+            );
+        }
+        for member in self.world.nodes() {
+            let [peer, client] = [PEER_PORT, CLIENT_PORT].map(|it| self.world.address(member, it));
+            text += &format!(
+                "[members.{}]\npeer = '{peer}'\nclient = '{client}'\n",
+                id(member)
+            );
+            if secure {
+                text += &format!("certificate_name = 'n{}'\n", id(member));
+            }
+        }
+        self.replace_file(&format!("n{own}.toml"), &text);
+        let mut command = self.command(&format!("node --config n{own}.toml"));
+        // The member's saga worker must use its own token.
+        command.args(options).env_remove("QUORATE_AUTH_TOKEN");
         self.world.set_command(node, command);
     }
 
     /// A command of `quorate` that reaches the cluster. The words of `line` are separated by spaces.
     fn command(&self, line: &str) -> Command {
-        let endpoints = Vec::from_iter(self.world.nodes().into_iter().map(client_address));
+        let is_member = line.starts_with("node ") || line.starts_with("member restore ");
         let mut command = Command::new(self.world.program("quorate"));
+        if is_member && self.settings.application {
+            command = self.world.own_program();
+            command.arg(application::NAME);
+        }
+        let endpoints = self
+            .world
+            .nodes()
+            .into_iter()
+            .map(|it| self.world.address(it, CLIENT_PORT));
         command
             .args(line.split(' '))
             .current_dir(self.world.directory());
-        command.env("QUORATE_ENDPOINTS", endpoints.join(","));
+        command.env("QUORATE_ENDPOINTS", Vec::from_iter(endpoints).join(","));
+        command.envs(
+            self.settings
+                .secure
+                .then_some(("QUORATE_AUTH_TOKEN", security::OPERATOR_TOKEN)),
+        );
         command
     }
 
-    /// Runs a command once, on a node's host or on the operator's, and adds it to the transcript.
-    fn attempt(&self, node: Option<Node>, line: &str) -> Result<(), String> {
+    /// Runs a command once, on a node's host or on the operator's, and adds it to the transcript. Returns its output.
+    fn attempt(&self, node: Option<Node>, line: &str) -> Result<String, String> {
         self.world.note(&format!("quorate {line}"));
-        let result = self.world.run(node, &mut self.command(line)).map(drop);
+        let result = self.world.operate(node, &mut self.command(line));
         result.inspect_err(|error| self.world.note(&error.trim().replace('\n', ": ")))
     }
 
-    fn operate_until_done(&self, node: Option<Node>, line: &str) {
+    fn operate_until_done(&self, node: Option<Node>, line: &str) -> String {
         let what = format!("`quorate {line}` succeeds");
-        self.world.wait_for(&what, || self.attempt(node, line));
+        self.world.wait_for(&what, || self.attempt(node, line))
+    }
+
+    /// Requires that a command is refused with `words`. It may fail for other reasons first.
+    fn expect_refusal(&self, line: &str, words: &str) {
+        let what = format!("`quorate {line}` is refused with {words:?}");
+        self.world
+            .wait_for(&what, || match self.attempt(None, line) {
+                Err(output) if output.contains(words) => Ok(()),
+                Err(output) => Err(output),
+                Ok(output) => self.world.fail(
+                    Check::Commands,
+                    &format!("`{line}` is not refused: {output}"),
+                ),
+            });
+    }
+
+    /// Requires that a command has named a loss that the manual admits.
+    fn expect_words(&self, output: &str, words: &str) {
+        if !output.contains(words) {
+            self.world.fail(
+                Check::Commands,
+                &format!("a command does not mention {words:?}: {output}"),
+            );
+        }
+    }
+
+    /// Requires that the workload has every kind of data that the members list in their status.
+    fn check_kinds(&self) {
+        let status = self.operate_until_done(None, "cluster status --json --timeout 1");
+        let members = Vec::from_iter(status.lines().flat_map(serde_json::from_str::<Value>));
+        let listed = members
+            .iter()
+            .flat_map(|it| list(it, "data"))
+            .filter_map(|it| it["name"].as_str());
+        let services = self.settings.kinds().into_iter().map(|data| match data {
+            _ if data.is_ap() => "AP key spaces",
+            Data::Registers => "registers",
+            Data::Messages => "feed",
+            Data::UserMachine => application::NAME,
+            _ => "key-value store",
+        });
+        let written = BTreeSet::from_iter(services.chain(["transactions"]));
+        assert_eq!(
+            BTreeSet::from_iter(listed),
+            written,
+            "the workload lacks a kind of data"
+        );
     }
 
     /// The last line of `cluster status --all --json`, if the status is green.
@@ -213,6 +341,10 @@ impl Deployment for Members {
         Duration::from_secs(10)
     }
 
+    fn own_faults(&self) -> Vec<Kind> {
+        vec![Kind::TruncatedLog, Kind::KilledCommand, Kind::SlowLinks]
+    }
+
     fn record_log(&self, node: Node) -> Option<PathBuf> {
         Some(self.world.data(node))
     }
@@ -222,12 +354,21 @@ impl Deployment for Members {
     }
 
     fn found(&self) {
-        if self.settings.ap_space {
-            let line = format!(
-                "kv space define {} --kind ap --timeout 2",
-                workload::AP_SPACE
+        for data in self.settings.kinds() {
+            let kind = match data {
+                Data::CpSpace => "cp --quorum majority",
+                Data::ApLastWriter => "ap --conflicts last-writer-wins",
+                Data::ApMergeFields => "ap --conflicts merge-fields",
+                Data::ApSiblings => "ap --conflicts siblings",
+                _ => continue,
+            };
+            self.operate_until_done(
+                None,
+                &format!("kv space define {data:?}/ --kind {kind} --timeout 2"),
             );
-            self.operate_until_done(None, &line);
+        }
+        if self.settings.services {
+            self.check_kinds();
         }
     }
 
@@ -252,12 +393,20 @@ impl Deployment for Members {
     }
 
     fn required_procedures(&self) -> Vec<&'static str> {
-        Vec::from_iter(self.world.has(Feature::BulkLoad).then_some(BULK_LOAD))
+        let load = self.world.has(Feature::BulkLoad).then_some(BULK_LOAD);
+        load.into_iter()
+            .chain(self.settings.secure.then_some(RENEW_CREDENTIALS))
+            .collect()
+    }
+
+    fn prepare(&self, procedure: &str, rng: &mut Rng) -> bool {
+        procedures::prepare(self, procedure, rng)
     }
 
     fn perform(&self, procedure: &str, rng: &mut Rng) {
         match procedure {
             BULK_LOAD => self.workload.load_stores(rng),
+            RENEW_CREDENTIALS => self.renew_credentials(rng),
             _ => procedures::perform(self, procedure, rng),
         }
     }
@@ -269,14 +418,24 @@ impl Deployment for Members {
         Ok(())
     }
 
-    fn probe(&self, _stopped: Node) -> Result<(), String> {
-        self.workload.put_unique_key(0)
+    fn probe(&self, stopped: Node) -> Result<(), String> {
+        self.workload.add(Data::Keys, 0)?;
+        // During an audit, the clients work and another member has a fault.
+        let is_audited = self.world.state().is_audited;
+        for node in self
+            .world
+            .nodes()
+            .into_iter()
+            .filter(|it| *it != stopped && !is_audited)
+        {
+            let mut kinds = self.settings.kinds().into_iter();
+            kinds.try_for_each(|data| self.workload.verify(node, data, true))?;
+        }
+        Ok(())
     }
 
     fn serves(&self, _lost: &[Node]) -> Result<(), String> {
-        self.workload.use_every_service()?;
-        let mut send = self.command("broadcast send probe --timeout 2");
-        self.world.run(None, &mut send).map(drop)
+        self.workload.use_every_service()
     }
 
     fn judge_exit(&self, node: Node, exit: &Exit) -> Reaction {

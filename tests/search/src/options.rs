@@ -3,6 +3,7 @@
 use crate::DEPLOYMENTS;
 use crate::faults::Kind;
 use crate::features::Feature;
+use crate::real_time;
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
@@ -20,7 +21,7 @@ pub(crate) struct Options {
     /// The first seed; a random one by default.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// The number of seeds; 1 with --seed, and otherwise 10.
+    /// The number of seeds; 1 with --seed or --real-time, and otherwise 10.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// Begins new runs for so many minutes.
@@ -46,6 +47,20 @@ pub(crate) struct Options {
     /// Gives no seed any feature.
     #[arg(long, conflicts_with = "features")]
     no_features: bool,
+    /// Gives settings these values, such as `consensus=zab`. A run's first line shows its settings.
+    #[arg(long, value_name = "NAME=VALUE", value_delimiter = ',')]
+    pub(crate) set: Vec<String>,
+    /// Plays these rounds instead of drawn ones. Each is a procedure, `none` or `audit`, which a colon and a kind of fault may follow.
+    #[arg(long, value_name = "ROUNDS", value_delimiter = ',')]
+    pub(crate) plan: Vec<String>,
+    /// Runs members or collectors on the real kernel, and begins new rounds for so many minutes. Needs root.
+    #[arg(
+        long,
+        value_name = "MINUTES",
+        requires = "deployments",
+        conflicts_with = "without_each_sync"
+    )]
+    pub(crate) real_time: Option<u32>,
     /// Injects only the faults with these numbers in the seed's plan; 0 for none.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',', requires = "seed")]
     pub(crate) keep: Option<Vec<u32>>,
@@ -73,7 +88,8 @@ impl Options {
 
     /// The number of seeds, unless the time limits it.
     pub(crate) fn seeds(&self) -> Option<u64> {
-        let default = if self.seed.is_some() { 1 } else { 10 };
+        let is_single = self.seed.is_some() || self.real_time.is_some();
+        let default = if is_single { 1 } else { 10 };
         self.minutes
             .is_none()
             .then(|| self.seeds.unwrap_or(default))
@@ -83,6 +99,8 @@ impl Options {
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let kinds = Kind::value_variants().iter().copied();
         let kinds = kinds.filter(|kind| self.only.is_empty() || self.only.contains(kind));
+        let kinds =
+            kinds.filter(|kind| self.real_time.is_none() || real_time::KINDS.contains(kind));
         kinds.filter(|kind| !self.without.contains(kind)).collect()
     }
 
@@ -102,6 +120,13 @@ impl Options {
             None => {}
             Some([]) => arguments.push("--no-features".to_owned()),
             Some(features) => arguments.extend(["--features".to_owned(), list(features)]),
+        }
+        let lists = [("--set", &self.set), ("--plan", &self.plan)];
+        for (option, items) in lists.into_iter().filter(|(_, items)| !items.is_empty()) {
+            arguments.extend([option.to_owned(), list(items)]);
+        }
+        if let Some(minutes) = self.real_time {
+            arguments.extend(["--real-time".to_owned(), minutes.to_string()]);
         }
         if let Some(keep) = keep {
             arguments.extend([

@@ -4,12 +4,16 @@
 //! of its own for its details, so removing one fault leaves the others as they were.
 
 use crate::faults::Kind;
+use clap::ValueEnum;
 use fastrand::Rng;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The number of rounds after the founding.
 const ROUNDS: usize = 3;
+
+/// The length of a fault in a plan that is written out. It outlasts an election.
+const WRITTEN_LENGTH: Duration = Duration::from_secs(4);
 
 /// The operator's activity in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub(crate) struct Round {
     pub(crate) faults: Vec<Fault>,
     /// The longest pause between two requests of a client.
     pub(crate) client_pause: Duration,
+    /// Whether any node is killed after the round's checks, to test the green status.
+    pub(crate) tests_status: bool,
     pub(crate) seed: u64,
 }
 
@@ -104,7 +110,7 @@ pub(crate) fn draw(
         let suits = |kind: &Kind| match activity {
             Activity::Audit => kind.suits_audits(),
             // No procedure restores a node of a cluster that is not founded.
-            Activity::Founding if kind.is_damage() => false,
+            Activity::Founding if kind.is_damage() || kind.reconfigures() => false,
             // A repair may need every node.
             _ if loses_minority && kind.is_damage() => false,
             Activity::Procedure(_) if kind.may_need_restore() => false,
@@ -134,10 +140,55 @@ pub(crate) fn draw(
             procedure_start: draw_procedure_start(rng, &faults),
             faults,
             client_pause: Duration::from_millis(pause_ms),
+            tests_status: index > 0 && rng.u32(0..12) == 0,
             seed: rng.u64(..),
         });
     }
     rounds
+}
+
+/// Reads a plan that is written out. Each fault hits the first node, and begins just before its round's procedure.
+pub(crate) fn read(rng: &mut Rng, rounds: &[String], procedures: &Procedures) -> Vec<Round> {
+    let Procedures {
+        usual,
+        required,
+        without_minority,
+    } = procedures;
+    let known = [&usual[..], required, without_minority].concat();
+    let texts = ["founding"]
+        .into_iter()
+        .chain(rounds.iter().map(String::as_str));
+    let read_round = |(number, text): (u32, &str)| {
+        let (name, kind) = text
+            .split_once(':')
+            .map_or((text, None), |(name, kind)| (name, Some(kind)));
+        let activity = match (name, known.iter().find(|it| **it == name)) {
+            _ if number == 0 => Activity::Founding,
+            ("none", _) => Activity::Nothing,
+            ("audit", _) => Activity::Audit,
+            (_, Some(name)) => Activity::Procedure(name),
+            (_, None) => {
+                panic!("`{name}` is not among the procedures of these settings: {known:?}")
+            }
+        };
+        let fault = kind.map(|kind| Fault {
+            number,
+            kind: Kind::from_str(kind, false).expect("the plan names a kind of fault"),
+            start: Duration::ZERO,
+            length: WRITTEN_LENGTH,
+            target: Target::Position(0),
+            seed: rng.u64(..),
+        });
+        Round {
+            activity,
+            procedure_start: Duration::from_millis(100),
+            faults: Vec::from_iter(fault),
+            client_pause: Duration::from_secs(4),
+            tests_status: number as usize == rounds.len(),
+            seed: rng.u64(..),
+        }
+    };
+    (0..).zip(texts).map(read_round).collect()
 }
 
 /// Returns each kind as often as this seed favours it. A seed with few kinds combines them more often, and so reaches
@@ -244,7 +295,7 @@ mod tests {
     #[test]
     fn seeds_draw_all_enabled_kinds_and_no_others() {
         for kinds in [Kind::value_variants(), &[Kind::Cut], &[]] {
-            let drawn = (0..500).flat_map(|seed| faults(seed, kinds));
+            let drawn = (0..2000).flat_map(|seed| faults(seed, kinds));
             let drawn = BTreeSet::from_iter(drawn.map(|fault| fault.kind));
             assert_eq!(Vec::from_iter(drawn), kinds);
         }

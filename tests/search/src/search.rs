@@ -1,6 +1,7 @@
 //! The process outside the simulation: runs the seeds, and reports failures and coverage.
 
 use crate::options::Options;
+use crate::real_time;
 use crate::shorten::shorten;
 use crate::transcript::Transcript;
 use quorate_lockstep::{Report, Simulation};
@@ -97,7 +98,17 @@ fn run_seeds(options: &Options) -> Vec<Run> {
         |(deployment, seed)| {
             let mut simulation = simulation(options, deployment, seed, options.keep.as_deref());
             simulation.repeats |= seed % REPEAT_EVERY == 0;
-            let report = simulation.run();
+            let (report, figures) = match options.real_time {
+                Some(_) => (
+                    real_time::run(&simulation, deployment),
+                    "in real time".to_owned(),
+                ),
+                None => {
+                    let report = simulation.run();
+                    let figures = report.to_string();
+                    (report, figures)
+                }
+            };
             let run = Run {
                 deployment,
                 seed,
@@ -111,7 +122,7 @@ fn run_seeds(options: &Options) -> Vec<Run> {
                         .flat_map(|it| [it, "\n"]),
                 );
             }
-            println!("{text}{deployment}, seed {seed}: {}", run.report);
+            println!("{text}{deployment}, seed {seed}: {figures}");
             if is_failure {
                 has_failed.store(true, Ordering::Relaxed);
                 explain(options, &run);
@@ -159,7 +170,15 @@ fn simulation(options: &Options, deployment: &str, seed: u64, keep: Option<&[u32
 fn replay_command(options: &Options, run: &Run, keep: Option<&[u32]>) -> String {
     let variable = |name| Some(format!("{name}='{}' ", env::var(name).ok()?));
     let variables = String::from_iter(VARIABLES.into_iter().filter_map(variable));
-    let arguments = options.of_run(run.deployment, run.seed, keep).join(" ");
+    let arguments = options.of_run(run.deployment, run.seed, keep);
+    let quote = |word: String| {
+        if word.contains(' ') {
+            format!("'{word}'")
+        } else {
+            word
+        }
+    };
+    let arguments = Vec::from_iter(arguments.into_iter().map(quote)).join(" ");
     format!("{variables}cargo xtask simulate {arguments} --shorten 0")
 }
 
@@ -185,7 +204,8 @@ fn explain(options: &Options, run: &Run) {
         verdict(report)
     );
     let transcript = Transcript(&report.output);
-    let Some(check) = transcript.violated().filter(|_| options.shorten > 0) else {
+    let may_shorten = options.shorten > 0 && options.real_time.is_none();
+    let Some(check) = transcript.violated().filter(|_| may_shorten) else {
         return;
     };
     let mut shortest = None;

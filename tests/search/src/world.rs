@@ -2,12 +2,16 @@
 //!
 //! A node's process runs whenever the operator wants it to and no fault keeps it down. [`World::supervise`] brings that about.
 
+mod commands;
+mod settings;
 mod steps;
 mod supervision;
 mod verdict;
 
 use crate::deployment::{Check, Deployment};
 use crate::features::Feature;
+use crate::options::Options;
+use crate::real_time::Site;
 use fastrand::Rng;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use quorate_lockstep::Host;
@@ -15,7 +19,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -55,11 +59,14 @@ pub(crate) enum Rot {
 pub(crate) struct Machine {
     pub(crate) name: String,
     pub(crate) host: Host,
+    /// How often the node has got new addresses.
+    pub(crate) moves: u16,
     command: Option<Command>,
     child: Option<Child>,
     /// The length of the log when the latest process started.
     log_offset: usize,
-    is_wanted: bool,
+    /// Whether the operator wants the node to run.
+    pub(crate) is_wanted: bool,
     is_retired: bool,
     is_in_repair: bool,
     /// Whether the process has been sent SIGTERM.
@@ -86,12 +93,16 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    fn is_hurt(&self) -> bool {
+    pub(crate) fn is_hurt(&self) -> bool {
         self.is_damaged || self.is_rebuilt || self.rot.is_some()
     }
 
     pub(crate) fn runs(&self) -> bool {
         self.child.is_some()
+    }
+
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
     }
 
     /// Sends a signal to the process, if there is one. A process gets SIGTERM only once, because a second one ends it at once.
@@ -120,6 +131,10 @@ pub(crate) struct State {
     pub(crate) exits: u64,
     /// The number and the random generator of each fault that waits for the steps of this round.
     pub(crate) step_faults: Vec<(u32, Rng)>,
+    /// Draws the times at which the operator's commands are killed, while a fault does that.
+    pub(crate) command_killer: Option<Rng>,
+    /// The settings that the deployment has.
+    settings: Vec<&'static str>,
     lost: Vec<Node>,
     /// The commands that run at present, each with the time of its start.
     commands: Vec<(Duration, String)>,
@@ -130,8 +145,13 @@ pub(crate) struct State {
 /// Everything in one run, apart from the deployment's own records.
 pub(crate) struct World {
     directory: PathBuf,
-    programs: PathBuf,
+    pub(crate) options: Options,
+    /// See [`crate::main`].
+    prefix: &'static [&'static str],
     features: Vec<Feature>,
+    site: Option<Site>,
+    /// Held by a fault that must not overlap others of its sort.
+    pub(crate) exclusive_fault: parking_lot::Mutex<()>,
     /// A client holds the read lock during each request.
     pub(crate) clients: RwLock<()>,
     begun: Instant,
@@ -142,13 +162,6 @@ pub(crate) struct World {
 
 /// For deployments.
 impl World {
-    /// The path of a program of this workspace, such as `quorate` or `quorate-etcd`. `QUORATE_BIN` replaces `quorate`. A
-    /// deployment that embeds a library runs [`std::env::current_exe`] instead.
-    pub(crate) fn program(&self, name: &str) -> PathBuf {
-        let replacement = std::env::var_os("QUORATE_BIN").filter(|_| name == "quorate");
-        replacement.map_or_else(|| self.programs.join(name), PathBuf::from)
-    }
-
     /// Whether this run uses a feature.
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
@@ -168,9 +181,11 @@ impl World {
     pub(crate) fn add_node(&self, name: &str) -> Node {
         fs::create_dir(self.directory.join(name)).expect("each node has its own name");
         let mut state = self.state();
+        self.site().inspect(|it| it.add(self, state.machines.len()));
         state.machines.push(Machine {
             name: name.to_owned(),
             host: Host::named(name),
+            moves: 0,
             command: None,
             child: None,
             log_offset: 0,
@@ -198,6 +213,12 @@ impl World {
         self.directory.join(self.name(node)).join("data")
     }
 
+    /// The node's address for a service that begins at `port`.
+    pub(crate) fn address(&self, node: Node, port: u16) -> String {
+        let moves = self.with(node, |machine| machine.moves);
+        format!("10.0.0.{}:{}", node + 1, port + moves)
+    }
+
     /// The name that was given to [`World::add_node`].
     pub(crate) fn name(&self, node: Node) -> String {
         self.state().machines[node].name.clone()
@@ -210,6 +231,10 @@ impl World {
 
     /// Sets the command of the node's next starts. Its output goes to the node's log.
     pub(crate) fn set_command(&self, node: Node, command: Command) {
+        let command = self
+            .site()
+            .map(|it| it.place(node, &command))
+            .unwrap_or(command);
         self.state().machines[node].command = Some(command);
     }
 
@@ -218,6 +243,16 @@ impl World {
         let state = self.state();
         let nodes = 0..state.machines.len();
         nodes.filter(|n| !state.machines[*n].is_retired).collect()
+    }
+
+    /// The [nodes](World::nodes) apart from `one`.
+    pub(crate) fn others(&self, one: Option<Node>) -> Vec<Node> {
+        let nodes = self.nodes().into_iter();
+        nodes.filter(|it| Some(*it) != one).collect()
+    }
+
+    pub(crate) fn any_node(&self, rng: &mut Rng) -> Node {
+        rng.choice(self.nodes()).expect("a cluster has nodes")
     }
 
     /// Names the node that has last been seen to lead. Some faults aim at it.
@@ -306,6 +341,11 @@ impl World {
             .count()
     }
 
+    /// Whether a node has run without a fault since `time`.
+    pub(crate) fn is_spared_since(&self, node: Node, time: Duration) -> bool {
+        self.with(node, |it| it.impaired_at < time && it.faults == 0)
+    }
+
     /// Records that a lost node has been removed from the cluster.
     pub(crate) fn forget(&self, node: Node) {
         self.state().lost.retain(|lost| *lost != node);
@@ -318,7 +358,18 @@ impl World {
         if data.exists() {
             fs::remove_dir_all(data).expect("a data directory can be removed");
         }
-        self.with(node, |it| (it.is_damaged, it.is_rebuilt) = (false, true));
+        self.with(node, |it| {
+            (it.is_damaged, it.is_rebuilt, it.rot) = (false, true, None)
+        });
+    }
+
+    /// Copies a directory whose node is stopped or paused.
+    pub(crate) fn copy_directory(&self, from: &Path, to: &Path) {
+        if self.site.is_none() {
+            return Host::TEST.copy_files(from, to, false);
+        }
+        let result = self.run(None, Command::new("cp").arg("-a").args([from, to]));
+        result.expect("the test's host has no faults");
     }
 
     /// Records that the node's data is damaged or outdated, so that it may refuse to start.
@@ -347,38 +398,6 @@ impl World {
         })
     }
 
-    /// Runs a command to its end, on a node's host or else on a host without faults. Returns its standard output if it
-    /// exits with 0, and otherwise its status and all of its output. A power failure of the host kills it.
-    pub(crate) fn run(&self, node: Option<Node>, command: &mut Command) -> Result<String, String> {
-        command.stdin(Stdio::null());
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = match node {
-            None => command.spawn(),
-            Some(node) => self.with(node, |machine| match machine.holds {
-                0 => Ok(machine.host.run(|| command.spawn())),
-                _ => Err(format!("{} is down", machine.name)),
-            })?,
-        };
-        let words = Vec::from_iter(command.get_args().map(|it| it.to_string_lossy()));
-        let entry = (self.now(), words.join(" "));
-        self.state().commands.push(entry.clone());
-        let output = child.and_then(Child::wait_with_output);
-        self.state().commands.retain(|other| *other != entry);
-        let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let [out, errors] = [&output.stdout, &output.stderr].map(|b| String::from_utf8_lossy(b));
-        if errors.contains("panicked at") {
-            self.fail_without_excuse(Check::Exits, &format!("{command:?} has panicked: {errors}"));
-        }
-        if let (Some(node), true) = (node, output.status.success()) {
-            let what = format!("a command on {}", self.name(node));
-            self.finish_step(&what, &[self.host(node)]);
-        }
-        match output.status.success() {
-            true => Ok(out.into_owned()),
-            false => Err(format!("{}\n{out}{errors}", output.status)),
-        }
-    }
-
     /// Repeats `attempt` until it succeeds. Fails the run with the last error if an attempt fails that began when the wait
     /// had lasted for the recovery time without a fault.
     pub(crate) fn wait_for<T>(&self, what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
@@ -401,6 +420,18 @@ impl World {
         attempt: impl FnMut() -> Result<T, String>,
     ) -> T {
         self.poll(check, what, POLL, attempt)
+    }
+
+    /// Like [`World::eventually`], for work that has slow timers of its own. Allows four times the recovery time.
+    pub(crate) fn patiently(
+        &self,
+        check: Check,
+        what: &str,
+        mut attempt: impl FnMut() -> Result<(), String>,
+    ) {
+        if (0..3).all(|_| self.try_for(&mut attempt).is_err()) {
+            self.eventually(check, what, attempt);
+        }
     }
 
     /// Waits until [`Deployment::status`] is green or, while a minority is lost, until every service works.
@@ -451,14 +482,21 @@ impl World {
 
 /// For the framework.
 impl World {
-    /// Creates the world of this process. `programs` is the directory of the programs under test.
-    pub(crate) fn create(programs: PathBuf, features: &[Feature]) -> &'static World {
+    /// Creates the world of this process, with the features that the options name or else those that were `drawn`.
+    pub(crate) fn create(
+        options: Options,
+        prefix: &'static [&'static str],
+        drawn: Vec<Feature>,
+    ) -> &'static World {
         let directory = std::env::temp_dir().join("search");
         fs::create_dir(&directory).expect("each run has its own temporary directory");
         Box::leak(Box::new(World {
             directory,
-            programs,
-            features: features.to_vec(),
+            features: options.features().map_or(drawn, <[Feature]>::to_vec),
+            site: options.real_time.map(|_| Site::create()),
+            options,
+            prefix,
+            exclusive_fault: parking_lot::Mutex::default(),
             clients: RwLock::default(),
             begun: Instant::now(),
             deployment: OnceLock::new(),
@@ -472,6 +510,16 @@ impl World {
             .deployment
             .get()
             .expect("the deployment has been created")
+    }
+
+    /// The network and the clocks, if the run is in real time.
+    pub(crate) fn site(&self) -> Option<&Site> {
+        self.site.as_ref()
+    }
+
+    /// The deployment's recovery time. In real time it is longer, because other programs may keep the machine busy.
+    pub(crate) fn recovery_time(&self) -> Duration {
+        self.deployment().recovery_time() * if self.site.is_some() { 6 } else { 1 }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -490,7 +538,7 @@ impl World {
         attempt: impl FnMut() -> Result<T, String>,
     ) -> T {
         self.repeat(interval, attempt).unwrap_or_else(|error| {
-            let limit = self.deployment().recovery_time();
+            let limit = self.recovery_time();
             self.fail(
                 check,
                 &format!("after {limit:?} without a fault, not yet: {what}\n{error}"),
@@ -503,7 +551,7 @@ impl World {
         interval: Duration,
         mut attempt: impl FnMut() -> Result<T, String>,
     ) -> Result<T, String> {
-        let (begun, limit) = (self.now(), self.deployment().recovery_time());
+        let (begun, limit) = (self.now(), self.recovery_time());
         loop {
             let attempted = self.now();
             let error = match attempt() {

@@ -2,7 +2,6 @@
 
 mod addresses;
 mod ap_mode;
-mod chaos;
 mod conform;
 mod copies;
 mod costs;

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
-pub(super) const ADDRESS: &str = "127.0.2.1:4318";
+pub(super) const ADDRESS: &str = "10.0.0.254:4318";
 
 /// The backend refuses the traces whose numbers are multiples of this.
 const REFUSED_EVERY: TraceNumber = 8;
@@ -18,6 +20,7 @@ const REFUSED_EVERY: TraceNumber = 8;
 #[derive(Clone, Default)]
 pub(super) struct Backend {
     accepted: Arc<Mutex<BTreeSet<TraceNumber>>>,
+    hangs: Arc<AtomicBool>,
 }
 
 impl Backend {
@@ -40,10 +43,17 @@ impl Backend {
         self.accepted.lock().clone()
     }
 
+    pub(super) fn hang(&self, hangs: bool) {
+        self.hangs.store(hangs, Ordering::Relaxed);
+    }
+
     fn serve(&self, mut stream: &TcpStream) -> io::Result<()> {
         let mut reader = BufReader::new(stream);
         loop {
             let traces = traces_in(&read_body(&mut reader)?).expect("a request is OTLP");
+            while self.hangs.load(Ordering::Relaxed) {
+                thread::sleep(Duration::from_millis(200));
+            }
             let status = if traces.iter().any(|it| it % REFUSED_EVERY == 0) {
                 "400 Bad Request"
             } else {

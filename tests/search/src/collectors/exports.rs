@@ -3,6 +3,7 @@
 use super::Collectors;
 use super::backend::{self, Backend};
 use crate::deployment::Check;
+use crate::faults::files_below;
 use crate::world::{Node, World};
 use parquet::file::reader::SerializedFileReader;
 use parquet::record::RowAccessor;
@@ -78,7 +79,9 @@ impl Collectors {
     /// The files below a directory of each node, including the nodes that have been removed.
     fn files_of_all(&self, directory: impl Fn(Node) -> PathBuf) -> Vec<PathBuf> {
         let nodes = 0..self.world.state().machines.len();
-        nodes.flat_map(|node| files(&directory(node))).collect()
+        nodes
+            .flat_map(|node| files_below(&directory(node)))
+            .collect()
     }
 
     fn forwarded(&self, backend: &Backend) -> BTreeSet<TraceNumber> {
@@ -102,16 +105,6 @@ impl Collectors {
         };
         paths.into_iter().flat_map(read).collect()
     }
-}
-
-/// All files below a directory, which may be missing.
-fn files(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let expand = |path: PathBuf| match path.is_dir() {
-        true => files(&path),
-        false => vec![path],
-    };
-    entries.flat_map(|entry| expand(entry.path())).collect()
 }
 
 fn traces_in_parquet(path: &Path) -> Result<Vec<TraceNumber>, Box<dyn Error>> {

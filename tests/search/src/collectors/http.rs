@@ -15,7 +15,7 @@ pub(super) const QUERY_PORT: u16 = 16686;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn address(node: Node, port: u16) -> String {
-    format!("127.0.1.{}:{port}", node + 1)
+    format!("10.0.0.{}:{port}", node + 1)
 }
 
 /// A status code and a body, or the reason why there is no answer.

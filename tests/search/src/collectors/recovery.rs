@@ -64,7 +64,7 @@ impl Collectors {
         }
         let output = self.world.wait_for("the survivors are recovered", || {
             self.world.note(&format!("{command:?}"));
-            self.world.run(Some(first), &mut command)
+            self.world.operate(Some(first), &mut command)
         });
         self.world.note(&output.trim().replace('\n', "; "));
         output

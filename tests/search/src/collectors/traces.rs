@@ -43,6 +43,7 @@ pub(super) struct Batch {
 pub(super) struct Traces {
     pub(super) all: BTreeMap<TraceNumber, Trace>,
     text_bytes: usize,
+    has_sampling: bool,
     /// Whether any node may be in AP mode.
     pub(super) has_outboxes: bool,
     /// The lowest number of copies since all traces were last confirmed.
@@ -60,10 +61,11 @@ pub(super) struct Traces {
 }
 
 impl Traces {
-    pub(super) fn new(copies: u8, has_outboxes: bool) -> Self {
+    pub(super) fn new(copies: u8, has_outboxes: bool, has_sampling: bool) -> Self {
         Traces {
             all: BTreeMap::new(),
             text_bytes: 0,
+            has_sampling,
             has_outboxes,
             fewest_copies: copies,
             lost_outboxes: BTreeMap::new(),
@@ -72,6 +74,11 @@ impl Traces {
             damaged_outboxes: BTreeSet::new(),
             may_lack_copies: false,
         }
+    }
+
+    /// Whether sampling must keep a trace. It must drop all others.
+    pub(super) fn is_kept(&self, trace: TraceNumber) -> bool {
+        !(self.has_sampling && trace.is_multiple_of(5))
     }
 
     /// Draws whole traces, traces without a root, and late spans.
@@ -128,6 +135,8 @@ impl Traces {
             let mut span = span(trace, number, if number == ROOT { 0 } else { ROOT });
             let text = String::from_iter((0..text_bytes).map(|_| rng.alphanumeric()));
             span.attributes.push(attribute("text", &text));
+            span.attributes
+                .extend(self.is_kept(trace).then(|| attribute("keep", "yes")));
             span
         };
         Batch {
@@ -147,6 +156,9 @@ impl Traces {
             return;
         }
         for (trace, number) in &batch.spans {
+            if !self.is_kept(*trace) {
+                continue;
+            }
             let trace = self.all.entry(*trace).or_default();
             trace.acknowledged.insert(*number);
             trace.outboxes.extend(self.has_outboxes.then_some(node));

@@ -48,10 +48,6 @@ fn first_incomplete(
 }
 
 impl Collectors {
-    fn any_node(&self, rng: &mut Rng) -> Node {
-        rng.choice(self.world.nodes()).expect("a cluster has nodes")
-    }
-
     /// Sends a request once, and records its acknowledgement.
     pub(super) fn send(&self, node: Node, batch: &Batch) -> Result<(), String> {
         let outbox = self.traces.lock().outbox(node);
@@ -77,9 +73,9 @@ impl Collectors {
     /// Sends a request, and sometimes repeats it as a client does that has missed the answer.
     pub(super) fn send_some(&self, rng: &mut Rng) {
         let batch = self.traces.lock().mixed(rng);
-        let is_refused = self.send(self.any_node(rng), &batch).is_err();
+        let is_refused = self.send(self.world.any_node(rng), &batch).is_err();
         if rng.u32(0..8) < if is_refused { 4 } else { 1 } {
-            let _ = self.send(self.any_node(rng), &batch);
+            let _ = self.send(self.world.any_node(rng), &batch);
         }
     }
 
@@ -87,7 +83,7 @@ impl Collectors {
     pub(super) fn send_history(&self, rng: &mut Rng) {
         for _ in 0..rng.u32(0..=3) {
             let batch = self.traces.lock().roots(40, 12_000, rng);
-            let send = || self.send(self.any_node(rng), &batch);
+            let send = || self.send(self.world.any_node(rng), &batch);
             self.world.wait_for("the new cluster accepts spans", send);
         }
     }
@@ -187,7 +183,7 @@ impl Collectors {
             .or_else(|| traces.any(rng));
         drop(traces);
         if let Some(number) = number {
-            self.read(self.any_node(rng), number);
+            self.read(self.world.any_node(rng), number);
         }
     }
 
@@ -210,6 +206,12 @@ impl Collectors {
             }
             let revisions = summary["revision"].as_u64().unwrap_or(1) as usize;
             let verdict = summary["completeness"].get("verdict");
+            if verdict.is_some() && !traces.is_kept(number) {
+                self.world.fail(
+                    Check::History,
+                    &format!("sampling has not dropped {summary}"),
+                );
+            }
             sealed.extend(verdict.map(|_| (number, revisions.clamp(1, count.max(1)))));
         }
         Ok(Found {
@@ -239,7 +241,7 @@ impl Collectors {
     }
 
     pub(super) fn search_once(&self, rng: &mut Rng) {
-        let outcome = match self.search_confirmed(self.any_node(rng)) {
+        let outcome = match self.search_confirmed(self.world.any_node(rng)) {
             Ok(()) => "search complete",
             Err(_) => "search partial or unanswered",
         };

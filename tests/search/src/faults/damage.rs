@@ -110,7 +110,7 @@ impl Damage<'_> {
 }
 
 /// All files below a directory, by name. `reserve` is left out, because it is large and has no data.
-pub(super) fn files_below(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn files_below(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
     paths.retain(|path| !path.ends_with("reserve"));

@@ -4,6 +4,8 @@
 
 mod aimed;
 mod entries;
+mod operation;
+mod real_time;
 mod repairable;
 mod restarts;
 
@@ -94,6 +96,21 @@ struct Injection<'a> {
 impl Injection<'_> {
     fn run(&mut self, earlier: &Files) {
         match self.fault.kind {
+            Kind::Cut | Kind::Rate | Kind::SlowDisk | Kind::ClockJump
+                if self.world.site().is_some() =>
+            {
+                self.disturb_operation()
+            }
+            Kind::KilledCommand
+            | Kind::SlowLinks
+            | Kind::VerySlowDisk
+            | Kind::ClockAhead
+            | Kind::ExchangedAddresses
+            | Kind::NewAddresses
+            | Kind::LateNames
+            | Kind::SmallStore
+            | Kind::StuckBackend => self.disturb_operation(),
+            Kind::TruncatedLog => self.truncate_log(),
             Kind::Power => self.outage(Crash::Power, vec![self.node]),
             Kind::PowerAll => self.outage(Crash::Power, self.nodes.clone()),
             Kind::PowerAtCall => self.power_at_call(),

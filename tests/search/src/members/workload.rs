@@ -3,32 +3,40 @@
 //! | data | requests | check |
 //! |---|---|---|
 //! | a few shared keys, and registers | get, put, compare-and-swap, propose | The history is linearizable. |
-//! | unique keys | put | A range has every acknowledged key. |
-//! | keys of an AP space | put | Every member gets every acknowledged key. |
+//! | all other [kinds](Data) | write, overwrite, delete, read all | Every member has what the [ledger] records, at once or eventually. |
 //! | stores for transactions | a put at two members | Both have the key if it was committed, and never only one. |
 
 mod bulk;
+mod data;
+mod ledger;
+pub(super) mod participant;
 mod stores;
 
-use super::{Settings, client_address, id};
+pub(super) use ledger::{Data, Ledger};
+
+use super::security::OPERATOR_TOKEN;
+use super::{CLIENT_PORT, Settings, id};
 use crate::deployment::{Check, Hit};
 use crate::world::{Node, World};
 use fastrand::Rng;
+use ledger::Progress;
+use participant::Participant;
+use quorate_coordination::{Hold, Session};
 use quorate_history::{History, Limits, Operation, Step, Verdict};
-use quorate_kv::{Client, ClientError, ClientOptions, Credentials, Expected, Item, Level};
+use quorate_kv::client::is_denied;
+use quorate_kv::{Client, ClientError, ClientOptions, Credentials, Expected, Item, Level, Token};
 use quorate_register::Held;
 use quorate_transactions::{self as transactions};
-use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::runtime::{self, Runtime};
 
 pub(super) const CLIENTS: usize = 3;
 
-/// The prefix of the AP key space.
-pub(super) const AP_SPACE: &str = "ap/";
+/// A longer history is checked for the last time, and the clients continue with new keys and registers.
+const HISTORY_MAX: usize = 2000;
 
-const UNIQUE: &str = "unique/";
 const SHARED_KEYS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(700);
@@ -41,10 +49,15 @@ pub(super) struct Workload {
     world: &'static World,
     settings: Settings,
     runtime: Runtime,
+    clients: Mutex<Option<Arc<Clients>>>,
+    participant: Participant,
+    records: Mutex<Records>,
+}
+
+struct Clients {
     stores: Vec<Client>,
     registers: Vec<quorate_register::Client>,
     transactions: transactions::Client,
-    records: Mutex<Records>,
 }
 
 #[derive(Default)]
@@ -56,12 +69,14 @@ struct Records {
     seen: [Option<u64>; SHARED_KEYS],
     /// The number of requests for registers, which sets the registers in use.
     register_requests: usize,
-    unique_keys: BTreeSet<String>,
-    /// The acknowledged keys of the AP space that all members have had.
-    spread_keys: BTreeSet<String>,
-    /// The other acknowledged keys of the AP space.
-    fresh_keys: BTreeSet<String>,
-    /// The time at which a disk was last erased or damaged.
+    /// Counts the histories. Each has its own keys and registers.
+    generation: u32,
+    ledger: Ledger,
+    lock: Option<(Session, Hold)>,
+    fencing_token: u64,
+    /// For each address, a client that asks only that member, and a leader that it names.
+    at_member: BTreeMap<String, Client>,
+    /// The time at which a disk was last erased or damaged in this round.
     disk_hurt: Option<Duration>,
     stores: stores::Stores,
 }
@@ -74,7 +89,18 @@ fn store_options() -> ClientOptions {
     }
 }
 
-/// The value for a number or a unique key. One in three ends with a run of zeros.
+fn options() -> transactions::ClientOptions {
+    transactions::ClientOptions {
+        timeout: TIMEOUT,
+        ..Default::default()
+    }
+}
+
+fn credentials(token: &str) -> Credentials {
+    Credentials::new(None, Some(Token::new(token).expect("the token is valid")))
+}
+
+/// The value for a number. One in three ends with a run of zeros.
 fn value(name: impl ToString) -> String {
     let name = name.to_string();
     let has_zeros = name
@@ -94,41 +120,79 @@ impl Workload {
         let mut runtime = runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a runtime can be started");
-        let entered = runtime.enter();
-        // Each client prefers another member.
-        let founders = settings.founders;
-        let endpoints =
-            |first| (0..founders).map(move |it| client_address((first + it) % founders));
-        let options = transactions::ClientOptions {
-            timeout: TIMEOUT,
-            ..Default::default()
-        };
-        let valid = "the addresses are valid";
-        let store = |first| Client::new(endpoints(first), store_options()).expect(valid);
-        let registers =
-            |first| quorate_register::Client::new(endpoints(first), options).expect(valid);
-        let (stores, registers) = (
-            (0..CLIENTS).map(store).collect(),
-            (0..CLIENTS).map(registers).collect(),
-        );
-        let transactions = transactions::Client::new(endpoints(0), options).expect(valid);
-        drop(entered);
+        let participant = Participant::default();
+        if settings.services {
+            participant.start(&runtime);
+        }
         Workload {
             world,
             settings,
             runtime,
-            stores,
-            registers,
-            transactions,
+            clients: Mutex::default(),
+            participant,
             records: Mutex::default(),
         }
+    }
+
+    /// Replaces the clients with ones that know the present addresses. Each prefers another member.
+    pub(super) fn connect(&self) {
+        let (_entered, valid) = (self.runtime.enter(), "the addresses are valid");
+        let endpoints = |first| {
+            let mut addresses =
+                Vec::from_iter(self.world.nodes().into_iter().map(|it| self.address(it)));
+            addresses.rotate_left(first);
+            addresses
+        };
+        let token = || credentials(OPERATOR_TOKEN);
+        let store = |first| Client::with_credentials(endpoints(first), store_options(), token());
+        let registers = |first| {
+            quorate_register::Client::with_credentials(endpoints(first), options(), token())
+        };
+        let transactions = transactions::Client::with_credentials(endpoints(0), options(), token());
+        let clients = Clients {
+            stores: (0..CLIENTS).map(|it| store(it).expect(valid)).collect(),
+            registers: (0..CLIENTS).map(|it| registers(it).expect(valid)).collect(),
+            transactions: transactions.expect(valid),
+        };
+        *self.clients.lock().expect("a panic ends the run") = Some(Arc::new(clients));
+    }
+
+    /// Records that the members have new directories, which a restore will fill.
+    pub(super) fn begin_new_cluster(&self) {
+        let records = &mut *self.records();
+        (records.ledger, records.stores, records.at_member) = Default::default();
+        self.connect();
+    }
+
+    fn clients(&self) -> Arc<Clients> {
+        let clients = self.clients.lock().expect("a panic ends the run");
+        clients.clone().expect("the clients are connected")
+    }
+
+    fn address(&self, node: Node) -> String {
+        self.world.address(node, CLIENT_PORT)
+    }
+
+    fn connect_to(&self, node: Node, token: &str) -> Client {
+        let _entered = self.runtime.enter();
+        let store =
+            Client::without_discovery([self.address(node)], store_options(), credentials(token));
+        store.expect("the address is valid")
+    }
+
+    fn store_at(&self, node: Node) -> Client {
+        let stores = &mut self.records().at_member;
+        let store = stores.entry(self.address(node));
+        store
+            .or_insert_with(|| self.connect_to(node, OPERATOR_TOKEN))
+            .clone()
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
         self.records.lock().expect("a panic ends the run")
     }
 
-    fn fresh_number(&self) -> u64 {
+    pub(super) fn fresh_number(&self) -> u64 {
         let mut records = self.records();
         records.number += 1;
         records.number
@@ -194,10 +258,10 @@ impl Workload {
         // The records have every outcome, and a failed request is no fault.
         let _ = match rng.u32(0..16) {
             0..2 if self.settings.registers => self.use_register(client, rng),
-            2..4 if self.settings.ap_space => self.put_ap_key(client),
-            4..6 if self.settings.transactions => self.transact(rng),
-            0..8 => self.put_unique_key(client),
-            8..12 => self.get(client, key),
+            2..4 if self.settings.transactions => self.transact(rng),
+            4..6 => self.add(Data::Keys, client),
+            0..9 => self.use_data(rng),
+            9..12 => self.get(client, key),
             12..14 => self.put(client, key),
             _ => self.swap(client, key),
         };
@@ -210,17 +274,31 @@ impl Workload {
         Step::read(key, value)
     }
 
+    /// The name in the cluster of a shared key or a register.
+    fn name(&self, number: usize) -> String {
+        format!("shared {}.{number}", self.records().generation)
+    }
+
+    fn start_new_history(&self) {
+        let records = &mut *self.records();
+        records.generation += 1;
+        (records.history, records.seen, records.register_requests) = Default::default();
+    }
+
     fn get(&self, client: usize, key: usize) -> Result<(), String> {
         self.record("get", None, async {
-            Ok(self.found(key, self.stores[client].get(key.to_string()).await?))
+            Ok(self.found(
+                key,
+                self.clients().stores[client].get(self.name(key)).await?,
+            ))
         })
     }
 
     fn put(&self, client: usize, key: usize) -> Result<(), String> {
         let number = self.fresh_number();
         self.record("put", Some(Step::write(key, number)), async {
-            self.stores[client]
-                .put(key.to_string(), value(number))
+            self.clients().stores[client]
+                .put(self.name(key), value(number))
                 .await?;
             Ok(Step::write(key, number))
         })
@@ -231,7 +309,8 @@ impl Workload {
         let seen = self.records().seen[key];
         let expected = seen.map_or(Expected::Absent, |it| Expected::Value(value(it).into()));
         self.record("compare-and-swap", Some(Step::cas(key, seen, new)), async {
-            let swap = self.stores[client].compare_and_swap(key.to_string(), expected, value(new));
+            let store = &self.clients().stores[client];
+            let swap = store.compare_and_swap(self.name(key), expected, value(new));
             let swapped = swap.await?;
             Ok(match swapped.revision {
                 Some(_) => Step::cas(key, seen, new),
@@ -250,7 +329,7 @@ impl Workload {
         if rng.u32(0..3) == 0 {
             return self.read_register(client, register);
         }
-        self.propose(client, format!("register {register}"))
+        self.propose(client, self.name(register))
     }
 
     fn propose(&self, client: usize, name: String) -> Result<(), String> {
@@ -258,7 +337,10 @@ impl Workload {
         let decided = Step::cas(&*name, None::<u64>, number);
         self.record("register proposal", Some(decided.clone()), async {
             Ok(
-                match self.registers[client].propose(&name, value(number)).await? {
+                match self.clients().registers[client]
+                    .propose(&name, value(number))
+                    .await?
+                {
                     Held::Proposed => decided,
                     Held::Other(other) => Step::read(&*name, self.number_in(&other)),
                 },
@@ -267,45 +349,24 @@ impl Workload {
     }
 
     fn read_register(&self, client: usize, register: usize) -> Result<(), String> {
-        let name = format!("register {register}");
+        let name = self.name(register);
         self.record("register read", None, async {
-            let value = self.registers[client].read(&name).await?;
+            let value = self.clients().registers[client].read(&name).await?;
             Ok(Step::read(&*name, value.map(|it| self.number_in(&it))))
         })
     }
 
-    pub(super) fn put_unique_key(&self, client: usize) -> Result<(), String> {
-        let key = format!("{UNIQUE}{}", self.fresh_number());
-        let result = self.request("put", self.stores[client].put(key.clone(), value(&key)));
-        result.map_err(|error| error.to_string())?;
-        self.records().unique_keys.insert(key);
-        Ok(())
-    }
-
     /// The number of acknowledged keys that are never deleted.
     pub(super) fn unique_keys(&self) -> usize {
-        self.records().unique_keys.len()
+        self.records().ledger.keys(Data::Keys, false).len()
     }
 
-    fn put_ap_key(&self, client: usize) -> Result<(), String> {
-        let (key, called) = (
-            format!("{AP_SPACE}{}", self.fresh_number()),
-            self.world.now(),
-        );
-        let store = self.stores[client].at(Level::Eventual);
-        let result = self.request("AP put", store.put(key.clone(), value(&key)));
-        result.map_err(|error| error.to_string())?;
-        let mut records = self.records();
-        if records.disk_hurt.is_none_or(|hurt| hurt < called) {
-            records.fresh_keys.insert(key);
-        }
-        Ok(())
-    }
-
-    /// Forgets the recent AP writes, which may have had only the damaged copy, and notes whether the node's store is hit.
+    /// Doubts the recent AP writes and messages, which may have had only the damaged copy, and notes whether the node's store is hit.
     pub(super) fn admit(&self, node: Node, hit: &Hit) {
         let mut records = self.records();
-        records.fresh_keys.clear();
+        records
+            .ledger
+            .advance(Data::is_local, Progress::Acknowledged, Progress::InDoubt);
         records.disk_hurt = Some(self.world.now());
         records.stores.admit(node, hit);
     }
@@ -313,12 +374,13 @@ impl Workload {
     /// Makes one request to each service that has a client here.
     pub(super) fn use_every_service(&self) -> Result<(), String> {
         let explain = |service| move |error| format!("{service}: {error}");
-        self.put_unique_key(0)
-            .map_err(explain("the key-value store"))?;
+        let node = self.world.nodes()[0];
+        self.add(Data::Keys, node)?;
+        self.add(Data::Messages, node)?;
         let name = format!("probe {}", self.fresh_number());
         self.propose(0, name).map_err(explain("the registers"))?;
         if self.settings.ap_space {
-            self.put_ap_key(0).map_err(explain("the AP space"))?;
+            self.add(Data::ApLastWriter, node)?;
         }
         if self.settings.transactions {
             self.commit_if_possible().map_err(explain("transactions"))?;
@@ -331,9 +393,39 @@ impl Workload {
         let lengths = vec![BALLAST_BYTES; bytes.div_ceil(BALLAST_BYTES)];
         for length in lengths.into_iter().chain([1]) {
             self.world.wait_for("a long value is written", || {
-                let put = self.stores[0].put("ballast", vec![b'x'; length]);
+                let store = &self.clients().stores[0];
+                let put = store.put("ballast", vec![b'x'; length]);
                 self.request("long put", put)
                     .map_err(|error| error.to_string())
+            });
+        }
+    }
+
+    /// Writes keys of an AP space at one member. They are not in the ledger.
+    pub(super) fn write_ap_ballast(&self, node: Node, keys: usize, bytes: usize) {
+        let store = self.store_at(node).at(Level::Eventual);
+        for key in 0..keys {
+            self.world.wait_for("an AP key is written", || {
+                let put = store.put(
+                    format!("{:?}/ballast {key}", Data::ApLastWriter),
+                    vec![b'x'; bytes],
+                );
+                self.request("long put", put)
+                    .map_err(|error| error.to_string())
+            });
+        }
+    }
+
+    /// Waits until every member accepts a token, or until every member refuses it.
+    pub(super) fn wait_until_token_is(&self, token: &str, is_valid: bool) {
+        for node in self.world.nodes() {
+            let store = self.connect_to(node, token).at(Level::Eventual);
+            self.world.wait_for("the access rules are in force", || {
+                match self.runtime.block_on(store.get("saga/none")) {
+                    Ok(_) if is_valid => Ok(()),
+                    Err(error) if !is_valid && is_denied(&error) => Ok(()),
+                    answer => Err(format!("member {} answers {answer:?} to {token}", id(node))),
+                }
             });
         }
     }
@@ -342,51 +434,16 @@ impl Workload {
 /// The checks.
 impl Workload {
     pub(super) fn check(&self) {
-        self.check_unique_keys();
+        self.release_sagas();
+        // A green status promises that restarted members have caught up with the AP spaces.
+        let is_intact = self.records().disk_hurt.take().is_none();
+        self.confirm(is_intact && self.world.lost().is_empty());
         self.check_history();
-        if self.settings.ap_space {
-            self.world
-                .eventually(Check::Durability, "every member has the AP writes", || {
-                    self.compare_ap_keys()
-                });
-        }
         if self.settings.transactions {
             self.world.eventually(
                 Check::Durability,
                 "the stores agree with the outcomes of transactions",
                 || self.compare_stores(),
-            );
-        }
-    }
-
-    /// The keys with `prefix`, which ends with a slash. Each has the [`value`] of its own name.
-    fn keys(&self, store: &Client, prefix: &str) -> Result<BTreeSet<String>, String> {
-        let range = store.range(prefix.to_owned(), prefix.replace('/', "0"), 0);
-        let found = self
-            .runtime
-            .block_on(range)
-            .map_err(|error| error.to_string())?;
-        assert!(!found.more, "a run writes less than one page");
-        if let Some(item) = found
-            .items
-            .iter()
-            .find(|item| item.value != value(text(&item.key)))
-        {
-            self.world
-                .fail(Check::History, &format!("no client has written {item:?}"));
-        }
-        Ok(found.items.iter().map(|item| text(&item.key)).collect())
-    }
-
-    fn check_unique_keys(&self) {
-        let found = self
-            .world
-            .wait_for("a range is read", || self.keys(&self.stores[0], UNIQUE));
-        let lost = &self.records().unique_keys - &found;
-        if !lost.is_empty() {
-            self.world.fail(
-                Check::Durability,
-                &format!("a linearizable range lacks {lost:?}"),
             );
         }
     }
@@ -408,27 +465,8 @@ impl Workload {
             Verdict::Holds => {}
             other => self.world.fail(Check::History, &other.to_string()),
         }
-    }
-
-    fn compare_ap_keys(&self) -> Result<(), String> {
-        let expected = {
-            let records = self.records();
-            &records.spread_keys | &records.fresh_keys
-        };
-        let _entered = self.runtime.enter();
-        for node in self.world.nodes() {
-            let store = Client::without_discovery(
-                [client_address(node)],
-                store_options(),
-                Credentials::new(None, None),
-            );
-            let store = store.expect("the address is valid").at(Level::Eventual);
-            let lost = &expected - &self.keys(&store, AP_SPACE)?;
-            if !lost.is_empty() {
-                return Err(format!("member {} lacks {lost:?}", id(node)));
-            }
+        if self.records().history.operations.len() > HISTORY_MAX {
+            self.start_new_history();
         }
-        self.records().spread_keys = expected;
-        Ok(())
     }
 }

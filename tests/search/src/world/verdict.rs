@@ -46,6 +46,10 @@ impl World {
     /// Records that a check cannot be made. The run continues, and is inconclusive unless it fails.
     pub(crate) fn skip_check(&self, reason: &str) {
         eprintln!("{}{reason}", transcript::INCONCLUSIVE);
+        assert!(
+            self.options.plan.is_empty(),
+            "a plan that is written out must have all checks"
+        );
     }
 
     /// Ends the run as inconclusive.
@@ -54,11 +58,14 @@ impl World {
         self.exit(0)
     }
 
-    /// Prints the counts, and ends the run.
-    pub(crate) fn exit(&self, code: i32) -> ! {
+    fn exit(&self, code: i32) -> ! {
+        self.print_counts();
+        process::exit(code)
+    }
+
+    pub(crate) fn print_counts(&self) {
         for (name, count) in &*self.counts.lock().expect("a panic ends the run") {
             eprintln!("{}{count} {name}", transcript::COUNTED);
         }
-        process::exit(code)
     }
 }

@@ -184,7 +184,11 @@ impl Injection<'_> {
 }
 
 /// Waits until `has_happened`, or returns false after `limit`.
-fn watch(world: &World, limit: Duration, mut has_happened: impl FnMut() -> bool) -> bool {
+pub(super) fn watch(
+    world: &World,
+    limit: Duration,
+    mut has_happened: impl FnMut() -> bool,
+) -> bool {
     let deadline = world.now() + limit;
     while world.now() < deadline {
         if has_happened() {

@@ -22,7 +22,7 @@ impl Workload {
             self.world.wait_for("a large transaction commits", || {
                 // A member that has given up its store never votes again.
                 match self.overwrite(length) {
-                    Err(_) if (0..PARTICIPANTS).any(|it| self.is_store_hit(it)) => Ok(()),
+                    Err(_) if self.is_any_store_hit() => Ok(()),
                     result => result,
                 }
             });
@@ -34,13 +34,14 @@ impl Workload {
 
     fn overwrite(&self, length: usize) -> Result<(), String> {
         let put = |key| Operation::put(format!("bulk {key}"), vec![b'x'; length]);
-        let shares = Vec::from_iter((0..PARTICIPANTS).map(|node| Share {
-            member: NodeId(id(node)),
+        let shares = Vec::from_iter(self.world.nodes()[..PARTICIPANTS].iter().map(|node| Share {
+            member: NodeId(id(*node)),
             operations: (0..KEYS).map(put).collect(),
         }));
         let result = self.request("large transaction", async {
-            let id = self.transactions.new_id(None).await?;
-            self.transactions.run(id, &shares, Mode::Blocking).await
+            let transactions = &self.clients().transactions;
+            let id = transactions.new_id(None).await?;
+            transactions.run(id, &shares, Mode::Blocking).await
         });
         match result {
             Ok(Outcome::Committed) => Ok(()),

@@ -8,7 +8,7 @@ use crate::world::Node;
 use fastrand::Rng;
 use quorate::NodeId;
 use quorate_kv::ClientError;
-use quorate_transactions::{Mode, Operation, Outcome, Share};
+use quorate_transactions::{Action, Mode, Operation, Outcome, Share};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The groups of the record log that have the votes and the store's latest changes.
@@ -25,6 +25,10 @@ pub(super) struct Stores {
     hit: BTreeSet<Node>,
     /// The members whose stores may have lost any key.
     gone: BTreeSet<Node>,
+    /// Whether the members have changed while a majority lacked their stores. The manual admits that this stops all transactions.
+    are_stopped: bool,
+    /// The member whose keys the operator is moving.
+    leaving: Option<Node>,
 }
 
 struct Transaction {
@@ -61,7 +65,10 @@ impl Stores {
                 .iter()
                 .chain([&coordinator])
                 .any(|it| self.hit.contains(it));
-            if is_hit && !transaction.is_confirmed && has_committed != Some(false) {
+            if (is_hit || self.are_stopped)
+                && !transaction.is_confirmed
+                && has_committed != Some(false)
+            {
                 continue;
             }
             let found = participants.map(|node| Some(keys.get(&node)?.contains(key)));
@@ -85,19 +92,32 @@ impl Workload {
     }
 
     pub(super) fn transact(&self, rng: &mut Rng) -> Result<(), String> {
-        let founders = self.settings.founders;
-        let first = rng.usize(0..founders);
-        let participants = [first, (first + rng.usize(1..founders)) % founders];
+        let mut nodes = [self.world.nodes(), self.world.lost()].concat();
+        rng.shuffle(&mut nodes);
+        let participants = [nodes[0], nodes[1]];
+        if self
+            .records()
+            .stores
+            .leaving
+            .is_some_and(|it| participants.contains(&it))
+        {
+            return Ok(());
+        }
         let mode = [Mode::Blocking, Mode::NonBlocking][rng.usize(0..2)];
-        self.commit(participants, rng.usize(0..founders), mode)
+        self.commit(participants, nodes[rng.usize(0..nodes.len())], mode)
     }
 
     /// Requires a commit, if a majority of the members runs with intact stores.
     pub(super) fn commit_if_possible(&self) -> Result<(), String> {
         let members = self.world.nodes().len() + self.world.lost().len();
-        let intact =
-            Vec::from_iter((0..self.settings.founders).filter(|it| !self.is_store_hit(*it)));
-        match intact.len() > members / 2 {
+        let intact = Vec::from_iter(
+            self.world
+                .nodes()
+                .into_iter()
+                .filter(|it| !self.is_store_hit(*it)),
+        );
+        let are_stopped = self.records().stores.are_stopped;
+        match intact.len() > members / 2 && !are_stopped {
             true => self.commit([intact[0], intact[1]], intact[0], Mode::NonBlocking),
             false => Ok(()),
         }
@@ -110,11 +130,9 @@ impl Workload {
             operations: vec![Operation::put(key.clone(), "x")],
         });
         let result = self.request("transaction", async {
-            let id = self
-                .transactions
-                .new_id(Some(NodeId(id(coordinator))))
-                .await?;
-            self.transactions.run(id, &shares, mode).await
+            let transactions = &self.clients().transactions;
+            let id = transactions.new_id(Some(NodeId(id(coordinator)))).await?;
+            transactions.run(id, &shares, mode).await
         });
         let has_committed = match &result {
             Err(ClientError::Unknown { .. }) => None,
@@ -133,17 +151,87 @@ impl Workload {
         }
     }
 
+    fn list_store(&self, node: Node) -> Result<BTreeSet<String>, String> {
+        let items = self
+            .runtime
+            .block_on(self.clients().transactions.list(NodeId(id(node))));
+        let items = items.map_err(|error| error.to_string())?;
+        Ok(items.iter().map(|(key, _)| text(key)).collect())
+    }
+
+    pub(in crate::members) fn is_any_store_hit(&self) -> bool {
+        !self.records().stores.hit.is_empty()
+    }
+
+    /// Keeps the clients from writing to a member's store, or ends that. Returns whether the store has keys for certain.
+    pub(in crate::members) fn reserve_store(&self, node: Option<Node>) -> bool {
+        let stores = &mut self.records().stores;
+        stores.leaving = node;
+        let has_key = |it: &Transaction| {
+            it.is_confirmed && node.is_some_and(|node| it.participants.contains(&node))
+        };
+        stores.transactions.values().any(has_key)
+    }
+
+    /// Moves all keys of one store to another one, as the manual says before a removal.
+    pub(in crate::members) fn move_keys(&self, from: Node, to: Node) -> Result<(), String> {
+        let keys = self.list_store(from)?;
+        let share = |node, operation: fn(String) -> Operation| Share {
+            member: NodeId(id(node)),
+            operations: keys.iter().cloned().map(operation).collect(),
+        };
+        let shares = [
+            share(from, |key| Action::Delete.on(key)),
+            share(to, |key| Operation::put(key, "x")),
+        ];
+        let result = self.request("move of keys", async {
+            let transactions = &self.clients().transactions;
+            transactions
+                .run(transactions.new_id(None).await?, &shares, Mode::Blocking)
+                .await
+        });
+        match result {
+            Ok(Outcome::Committed) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
+    /// Records that the keys of `from` are at `heir` now. Without an heir, they may be at either store.
+    pub(in crate::members) fn record_move(&self, from: Node, heir: Option<Node>) {
+        let stores = &mut self.records().stores;
+        let Some(heir) = heir else {
+            stores.gone.insert(from);
+            return;
+        };
+        for transaction in stores.transactions.values_mut() {
+            for participant in transaction
+                .participants
+                .iter_mut()
+                .filter(|it| **it == from)
+            {
+                (*participant, transaction.is_confirmed) = (heir, false);
+            }
+        }
+    }
+
+    /// Records a change of the members, which were `before`.
+    pub(in crate::members) fn record_change(&self, before: &[Node]) {
+        let stores = &mut self.records().stores;
+        stores.are_stopped |=
+            2 * before.iter().filter(|it| stores.hit.contains(it)).count() >= before.len();
+    }
+
     pub(super) fn compare_stores(&self) -> Result<(), String> {
         let gone = self.records().stores.gone.clone();
         let mut keys = BTreeMap::new();
-        for node in (0..self.settings.founders).filter(|it| !gone.contains(it)) {
-            match self
-                .runtime
-                .block_on(self.transactions.list(NodeId(id(node))))
-            {
-                Ok(items) => {
-                    drop(keys.insert(node, items.iter().map(|(key, _)| text(key)).collect()))
-                }
+        for node in self
+            .world
+            .nodes()
+            .into_iter()
+            .filter(|it| !gone.contains(it))
+        {
+            match self.list_store(node) {
+                Ok(found) => drop(keys.insert(node, found)),
                 Err(_) if self.is_store_hit(node) => self
                     .world
                     .count("damage", "a check lacks a store that was hit"),

@@ -1,23 +1,21 @@
-//! A user's program on `quorate-server`, with a state machine of its own. The test program plays that part.
+//! A user's program on `quorate-server`, with a state machine of its own.
 
-use std::collections::BTreeMap;
-use std::error::Error;
-use std::future::poll_fn;
-use std::process::Command;
-use std::time::Duration;
-
+use super::security::OPERATOR_TOKEN;
 use axum::http::{Request, StatusCode};
 use axum::{Router, routing::get};
 use quorate::{GroupId, Index, NodeId, RequestError, StateMachine};
 use quorate_server::{Config, Right, Server, Service, Start};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::future::poll_fn;
+use std::process::ExitCode;
+use std::time::Duration;
 use tonic::body::Body;
 use tonic::client::GrpcService;
 use tonic::transport::Endpoint;
 
-use super::machines::OPERATOR_TOKEN;
-
-/// The name under which `cluster status` lists the state machine.
-pub(super) const NAME: &str = "inventory";
+/// The name of the program, and that under which `cluster status` lists its state machine.
+pub(crate) const NAME: &str = "inventory";
 
 /// A map. The command `KEY=VALUE` sets a key, `KEY` deletes it, and the empty command deletes all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -50,14 +48,6 @@ impl StateMachine for Inventory {
     fn to_commands(&self) -> Option<Vec<String>> {
         Some([String::new()].into_iter().chain(self.items()).collect())
     }
-}
-
-/// The program, which takes the arguments of `quorate node` and `quorate member restore`.
-pub(super) fn command() -> Command {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    let test = "member_operations::application::member";
-    command.args([test, "--exact", "--ignored", "--nocapture", "--"]);
-    command
 }
 
 /// Applies `command` at the member with this address. Without one, returns a line `KEY=VALUE` for each key.
@@ -100,22 +90,32 @@ async fn run(config: &str, start: Start) -> Result<(), quorate_server::Error> {
     }
 }
 
-/// The `main` of [`command`]. Returns at once in any other process.
-#[tokio::test]
-#[ignore = "a process of other tests"]
-async fn member() -> Result<(), quorate_server::Error> {
-    let words = Vec::from_iter(std::env::args().skip_while(|word| word != "--").skip(1));
-    let (config, start) = match Vec::from_iter(words.iter().map(String::as_str))[..] {
+/// Takes the arguments of `quorate node` and of `quorate member restore`.
+pub(crate) fn main(arguments: &[String]) -> ExitCode {
+    let (config, start) = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
+        ["member", "restore", "--config", config] => (config, Start::Restore),
         ["node", "--config", config] => (config, Start::Normal),
         ["node", "--config", config, "--join"] => (config, Start::Join),
-        ["node", "--config", config, "--found-without", id] => {
-            let absent = NodeId(id.parse().unwrap());
+        ["node", "--config", config, option] => {
+            let absent = option.trim_start_matches("--found-without=").parse();
+            let absent = NodeId(absent.expect("the search passes an id"));
             (config, Start::FoundWithout(vec![absent]))
         }
-        ["member", "restore", "--config", config] => (config, Start::Restore),
-        _ => return Ok(()),
+        _ => unreachable!("the search passes no other arguments"),
     };
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr);
     log.with_ansi(false).init();
-    run(config, start).await
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    match runtime
+        .expect("a runtime can be started")
+        .block_on(run(config, start))
+    {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::from(super::LOCAL_FAILURE as u8)
+        }
+    }
 }
