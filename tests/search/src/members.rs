@@ -319,9 +319,11 @@ impl Members {
 
     /// As the runbook says, the operator restores a member whose store is damaged or whose copy differs, if a fault explains that.
     fn restore_if_advised(&self, member: &Value) {
-        let is_advised = list(member, "findings").any(|it| it["kind"] == "store_damaged")
-            || list(member, "data").any(|it| it["minority"] == true);
-        if let Some(node) = node_of(member).filter(|it| is_advised && self.world.is_damaged(*it)) {
+        let has_damage = list(member, "findings").any(|it| it["kind"] == "store_damaged");
+        let differing = list(member, "data").flat_map(|it| list(it, "minority"));
+        let ids = differing.chain(has_damage.then_some(&member["id"]));
+        let nodes = ids.filter_map(|id| (id.as_u64()? as Node).checked_sub(1));
+        for node in nodes.filter(|it| self.world.is_damaged(*it)) {
             self.world.begin_repair(node);
         }
     }
