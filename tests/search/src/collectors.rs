@@ -436,6 +436,10 @@ impl Deployment for Collectors {
             }
             // A restore of the Raft node waits for a minute for all other nodes, and a repair for five.
             _ if last.contains("cannot restore the damaged folder") => Reaction::Restart,
+            // A node that has not joined yet may have the only copy of its data, so it leaves damage to the operator.
+            _ if exit.is_damaged && !self.world.data(node).join("cluster.json").exists() => {
+                Reaction::Repair
+            }
             // A start fails if damage comes after it has checked the file. The next start must repair that.
             _ if exit.is_damaged && LATE_DAMAGE.iter().any(|words| last.contains(words)) => {
                 Reaction::Restart
