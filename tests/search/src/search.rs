@@ -66,16 +66,23 @@ pub(crate) fn search(options: &Options) -> ExitCode {
     for run in failed {
         println!("{}\n    {}", replay(run), verdict(&run.report));
     }
-    let is_made = |name: &String| runs.iter().any(|run| run.report.syncs.contains_key(name));
-    if let Some(name) = env::var(IGNORE_SYNC).ok().filter(|name| !is_made(name)) {
+    ExitCode::from(exit_status(&runs, env::var(IGNORE_SYNC).ok().as_deref()))
+}
+
+fn exit_status(runs: &[Run], ignored_sync: Option<&str>) -> u8 {
+    let is_made = |name: &&str| runs.iter().any(|run| run.report.syncs.contains_key(*name));
+    if let Some(name) = ignored_sync.filter(|name| !is_made(name)) {
         eprintln!("error: {IGNORE_SYNC} is `{name}`, but no run has made a sync with that name");
-        return ExitCode::from(2);
+        return 2;
     }
-    ExitCode::from(match failures {
-        1.. => 1,
-        0 if open * INCONCLUSIVE_ONE_IN > runs.len() => 3,
-        0 => 0,
-    })
+    if runs.iter().any(|run| run.report.failure.is_some()) {
+        return 1;
+    }
+    let inconclusive = runs.iter().filter_map(Run::inconclusive).count();
+    if inconclusive * INCONCLUSIVE_ONE_IN > runs.len() {
+        return 3;
+    }
+    0
 }
 
 fn run_seeds(options: &Options) -> Vec<Run> {
@@ -297,4 +304,40 @@ fn remove_each_sync(options: &Options, runs: &[Run]) {
         println!("| `{name}` | {count} | {seconds} s | {found} |");
     });
     println!("\nTo replay a row, set QUORATE_IGNORE_SYNC to its name.");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transcript::INCONCLUSIVE;
+
+    fn run(output: &str) -> Run {
+        let mut report = Report::default();
+        report.output = output.to_owned();
+        report.syncs.insert("file log".to_owned(), 1);
+        Run {
+            deployment: "collectors",
+            seed: 1,
+            report,
+        }
+    }
+
+    #[test]
+    fn a_misspelt_sync_is_an_error() {
+        assert_eq!(exit_status(&[run("")], Some("file log")), 0);
+        assert_eq!(exit_status(&[run("")], Some("file lgo")), 2);
+    }
+
+    #[test]
+    fn a_run_that_lacks_a_check_is_neither_passed_nor_failed() {
+        let unchecked = format!("{INCONCLUSIVE}the program cannot archive");
+        let mut runs = vec![run(&unchecked), run(""), run("")];
+        assert_eq!(runs[0].inconclusive(), Some("the program cannot archive"));
+        assert_eq!(exit_status(&runs, None), 3);
+        runs.push(run(""));
+        assert_eq!(exit_status(&runs, None), 0);
+        runs[0].report.failure = Some("it has exited with 1".to_owned());
+        assert_eq!(runs[0].inconclusive(), None);
+        assert_eq!(exit_status(&runs, None), 1);
+    }
 }
