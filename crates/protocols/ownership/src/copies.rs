@@ -69,6 +69,8 @@ impl Stock {
         let kept = other.oldest_secs.min(other.max_age_secs);
         let kept = match other.horizon_secs {
             Some(age) if other.is_cut() => age - age / UNEVENNESS,
+            // Only this store has deleted traces, so ages that are nearly equal must not hide that.
+            None if self.is_cut() && kept > 0 => kept.saturating_add(2 * SLACK_SECS),
             _ => kept,
         };
         self.horizon_secs
@@ -277,6 +279,8 @@ mod tests {
     fn early_expiry_or_a_shorter_retention_makes_a_store_short() {
         let whole = stock(None, 500, 800);
         assert!(stock(Some(490), 490, 800).is_behind(&whole));
+        assert!(stock(Some(500), 500, 800).is_behind(&whole));
+        assert!(!stock(Some(510), 510, 800).is_behind(&whole));
         assert!(stock(Some(110), 110, 100).is_behind(&whole));
         assert!(stock(Some(300), 300, 800).is_behind(&stock(Some(440), 440, 800)));
         assert!(

@@ -4,11 +4,12 @@
 
 use crate::call::{Introduction, Request};
 use crate::contact::Contact;
+use crate::directory::Identity;
 use crate::peers::{Connection, encode, peer_tls};
 use crate::start::FIRST;
-use crate::{Shared, blocking, seeds};
+use crate::{Shared, StartError, blocking, member, seeds};
 use quorate::NodeId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +20,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while all members are connected, at which a second cluster among the seeds is found.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The interval at which a node checks whether its start has missed a change of addresses.
+const MOVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The transport's call in which members exchange their rosters.
 const MEET: &str = "/quorate.peer.v1.Peer/Meet";
@@ -76,6 +80,51 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             shared.cadence.next(INTERVAL).await;
         }
     }
+}
+
+/// Returns when the Raft node must start again, because it takes its own address and those of its seeds only at a start.
+///
+/// The roster keeps a former address if the node has moved while it was being added, or while its disk was full.
+pub(crate) async fn until_moved(shared: &Shared) {
+    loop {
+        sleep(MOVE_INTERVAL).await;
+        let own = shared.peers.addresses().remove(&shared.id);
+        if shared.replica.node().check_founded().is_err() {
+            match follow_seeds(shared).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::warn!(%error, "cannot record the addresses of the members"),
+            }
+        } else if own.is_none_or(|it| it == shared.options.peer) {
+            return std::future::pending().await;
+        } else if !shared.collector.load().is_disk_full {
+            return;
+        }
+    }
+}
+
+/// Records the new addresses of the members that have moved since this node asked to join. Returns whether there are any.
+async fn follow_seeds(shared: &Shared) -> Result<bool, StartError> {
+    let (options, dir) = (&shared.options, shared.options.dir.clone());
+    let Some(identity) = blocking(move || Identity::read(&dir)).await? else {
+        return Ok(false);
+    };
+    let mut moved = BTreeMap::new();
+    for (id, address) in member::running_members(options, &identity).await {
+        let Some(known) = identity.seeds.get(&id.0).filter(|it| **it != address) else {
+            continue;
+        };
+        let answer = seeds::ask(known, options.tls.as_ref()).await;
+        if !matches!(answer, Ok(Introduction::Member { node, .. }) if node == id) {
+            moved.insert(id.0, address);
+        }
+    }
+    if moved.is_empty() {
+        return Ok(false);
+    }
+    let dir = options.dir.clone();
+    blocking(move || identity.move_seeds(&dir, moved)).await?;
+    Ok(true)
 }
 
 /// Looks for another cluster at the addresses that the members had before a recovery. The nodes there have founded it if their

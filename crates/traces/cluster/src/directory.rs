@@ -195,6 +195,16 @@ impl Identity {
         self.write(dir)
     }
 
+    /// Records new addresses of some seeds.
+    pub(crate) fn move_seeds(
+        mut self,
+        dir: &Path,
+        moved: BTreeMap<u32, String>,
+    ) -> Result<(), StartError> {
+        self.seeds.extend(moved);
+        self.write(dir)
+    }
+
     /// Deletes the Raft node of a cluster that is given up.
     pub(crate) fn delete_member(dir: &Path) -> Result<(), StartError> {
         let member = dir.join(MEMBER);

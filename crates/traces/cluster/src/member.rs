@@ -28,6 +28,9 @@ const TABLE: GroupId = GroupId(1);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// The advice for a data directory that the cluster refuses.
+pub(crate) const REMEDY: &str = "move the data directory away, and start the collector with an empty one and --join: it then copies its traces from the other nodes";
+
 /// Opens the Raft node and starts the table. After a restore, call [`Identity::set_restoring`] once the node is connected.
 pub(crate) async fn start(
     options: &Options,
@@ -123,7 +126,7 @@ async fn open(
             let noted = inventory::distrust_store(dir).and_then(|()| inventory::distrust_log(dir));
             noted.map_err(StartError::io("recording that the disk has lost writes"))?;
         }
-        _ => return Err(StartError::directory(error)),
+        _ => return Err(StartError::directory(for_collectors(&error))),
     }
     replace(options, identity, collector, &error).await
 }
@@ -152,7 +155,10 @@ async fn are_others_intact(options: &Options, identity: &Identity) -> bool {
 }
 
 /// The other nodes of this cluster that answer, with their addresses.
-async fn running_members(options: &Options, identity: &Identity) -> BTreeMap<NodeId, String> {
+pub(crate) async fn running_members(
+    options: &Options,
+    identity: &Identity,
+) -> BTreeMap<NodeId, String> {
     let contact = Contact::read(&options.dir).unwrap_or_default();
     let known = options.join.iter().chain(identity.seeds.values());
     let known = Vec::from_iter(BTreeSet::from_iter(known.chain(&contact.peers).cloned()));
@@ -166,6 +172,16 @@ async fn running_members(options: &Options, identity: &Identity) -> BTreeMap<Nod
         }
     }
     running
+}
+
+/// The text of an error, with [`REMEDY`] in place of the library's advice to restore a member.
+pub(crate) fn for_collectors(error: &dyn Display) -> String {
+    let text = error.to_string();
+    let advice = [": start it with that", ". Move the directory away"];
+    match advice.iter().find_map(|it| text.split_once(it)) {
+        Some((problem, _)) => format!("{problem}; {REMEDY}"),
+        None => text,
+    }
 }
 
 fn advice(reason: &dyn Display) -> String {

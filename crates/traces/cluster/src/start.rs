@@ -62,6 +62,9 @@ pub enum Ending {
         "this node's disk has lost writes; it must start again to get them from the other nodes"
     )]
     Damaged,
+    /// The node or the members that it joins have other addresses than its start has recorded. The next start records them.
+    #[error("peer addresses have changed; this node must start again to use the new ones")]
+    Moved,
 }
 
 impl Cluster {
@@ -172,7 +175,7 @@ impl Cluster {
             status.await.map(|status| status.clone())
         };
         let failed = async { shared.tasks.lock().await.join_next().await };
-        let remedy = "move the data directory away and start the node with --join";
+        let remedy = member::REMEDY;
         let mut superseded = shared.superseded_by.subscribe();
         let superseded = async { drop(superseded.wait_for(Option::is_some).await) };
         let mut removed = shared.is_removed.subscribe();
@@ -181,7 +184,7 @@ impl Cluster {
             biased;
             loss = node.data_loss() => match loss {
                 DataLoss::FallenBack { .. } => Ending::Damaged,
-                loss => Ending::Failed(loss.to_string()),
+                loss => Ending::Failed(member::for_collectors(&loss)),
             },
             () = removed => shared.ending_after_removal(),
             () = superseded => Ending::Superseded,
@@ -193,6 +196,7 @@ impl Cluster {
             () = shared.replica.stopped() => Ending::Failed(format!(
                 "the Raft group of the cluster has stopped; if it has lost data, {remedy}"
             )),
+            () = announce::until_moved(shared) => Ending::Moved,
             ended = failed => Ending::Failed(format!("a task of the cluster has ended: {ended:?}")),
         }
     }
@@ -261,6 +265,15 @@ impl Shared {
                 .is_ok_and(|it| it.oldest.is_none())
     }
 
+    /// Whether a wrong clock cannot make the node delete traces: it has none, is alone, or has learnt another node's clock.
+    fn may_expire(&self) -> bool {
+        let mut others = self.peers.addresses();
+        others.remove(&self.id);
+        others.is_empty()
+            || others.keys().any(|it| self.monitor.received(*it).is_some())
+            || self.inventory.store.figures().traces == 0
+    }
+
     /// The last steps before the node takes part in the ledgers from `first` on; blocks.
     fn prepare_store(&self, first: LedgerId) {
         if let Err(error) = self.inventory.admit(first) {
@@ -318,7 +331,7 @@ async fn register_start(shared: Arc<Shared>) {
         copies: shared.options.copies.unwrap_or(COPIES),
     };
     loop {
-        if shared.replica.ready(ANSWER_TIMEOUT).await.is_ok() {
+        if shared.replica.ready(ANSWER_TIMEOUT).await.is_ok() && shared.may_expire() {
             shared.refresh_table().await;
             if shared.id == FIRST && !shared.table().is_founded() {
                 // After an error the start is refused below, and both are tried again.

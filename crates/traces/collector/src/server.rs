@@ -328,7 +328,7 @@ impl Collector {
         tokio::select! {
             ending = left => {
                 self.is_removed = matches!(ending, Ending::Removed | Ending::Evicted);
-                self.must_restart = matches!(ending, Ending::Superseded | Ending::Damaged);
+                self.must_restart = matches!(ending, Ending::Superseded | Ending::Damaged | Ending::Moved);
                 ending.to_string()
             }
             reason = self.pipeline.damage.needs_restart() => {
