@@ -41,6 +41,13 @@ const LATE_DAMAGE: [&str; 3] = [
     "Input/output error",
 ];
 
+/// The advice of a node that refuses its directory.
+const NEW_DIRECTORY: [&str; 3] = [
+    "Move the directory away",
+    "move the data directory away",
+    "give it a new directory",
+];
+
 /// A node with seeds must never have a reason to log this.
 const SECOND_FOUNDING: &str = "has founded a cluster, but its own cluster exists already";
 
@@ -59,6 +66,10 @@ struct Settings {
     exchanged: BTreeMap<Node, Node>,
     /// The node whose store has almost no room.
     small_store: Option<Node>,
+    /// Whether any store has been that small.
+    had_small_store: bool,
+    /// The node that has founded a cluster after a recovery.
+    founder: Option<Node>,
     /// The node whose directory this round has copied.
     copied: Option<Node>,
 }
@@ -114,6 +125,8 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
             drained: BTreeSet::new(),
             exchanged: BTreeMap::new(),
             small_store: None,
+            had_small_store: false,
+            founder: None,
             copied: None,
         }),
         traces: Mutex::new(Traces::new(
@@ -179,7 +192,12 @@ impl Collectors {
     fn configure(&self, node: Node) {
         let is_simulated = self.world.site().is_none();
         let peer = |node| self.peer_address(node);
-        let seed = |node| peer(node).replace("10.0.0.", if is_simulated { "c" } else { "10.0.0." });
+        // A recovered node must find itself among its seeds, also while names do not resolve.
+        let founder = self.settings.lock().founder.filter(|it| *it == node);
+        let seed = |seed| match is_simulated && founder != Some(seed) {
+            true => peer(seed).replace("10.0.0.", "c"),
+            false => peer(seed),
+        };
         let join = Vec::from_iter(self.world.nodes().into_iter().map(seed));
         let [grpc, intake, query] = [http::GRPC_PORT, http::INTAKE_PORT, http::QUERY_PORT]
             .map(|port| http::address(node, port));
@@ -413,7 +431,11 @@ impl Deployment for Collectors {
             self.send(nodes[0], &batch)?;
         }
         if self.answers_without_one(nodes.len()) {
-            self.search_confirmed(nodes[0])?;
+            let answer = self.search_confirmed(nodes[0]);
+            // A small store may have begun to delete traces after the status was green.
+            if self.settings.lock().small_store.is_none() {
+                answer?;
+            }
         }
         Ok(())
     }
@@ -444,9 +466,8 @@ impl Deployment for Collectors {
             _ if exit.is_damaged && LATE_DAMAGE.iter().any(|words| last.contains(words)) => {
                 Reaction::Restart
             }
-            // A node repairs all damage by itself, unless two of the three files with its identity are hit.
-            _ if exit.is_damaged && last.contains("Move the directory away") => Reaction::Repair,
-            _ if exit.is_damaged && last.contains("move the data directory away") => {
+            // A node repairs all damage by itself, unless its directory is older, or two of the three files with its identity are hit.
+            _ if exit.is_damaged && NEW_DIRECTORY.iter().any(|words| last.contains(words)) => {
                 Reaction::Repair
             }
             _ => Reaction::Fail,

@@ -61,6 +61,10 @@ pub(crate) struct Machine {
     pub(crate) host: Host,
     /// How often the node has got new addresses.
     pub(crate) moves: u16,
+    /// The number of processes that have been started.
+    pub(crate) starts: u32,
+    /// The longest jump of the wall clock so far, in either direction.
+    pub(crate) longest_jump_ms: u64,
     command: Option<Command>,
     child: Option<Child>,
     /// The length of the log when the latest process started.
@@ -186,6 +190,8 @@ impl World {
             name: name.to_owned(),
             host: Host::named(name),
             moves: 0,
+            starts: 0,
+            longest_jump_ms: 0,
             command: None,
             child: None,
             log_offset: 0,

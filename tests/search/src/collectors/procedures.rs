@@ -238,7 +238,7 @@ impl Collectors {
         self.settings.lock().copied = Some(node);
     }
 
-    /// The node may refuse the copy, and then gets a new directory.
+    /// The node must refuse the copy, and then gets a new directory.
     fn put_back_copy(&self) {
         let node = self.settings.lock().copied.expect("the round was prepared");
         self.await_spare_copy();
@@ -247,7 +247,20 @@ impl Collectors {
         let data = self.world.data(node);
         fs::rename(data.with_file_name("older"), data).expect("the test's host has no faults");
         self.world.mark_damaged(node);
+        let first = self.world.with(node, |it| it.starts + 1);
         self.world.start(node);
+        self.world.wait_for("the older copy is refused", || {
+            match self
+                .world
+                .with(node, |it| (it.is_damaged, it.starts > first))
+            {
+                (false, _) => {}
+                // The others know of one later start. A copy that is restarted before it meets them has overtaken that.
+                (true, true) => self.world.excuse("an older copy has been restarted"),
+                (true, false) => return Err("the node has not exited".to_owned()),
+            }
+            Ok(())
+        });
     }
 
     fn replace_disk(&self, node: Node) {
@@ -311,7 +324,7 @@ impl Collectors {
                 .iter()
                 .all(|it| member["peer"] != self.peer_address(*it));
             let is_advised = member["problem"].to_string().contains("remove it");
-            if is_gone && (is_advised || has_moved && member["health"] == "down") {
+            if is_gone && (is_advised || has_moved) {
                 self.remove_lost(&member["id"].to_string(), nodes[0]);
             }
         }
@@ -320,12 +333,11 @@ impl Collectors {
     /// Removes an id whose disk is lost. After a failure, the status repeats its advice.
     fn remove_lost(&self, id: &str, asked: Node) {
         let result = self.ask(asked, &["remove", id]);
-        // The lost disk may have had the last copy of traces that are damaged on another node.
+        // The lost disk may have had the last copy of traces that another node has damaged or deleted.
         let has_damage = |node: &Node| self.world.is_damaged(*node);
-        let is_lost = |refusal: String| {
-            refusal.contains("its outbox")
-                || refusal.contains("only copy") && self.world.nodes().iter().any(has_damage)
-        };
+        let may_lack = || self.world.nodes().iter().any(has_damage) || self.may_have_lost();
+        let is_lost =
+            |why: String| why.contains("its outbox") || why.contains("only copy") && may_lack();
         if result.is_err_and(is_lost) {
             let _ = self.ask(asked, &["remove", id, "--force"]);
         }

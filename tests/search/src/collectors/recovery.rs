@@ -16,7 +16,8 @@ impl Collectors {
         let _pause = self.world.pause_clients();
         let mut nodes = nodes.to_vec();
         // The command refuses a damaged directory as its target.
-        nodes.sort_by_key(|node| self.world.is_damaged(*node));
+        nodes.sort_by_key(|node| self.world.with(*node, |it| it.is_hurt()));
+        self.settings.lock().founder = Some(nodes[0]);
         let copies = usize::from(self.settings.lock().copies);
         let lost = match rng.u32(0..4) {
             0 => nodes.len() - 1,

@@ -2,7 +2,7 @@
 
 use super::{Collectors, http};
 use crate::faults::Kind;
-use crate::world::Node;
+use crate::world::{Node, Rot};
 use quorate_lockstep::set_names;
 use std::thread::sleep;
 use std::time::Duration;
@@ -28,7 +28,10 @@ impl Collectors {
     }
 
     pub(super) fn switch_fault(&self, kind: Kind, nodes: &[Node], is_on: bool) {
+        let is_new = |node: &Node| !self.world.data(*node).join("cluster.json").exists();
         match (kind, nodes) {
+            // A new directory at a member's address replaces that member, so such nodes only restart.
+            (Kind::ExchangedAddresses, _) if nodes.iter().any(is_new) => {}
             (Kind::LateNames, _) => resolve_names(!is_on),
             (Kind::StuckBackend, _) => self.backend.iter().for_each(|it| it.hang(is_on)),
             (Kind::ExchangedAddresses, &[one, other]) => {
@@ -51,9 +54,13 @@ impl Collectors {
                 if is_small {
                     traces.casualties.insert(node);
                     traces.lose_exports();
+                    // Further damage hits this node, until the status is green.
+                    self.world.with(node, |it| it.rot = Some(Rot::Seen));
                 }
                 drop(traces);
-                self.settings.lock().small_store = is_small.then_some(node);
+                let mut settings = self.settings.lock();
+                settings.small_store = is_small.then_some(node);
+                settings.had_small_store |= is_small;
             }
             _ => unreachable!("collectors have no {kind} of {nodes:?}"),
         }

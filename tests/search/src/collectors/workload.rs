@@ -20,6 +20,9 @@ const OUTDATED_TIME: Duration = Duration::from_secs(3);
 /// The time after which a trace that may have lost all its copies is given up, if a search does not show it.
 const LOSS_TIME: Duration = Duration::from_secs(15);
 
+/// The default of `store.max_age`.
+const MAX_AGE_MS: u64 = 7 * 24 * 3_600_000;
+
 /// The number of spans of each trace that a search has found.
 struct Found {
     spans: BTreeMap<TraceNumber, usize>,
@@ -90,11 +93,19 @@ impl Collectors {
 
     /// Fails the run, unless as many nodes have lost stored traces as there are copies.
     fn report_loss(&self, node: Node, finding: &str) {
-        if !self.may_have_lost() {
+        if !self.may_have_lost() && !self.is_misled_by_clock() {
             let finding = format!("at {}, {finding}", self.world.name(node));
             self.world.fail(Check::Durability, &finding);
         }
         self.give_up_traces();
+    }
+
+    /// Nodes compare their deletions by age, and a recovered node has no other clock with which to check its own.
+    fn is_misled_by_clock(&self) -> bool {
+        let (settings, state) = (self.settings.lock(), self.world.state());
+        let has_jumped = state.machines.iter().any(|it| it.longest_jump_ms > 1000);
+        let has_expired = |node: Node| state.machines[node].longest_jump_ms > MAX_AGE_MS;
+        settings.had_small_store && has_jumped || settings.founder.is_some_and(has_expired)
     }
 
     /// Whether the faults may have destroyed all copies of a trace: by lost disks, damage, or deletions on a full disk.

@@ -185,10 +185,7 @@ impl Injection<'_> {
             }
             Kind::ClockJump => {
                 let jump_ms = self.sign() * magnitude(&mut self.rng, 10..=86_400_000) as i64;
-                self.announce_here(&format!("the wall clock jumps by {jump_ms} ms"));
-                self.host.jump_wall_clock(jump_ms);
-                self.last();
-                self.host.jump_wall_clock(-jump_ms);
+                self.jump_clock(jump_ms);
             }
             Kind::Drift => {
                 // Leases allow the rates of two clocks to differ by a quarter.
@@ -253,6 +250,16 @@ impl Injection<'_> {
         while self.world.state().is_audited {
             sleep(POLL);
         }
+    }
+
+    fn jump_clock(&self, jump_ms: i64) {
+        self.announce_here(&format!("the wall clock jumps by {jump_ms} ms"));
+        self.world.with(self.node, |it| {
+            it.longest_jump_ms = it.longest_jump_ms.max(jump_ms.unsigned_abs());
+        });
+        self.host.jump_wall_clock(jump_ms);
+        self.last();
+        self.host.jump_wall_clock(-jump_ms);
     }
 
     fn sign(&mut self) -> i64 {

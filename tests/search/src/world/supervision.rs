@@ -79,7 +79,7 @@ impl World {
         command.stderr(log).stdin(Stdio::null());
         let child = machine.host.run(|| command.spawn());
         machine.child = Some(child.unwrap_or_else(|error| panic!("{command:?}: {error}")));
-        machine.is_terminated = false;
+        (machine.is_terminated, machine.starts) = (false, machine.starts + 1);
         machine.rot = machine.rot.and(Some(Rot::Seen));
         machine.had_disk_error = machine.disk_faults > 0;
     }

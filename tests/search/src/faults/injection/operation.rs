@@ -28,12 +28,7 @@ impl Injection<'_> {
         match self.fault.kind {
             Kind::VerySlowDisk => self.slow_disks(&[node], Duration::from_secs(5), "take 5 s"),
             Kind::SlowLinks => self.slow_all_links(),
-            Kind::ClockAhead => {
-                self.announce_here("the wall clock is eight days ahead");
-                self.host.jump_wall_clock(CLOCK_LEAD_MS);
-                self.last();
-                self.host.jump_wall_clock(-CLOCK_LEAD_MS);
-            }
+            Kind::ClockAhead => self.jump_clock(CLOCK_LEAD_MS),
             Kind::KilledCommand => {
                 self.announce("the operator's commands are killed");
                 world.state().command_killer = Some(self.rng.fork());
