@@ -7,9 +7,10 @@ use crate::contact::Contact;
 use crate::directory::Identity;
 use crate::peers::{Connection, encode, peer_tls};
 use crate::start::FIRST;
-use crate::{Shared, StartError, blocking, member, seeds};
-use quorate::NodeId;
+use crate::{Options, Shared, StartError, blocking, member, seeds};
+use quorate::{Node, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -68,7 +69,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let successor = find_successor(&shared).await;
         *shared.successor.lock() = successor;
         for (id, address) in targets {
-            if let Err(error) = announce(&shared, id, &address).await {
+            if let Err(error) = announce(&shared.options, node, id, &address).await {
                 tracing::debug!(address, %error, "cannot announce this node's address");
             }
         }
@@ -78,6 +79,21 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         sleep(INTERVAL).await;
         while node.members().keys().all(is_connected) && asked.elapsed() < IDLE_INTERVAL {
             shared.cadence.next(INTERVAL).await;
+        }
+    }
+}
+
+/// Announces a node that repairs its Raft log. It needs the other members, and does not answer their search for it yet.
+pub(crate) async fn during_repair(options: &Options, node: &Node) -> Infallible {
+    loop {
+        sleep(INTERVAL).await;
+        for (address, answer) in seeds::ask_all(options, &options.join).await {
+            if let Ok(Introduction::Member { cluster, node: id }) = answer
+                && cluster == node.options().cluster
+                && let Err(error) = announce(options, node, id, &address).await
+            {
+                tracing::debug!(address, %error, "cannot announce this node's address");
+            }
         }
     }
 }
@@ -165,11 +181,11 @@ impl Shared {
 
 /// Sends this node's roster to a member, which then connects to the addresses in it.
 async fn announce(
-    shared: &Shared,
+    options: &Options,
+    node: &Node,
     member: NodeId,
     address: &str,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let node = shared.replica.node();
     // A node that has not been added yet introduces itself through the transport.
     let identity = node.transport().identity();
     let Some(identity) = identity.filter(|_| node.check_founded().is_ok()) else {
@@ -179,7 +195,7 @@ async fn announce(
         sender: identity.encode(),
         to: member.0,
     });
-    let tls = peer_tls(shared.options.tls.as_ref());
+    let tls = peer_tls(options.tls.as_ref());
     let channel = quorate::transport::channel_to_peer(address, tls.as_ref())?;
     let mut client = tonic::client::Grpc::new(channel);
     client.ready().await?;

@@ -8,7 +8,7 @@ use crate::contact::Contact;
 use crate::directory::{Identity, MEMBER, has_member_files};
 use crate::peers::peer_tls;
 use crate::start::FIRST;
-use crate::{Collector, Options, StartError, aside, inventory, seeds};
+use crate::{Collector, Options, StartError, announce, aside, inventory, seeds};
 use quorate::node::RepairError;
 use quorate::transport::FetchError;
 use quorate::{GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning};
@@ -45,7 +45,7 @@ pub(crate) async fn start(
     };
     let node = open(options, identity, listener, collector).await?;
     identity.note_member(&options.dir)?;
-    let failure = match start_group(&node, collector, start_table).await {
+    let failure = match start_group(options, &node, collector, start_table).await {
         Ok(replica) => return Ok(replica),
         Err(failure) => failure,
     };
@@ -54,16 +54,20 @@ pub(crate) async fn start(
     let Some(error) = error else {
         return Err(failure);
     };
+    if let RepairError::Refused(refusal) = &error {
+        return Err(StartError::directory(format!("{refusal}; {REMEDY}")));
+    }
     let is_lost = matches!(error, RepairError::Lost { .. });
     if identity.is_restoring || !is_lost || !are_others_intact(options, identity).await {
         return Err(StartError::directory(advice(&error)));
     }
     let node = replace(options, identity, collector, &error).await?;
-    start_group(&node, collector, start_table).await
+    start_group(options, &node, collector, start_table).await
 }
 
 /// Runs `start`, which starts a group of `node`. If the log is damaged, `start` may wait five minutes for other nodes.
 pub(crate) async fn start_group<T: Send + 'static, E: Display>(
+    options: &Options,
     node: &Node,
     collector: &dyn Collector,
     start: impl FnOnce(&Node) -> Result<T, E> + Send + 'static,
@@ -75,6 +79,7 @@ pub(crate) async fn start_group<T: Send + 'static, E: Display>(
         "repairing the Raft log in `{MEMBER}` from the other nodes. If this lasts, start the node that the collector's log names. \
          If that node is lost and no majority runs, see `quorate collector recover`"
     ));
+    let announcing = announce::during_repair(options, node);
     let (node, runtime, (done, started)) = (node.clone(), Handle::current(), oneshot::channel());
     let work = move || {
         let _entered = runtime.enter();
@@ -89,7 +94,10 @@ pub(crate) async fn start_group<T: Send + 'static, E: Display>(
         .spawn(work)
         .map_err(StartError::io("starting a thread"))?;
     let failed = |_| StartError::directory("the repair of the Raft log has failed");
-    started.await.map_err(failed)?
+    tokio::select! {
+        result = started => result.map_err(failed)?,
+        never = announcing => match never {},
+    }
 }
 
 /// Whether the log has records that cannot be read any more. The node rewrites them from its memory.

@@ -111,7 +111,7 @@ impl Cluster {
         let replica = member::start(&options, &mut identity, listener, &*collector).await?;
         let node = replica.node().clone();
         let detect = |node: &Node| node.detect_failures(monitor::DETECTOR);
-        let detector = member::start_group(&node, &*collector, detect).await?;
+        let detector = member::start_group(&options, &node, &*collector, detect).await?;
         let inventory = Inventory::open(&options.dir, store);
         let shared = Arc::new(Shared {
             id,
