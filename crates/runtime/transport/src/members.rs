@@ -169,6 +169,20 @@ impl Members {
         }
     }
 
+    /// See [`Transport::latest_address`](crate::Transport::latest_address).
+    pub(crate) fn latest_address(&self, member: NodeId) -> Option<Address> {
+        let mut roster = self.roster()?;
+        for met in self.met.lock().values() {
+            if let Met::Member(peer) = met
+                && let Stage::Founded(theirs) = &peer.identity.stage
+                && theirs.cluster_id == roster.cluster_id
+            {
+                roster = roster.merged(theirs);
+            }
+        }
+        roster.seats.remove(&member)?.address
+    }
+
     pub(crate) fn cluster_id(&self) -> Option<u64> {
         match &self.identity.borrow().stage {
             Stage::Founded(roster) => Some(roster.cluster_id),

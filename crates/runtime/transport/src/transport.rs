@@ -327,6 +327,13 @@ impl Transport {
         let _ = self.0.memory.set(Box::new(memory));
     }
 
+    /// The address of `member`, including what other members have reported. The roster takes that over only after
+    /// [`Transport::dial`].
+    #[doc(hidden)]
+    pub fn latest_address(&self, member: NodeId) -> Option<crate::Address> {
+        self.0.members.as_ref()?.latest_address(member)
+    }
+
     /// Sets whether the [service](Transport::service) refuses the streams of messages, while it answers all other requests.
     pub fn refuse_exchanges(&self, refuses: bool) {
         self.0.refuses_exchanges.store(refuses, Ordering::SeqCst);

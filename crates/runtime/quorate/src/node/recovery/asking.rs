@@ -144,7 +144,9 @@ impl Node {
                     members::peer_config(self.options()),
                     self.0.peer_tls.clone(),
                 );
-                let (own, address) = (own.clone(), entry.address.clone());
+                // The member may have moved while this one was stopped.
+                let address = self.0.transport.latest_address(member);
+                let (own, address) = (own.clone(), address.or_else(|| entry.address.clone()));
                 meetings.spawn_boxed(async move {
                     let meeting = restore::connect_witness(
                         &config,
