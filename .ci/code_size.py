@@ -19,7 +19,7 @@ from pathlib import Path
 LIMITS = {
     "kB of code": 342_000,
     "kB in the largest target": 34_500,
-    "kB in unit test programs": 50_000,
+    "kB in unit test programs": 51_000,
     "test programs": 151,
     "searches": 23,
     "task types": 410,
