@@ -312,9 +312,9 @@ impl Workload {
     }
 }
 
-/// The records of backups.
+/// The expected contents of backups.
 impl Workload {
-    /// What a backup has that is saved now.
+    /// The data that a backup must contain if it is saved now. Backups omit expiring keys and locks.
     pub(in crate::members) fn saved(&self) -> Ledger {
         let mut saved = self.records().ledger.clone();
         saved.forget(Data::ExpiringKeys);
