@@ -2,6 +2,8 @@
 //!
 //! Nothing here looks at the members' own clocks. A publisher writes into each message how many messages it had read
 //! before; what it had read then is in its own record, and must come before that message in everybody's.
+//!
+//! The causes of a message are compared as one count for each member, so that the check scales to thousands of messages.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -2,6 +2,8 @@
 //!
 //! The names AC1 to AC5 are those of Bernstein, Hadzilacos and Goodman, section 7.3, and of `specs/commit`. The
 //! model checker and the simulator evaluate these; debug builds evaluate [`node`] after every step.
+//!
+//! `Witness` checks one output at a time, so that you can also use it in your own tests.
 
 use crate::{Commit, Decision, Durable, Mode, Phase, Stage, TxnId, Vote, Work};
 use quorate_machine::NodeId;

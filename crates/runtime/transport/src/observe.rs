@@ -2,6 +2,7 @@
 //!
 //! An observer calls a member's peer port on a connection of its own, and is in no roster. So it cannot delay a founding
 //! or a restore, and a member of release 0.3 only answers that it does not know the request.
+//! Such a member would count a roster entry without a vote as a member.
 
 use crate::config::{Limits, Place};
 use crate::identity::Address;
