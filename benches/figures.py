@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the figures of the manual beside the peers, and writes them into its pages.
 
-The command first builds the programs that are not given as options. Measuring then takes about 20 minutes, on an idle
+The command first builds the programs that are not given as options. Measuring then takes about 25 minutes, on an idle
 machine with Linux. Only a complete run writes the manual. docs/benchmarks.md explains the method.
 """
 
@@ -28,6 +28,7 @@ from suite import (
     searches,
     stores,
     tables,
+    tlc,
 )
 from suite.results import Results
 from suite.rounds import Run
@@ -45,6 +46,7 @@ PARTS = {
     "etcd": Part(stores.quorate_etcd, ["quorate-etcd", "etcd", "etcd-bench"]),
     "openraft": Part(openraft.writes, ["openraft"]),
     "collector": Part(collector.one_node, ["quorate"]),
+    "tlc": Part(tlc.two_phase, ["two-phase", "tlc", "java"]),
     "cluster": Part(collector.cluster, ["quorate", "otelcol"]),
     "searches": Part(searches.searches, ["quorate", "duckdb"]),
     "services": Part(stores.services, ["quorate", "etcd"]),

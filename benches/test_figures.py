@@ -4,6 +4,7 @@ import contextlib
 import io
 import math
 import subprocess
+import sys
 import tempfile
 import unittest
 from collections.abc import Sequence
@@ -12,7 +13,7 @@ from pathlib import Path
 from unittest import mock
 
 from servers import Failure
-from suite import ROOT, machine, pages, rounds, tables
+from suite import ROOT, machine, pages, rounds, tables, tlc
 from suite.results import Results, Sample, spread
 
 CALM = {"foreign": 0.0, "stolen": 0.0}
@@ -109,6 +110,42 @@ class Rounds(unittest.TestCase):
             _, samples = self.compare(math.inf, a=[{"rate": 1, "foreign": 0.5, "stolen": 0}, *rates(100, 101, 102)])
         await_idle.assert_called_once()
         self.assertEqual(samples, {"a": rates(100, 101, 102)})
+
+
+class Checkers(unittest.TestCase):
+    @staticmethod
+    def search(program: str) -> Sample:
+        return tlc.search(sys.executable, "-S", "-c", program)
+
+    def test_the_counts_are_the_final_ones(self) -> None:
+        output = "Progress(9) at 11:00:55: 214 states generated, 35 distinct\n2744 states generated, 296 distinct states found"
+        sample = self.search(f"print({output!r})")
+        self.assertEqual((sample["generated"], sample["states"]), (2744, 296))
+
+    def test_a_failed_search_is_refused(self) -> None:
+        for program in ("print('9 states generated, 5 distinct'); raise SystemExit(12)", "print('Error')"):
+            with self.subTest(program), self.assertRaisesRegex(Failure, "has not completed its search"):
+                self.search(program)
+
+    def test_the_memory_of_this_script_is_not_counted(self) -> None:
+        ballast = b"x" * (64 << 20)
+        self.assertLess(self.search("print('quorate: 9 states generated, 5 distinct')")["memory"], len(ballast) >> 20)
+
+    def test_searches_with_other_counts_are_refused(self) -> None:
+        counts: Sample = {"states": 5, "generated": 9}
+        for name in counts:
+            trials = tlc.with_equal_counts({"a": counts.copy, "b": counts.copy, "c": (counts | {name: 6}).copy})
+            self.assertEqual(trials["a"](), trials["b"]())
+            with self.subTest(name), self.assertRaisesRegex(Failure, "c has .*6.*, and a has 5 distinct states of 9 generated"):
+                trials["c"]()
+
+    def test_the_headline_has_the_checker(self) -> None:
+        puts = {system: rates(100) for system in ("Raft", "Raft, a call for each put", "etcd")}
+        checkers: dict[str, list[Sample]] = {name: [{"cpu": cpu, "states": 1234, **CALM}] for name, cpu in (("Quorate", 2), ("TLC", 50))}
+        samples = {"puts": {"1": puts, "64": puts}, "collector": {"closed loop": {"Quorate": rates(1)}}, "tlc": {"two-phase commit": checkers}}
+        lines = tables.headline(Results(False, False, {"`etcd`": "3", "`tlc`": "2"}, samples=samples)).splitlines()
+        self.assertEqual(lines[-4:-2], ["", "| CPU seconds (range of the rounds) | Quorate | TLC 2 | ratio |"])
+        self.assertRegex(lines[-1], r"^\| checking 1 234 states .* \| 2.0 \(0 %\) \| 50 \(0 %\) \| 0.040 \|$")
 
 
 class BusyMachine(unittest.TestCase):

@@ -10,15 +10,16 @@ from .results import Sample
 from .rounds import Run
 
 
+def children_cpu_seconds() -> float:
+    """The CPU time of all child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
 def timed(run: Run, *words: str) -> tuple[str, float]:
     """The output of a command of `quorate`, and its CPU seconds including those of its children."""
-
-    def cpu_seconds() -> float:
-        usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return usage.ru_utime + usage.ru_stime
-
-    before = cpu_seconds()
-    return servers.run(run.quorate, *words), cpu_seconds() - before
+    before = children_cpu_seconds()
+    return servers.run(run.quorate, *words), children_cpu_seconds() - before
 
 
 def check(run: Run, *words: str) -> Sample:

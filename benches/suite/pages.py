@@ -16,7 +16,7 @@ REGIONS = {
         "run",
         *("puts", "levels", "restart", "locks", "transactions", "feed"),
         *("openraft-disk", "openraft-memory", "etcd-transactions", "etcd-watchers"),
-        *("collector", "searches", "cluster", "symmetry", "actors", "proofs"),
+        *("collector", "searches", "cluster", "tlc", "symmetry", "actors", "proofs"),
     ],
 }
 BEGIN = re.compile(r"^<!-- figures: (\S+) -->$", re.MULTILINE)

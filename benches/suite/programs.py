@@ -15,7 +15,7 @@ from . import ROOT, WORK
 
 DUCKDB = "2.0.1"
 # These programs can be given on the command line instead of being built.
-OPTIONS = ["quorate", "quorate-etcd", "openraft", "etcd", "etcd-bench", "otelcol"]
+OPTIONS = ["quorate", "quorate-etcd", "openraft", "etcd", "etcd-bench", "otelcol", "two-phase"]
 
 
 def execute(folder: str, *words: object) -> None:
@@ -39,6 +39,12 @@ def build(name: str) -> Path:
         case "quorate-etcd":
             execute(".", *production, "quorate-etcd")
             return ROOT / "target/production/quorate-etcd"
+        case "two-phase":
+            execute(".", *production, "quorate-model", "--example", "two_phase")
+            return ROOT / "target/production/examples/two_phase"
+        case "tlc":
+            execute(".", "specs/check", "--fetch")
+            return ROOT / (os.environ.get("TLC_JAR") or "target/tlc/tla2tools.jar")
         case "openraft":
             # Its lock file lists Quorate's packages, so it may have to follow a change of their dependencies.
             execute("benches/openraft", "cargo", "build", "--release")
@@ -70,7 +76,7 @@ def find(pattern: str, text: str) -> str:
 
 
 def version(name: str, path: Path) -> str | None:
-    """None for a program that is only a load generator."""
+    """None for a program that is only a load generator or an example."""
 
     def printed(pattern: str) -> str:
         text = run(path, "--version")
@@ -91,6 +97,12 @@ def version(name: str, path: Path) -> str | None:
             return find(r"tailsamplingprocessor\s+v(\S+)", run("go", "version", "-m", path))
         case "duckdb":
             return DUCKDB
+        case "java":
+            return printed(r"(\S+ \d\S*)")
+        case "tlc":
+            # TLC has no option for its version, but prints it before the error about a missing specification.
+            usage = subprocess.run(["java", "-cp", path, "tlc2.TLC"], capture_output=True, text=True, check=False)
+            return find(r"TLC2 Version (\S+)", usage.stdout + usage.stderr)
     return None
 
 

@@ -88,6 +88,8 @@ class Table:
     load_title: str
     system_title: str
     columns: Sequence[Median]
+    # A paragraph before the table.
+    caption: str = ""
 
     def render(self, loads: Mapping[str, Systems]) -> str:
         def labels(load: str, system: str) -> list[str]:
@@ -100,7 +102,8 @@ class Table:
             for system in sorted(systems, key=lambda system: system in peers[-1:])
         ]
         titles = labels(self.load_title, self.system_title)
-        return markdown(titles + [column.title for column in self.columns], len(titles), rows)
+        table = markdown(titles + [column.title for column in self.columns], len(titles), rows)
+        return f"{self.caption}\n\n{table}" if self.caption else table
 
 
 def rate(unit: str, peer: str | None = None) -> list[Median]:
@@ -115,6 +118,10 @@ P50, P99, MEMORY = Median("p50", "p50, ms"), Median("p99", "p99, ms"), Median("m
 PER_PUT, PER_SPAN = "CPU per put, µs", "CPU per span, µs"
 WRITES = [*rate("writes", "openraft"), Median("cpu", "CPU per write, µs")]
 LOST = [Highest("spans", "acknowledged spans"), Highest("lost", "lost")]
+TLC_CAPTION = """\
+Each checker searches two-phase commit with one worker thread, and must count the same states. Times include the start of the process. TLC
+interprets a TLA+ specification. The others run one compiled stateright `Model`, which Quorate checks as a `ModelScenario`. A `Machine`, with
+its network and disks, costs more for each state."""
 
 TABLES = {
     "puts": Table("clients", "system", [*rate("puts", "etcd"), Median("cpu", PER_PUT), P50, P99]),
@@ -134,6 +141,7 @@ TABLES = {
     "feed": Table("", "", [*rate("deliveries"), P50, P99]),
     "levels": Table("", "level", [*rate("puts", "linearizable"), Median("cpu", PER_PUT), P50, P99]),
     "restart": Table("puts", "", [Median("seconds", "time until the first read, s"), Spread("seconds"), MEMORY]),
+    "tlc": Table("", "checker", [Highest("states", "states"), *cpu_with_spread("CPU, s", "TLC"), MEMORY, ratio("memory", "TLC")], TLC_CAPTION),
     "symmetry": Table("", "search", [Highest("states", "states"), Median("rate", "states/s"), *cpu_with_spread("CPU, s", "without symmetry")]),
     "actors": Table("", "engine", cpu_with_spread("CPU, s", "`safety`")),
     "proofs": Table("command", "", cpu_with_spread("CPU, s")),
@@ -145,10 +153,10 @@ TABLES = {
 
 def headline(results: Results) -> str:
     """The README's figures. Each is also in another table."""
-    puts, own = results.samples["puts"], Median("rate", "")
+    puts, checkers = results.samples["puts"], results.samples["tlc"]["two-phase commit"]
 
-    def cell(systems: Systems, system: str) -> str:
-        return f"{own.cell(systems, system)} ({Figure.of(systems[system], 'rate').spread * 100:.0f} %)"
+    def cell(systems: Systems, system: str, name: str = "rate") -> str:
+        return f"{Median(name, '').cell(systems, system)} ({Figure.of(systems[system], name).spread * 100:.0f} %)"
 
     def row(load: str, clients: str, system: str) -> list[str]:
         systems = puts[clients]
@@ -161,7 +169,14 @@ def headline(results: Results) -> str:
         row("the same, with a gRPC call for each put", "64", "Raft, a call for each put"),
         ["spans that one collector logs, assembles, analyses and stores", spans, "", ""],
     ]
-    return markdown(["per second (range of the rounds)", "Quorate", f"etcd {results.facts['`etcd`']}", "ratio"], 1, rows)
+    rates = markdown(["per second (range of the rounds)", "Quorate", f"etcd {results.facts['`etcd`']}", "ratio"], 1, rows)
+    search = [
+        f"checking {Highest('states', '').cell(checkers, 'Quorate')} states of two-phase commit, as a stateright model and in TLA+",
+        *(cell(checkers, checker, "cpu") for checker in ("Quorate", "TLC")),
+        ratio("cpu", "TLC").cell(checkers, "Quorate"),
+    ]
+    times = markdown(["CPU seconds (range of the rounds)", "Quorate", f"TLC {results.facts['`tlc`']}", "ratio"], 1, [search])
+    return f"{rates}\n{times}"
 
 
 def render(results: Results, name: str) -> str:

@@ -1,9 +1,12 @@
-//! Two-phase commit as in `specs/fair/TwoPhase.tla`, by stateright's breadth-first search and by the graph of
-//! `quorate-fair`: the same number of distinct states as TLC finds, and what they cost.
+//! Two-phase commit with the states and steps of `specs/fair/TwoPhase.tla`, for comparing checkers.
 //!
 //! ```text
-//! cargo run --release -p quorate-model --example two_phase -- 8 [threads]
+//! cargo run --release -p quorate-model --example two_phase -- [MANAGERS [THREADS [CHECKER]]]
 //! ```
+//!
+//! The checkers are `quorate` (the safety search of the command `check`), `stateright` (its breadth-first search) and
+//! `graph` (the graph of `quorate-fair`, on one thread). By default all three run. `benches/figures.py` measures the
+//! first two beside TLC.
 
 #![expect(
     clippy::print_stdout,
@@ -11,6 +14,7 @@
 )]
 
 use quorate_fair::Explorer;
+use quorate_model::{ModelScenario, Options, Tuning};
 use stateright::{Checker, Model, Property};
 use std::error::Error;
 use std::time::Instant;
@@ -61,9 +65,8 @@ impl Model for TwoPhase {
                 actions.extend([Action::Prepare(manager), Action::GiveUp(manager)]);
             }
             match state.decision {
-                None if state.said & !state.heard & manager != 0 => {
-                    actions.push(Action::Hear(manager));
-                }
+                // The specification also receives a message again, although that changes nothing.
+                None if state.said & manager != 0 => actions.push(Action::Hear(manager)),
                 None => {}
                 Some(_) => actions.push(Action::Learn(manager)),
             }
@@ -100,35 +103,64 @@ impl Model for TwoPhase {
     }
 }
 
+/// The counts in TLC's words, which `benches/suite/tlc.py` parses.
+fn counts(generated: usize, distinct: usize) -> String {
+    format!("{generated} states generated, {distinct} distinct")
+}
+
+fn search_with_quorate(model: TwoPhase, threads: usize) -> Result<String, Box<dyn Error>> {
+    let options = Options {
+        threads,
+        ..Options::default()
+    };
+    // `Checks::model` makes the same calls, but is in a package that depends on this one.
+    let check = ModelScenario::new("two-phase commit", model).for_safety();
+    let report = check.check_safety(options, &Tuning::default())?.report;
+    match report.stopped {
+        Some(stop) => Err(stop.text().into()),
+        None => Ok(counts(report.states, report.unique)),
+    }
+}
+
+fn search_with_stateright(model: TwoPhase, threads: usize) -> String {
+    let checker = model.checker().threads(threads).spawn_bfs().join();
+    checker.assert_properties();
+    counts(checker.state_count(), checker.unique_state_count())
+}
+
+fn build_graph(model: TwoPhase) -> Result<String, Box<dyn Error>> {
+    let size = Explorer::new(&model, |_, _| None::<()>).explore()?.size();
+    Ok(format!(
+        "{} distinct states of {:.1} bytes, {} edges of {:.1} bytes",
+        size.states,
+        size.state_bytes as f64 / size.states as f64,
+        size.edges,
+        size.edge_bytes as f64 / size.edges as f64,
+    ))
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let managers: u8 = arguments.next().map_or(Ok(3), |text| text.parse())?;
     let threads: usize = arguments.next().map_or(Ok(2), |text| text.parse())?;
-    if !(1..=15).contains(&managers) {
-        return Err("between 1 and 15 resource managers".into());
+    if !(1..=15).contains(&managers) || threads == 0 {
+        return Err("expected 1 to 15 resource managers, and at least one thread".into());
     }
-    let begun = Instant::now();
-    let checker = TwoPhase(managers).checker().threads(threads);
-    let checker = checker.spawn_bfs().join();
-    checker.assert_properties();
-    let (unique, states) = (checker.unique_state_count(), checker.state_count());
-    let rate = states as f64 / begun.elapsed().as_secs_f64();
-    println!(
-        "stateright, breadth first: {unique} distinct, {states} generated, {rate:.0} a second on {threads} threads"
-    );
-    drop(checker);
-
-    let begun = Instant::now();
-    let model = TwoPhase(managers);
-    let explored = Explorer::new(&model, |_, _| None::<()>).explore();
-    let size = explored?.size();
-    let rate = size.edges as f64 / begun.elapsed().as_secs_f64();
-    println!(
-        "quorate-fair, whole graph: {} distinct, {} edges, {rate:.0} a second on one thread, {:.1} bytes a state, {:.1} an edge",
-        size.states,
-        size.edges,
-        size.state_bytes as f64 / size.states as f64,
-        size.edge_bytes as f64 / size.edges as f64,
-    );
+    let chosen = arguments.next();
+    let checkers = match &chosen {
+        Some(checker) => vec![checker.as_str()],
+        None => vec!["quorate", "stateright", "graph"],
+    };
+    for checker in checkers {
+        let (model, begun) = (TwoPhase(managers), Instant::now());
+        let result = match checker {
+            "quorate" => search_with_quorate(model, threads)?,
+            "stateright" => search_with_stateright(model, threads),
+            "graph" => build_graph(model)?,
+            _ => return Err("the checkers are quorate, stateright and graph".into()),
+        };
+        let seconds = begun.elapsed().as_secs_f64();
+        println!("{checker}: {result}, {seconds:.2} s");
+    }
     Ok(())
 }
