@@ -627,3 +627,51 @@ async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
         server.abort();
     }
 }
+
+/// A member that repairs its log serves before it dials.
+#[tokio::test]
+async fn a_member_that_does_not_dial_learns_the_address_of_a_peer_on_its_roster() {
+    use crate::members::Members;
+    use crate::{Address, Identity, Incarnation, Joiner, Membership, Roster, Stage};
+
+    let mut roster = Roster::default();
+    for member in [N1, N2] {
+        roster.admit(Joiner {
+            member,
+            incarnation: Incarnation::random(),
+            address: Address::default(),
+        });
+    }
+    let moved = Address {
+        certificate_name: "moved".to_owned(),
+        ..Address::default()
+    };
+    let membership = |member, address: Address| {
+        let identity = Identity {
+            cluster: "test".to_owned(),
+            member,
+            incarnation: roster.incarnation(member).unwrap(),
+            stage: Stage::Founded(roster.clone()),
+        };
+        Membership {
+            identity: identity.started(address.clone()),
+            keep: Box::new(|_| Ok(())),
+            address,
+            joins: false,
+        }
+    };
+    let (listener, own) = listener().await;
+    let peers = BTreeMap::from([(N1, own)]);
+    let repairing =
+        Transport::of_member(config(N1, &peers), membership(N1, Address::default()), None);
+    let router = crate::server().add_service(repairing.service());
+    let incoming = crate::incoming(listener);
+    let server = task::spawn(crate::serve(router, incoming, None, std::future::pending()));
+
+    let peer = Members::new(membership(N2, moved.clone()), [N1].into(), Arc::default());
+    let way = Way::new(&Place::listed(&config(N2, &peers), None, N1), None).unwrap();
+    let mut client = PeerClient::new(way.connect_lazy());
+    soon(client.meet(peer.introduction(N1))).await.unwrap();
+    assert_eq!(repairing.latest_address(N2), Some(moved));
+    server.abort();
+}

@@ -108,7 +108,7 @@ impl Transport {
         }
         let listed = config.peers.keys().copied().collect();
         let members = membership.map(|it| Arc::new(Members::new(it, listed, links.clone())));
-        Transport(Arc::new(Shared {
+        let shared = Shared {
             config,
             tls,
             links,
@@ -122,7 +122,12 @@ impl Transport {
             is_cut: OnceLock::new(),
             stopped: AtomicBool::new(false),
             refuses_exchanges: AtomicBool::new(false),
-        }))
+        };
+        // A member that repairs its log dials nobody, but must answer the peers that only its roster names.
+        for peer in shared.peers() {
+            shared.links.make(peer, shared.config.limits);
+        }
+        Transport(Arc::new(shared))
     }
 
     pub fn me(&self) -> NodeId {
