@@ -5,6 +5,7 @@
 //! was acknowledged.
 
 mod faults;
+mod freeing;
 
 pub use faults::{DiskError, Faults};
 
@@ -12,14 +13,16 @@ use crate::log::LogId;
 use crate::pace::Pace;
 use crate::space::Space;
 use crate::tail;
+use freeing::Freeing;
 use parking_lot::Mutex;
+use quorate_process::disk::sync_dir;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 /// How much is read and written at once when a file is written anew.
@@ -69,8 +72,17 @@ struct State {
     /// While recovering: how much of each file is known to be acknowledged.
     acknowledged: HashMap<PathBuf, u64>,
     refused: Mutex<Option<RefusedCut>>,
-    /// The path of each open file by its number, with the device and the inode that it has led to.
-    opened: Mutex<BTreeMap<u64, (PathBuf, [u64; 2])>>,
+    /// The open files by their numbers.
+    opened: Mutex<BTreeMap<u64, Opened>>,
+    freeing: Freeing,
+}
+
+#[derive(Clone, Debug)]
+struct Opened {
+    path: PathBuf,
+    /// The device and the inode that the path has led to.
+    inode: [u64; 2],
+    in_use: Weak<()>,
 }
 
 impl State {
@@ -128,6 +140,7 @@ impl LogFiles {
             acknowledged,
             refused: Mutex::default(),
             opened: Mutex::default(),
+            freeing: Freeing::default(),
         }))
     }
 
@@ -183,8 +196,8 @@ impl LogFiles {
         drop(opened);
         let detached = files
             .into_iter()
-            .filter(|(_, (path, inode))| match path.metadata() {
-                Ok(found) => [found.dev(), found.ino()] != *inode,
+            .filter(|(_, file)| match file.path.metadata() {
+                Ok(found) => [found.dev(), found.ino()] != file.inode,
                 Err(error) => error.kind() == io::ErrorKind::NotFound,
             });
         detached.map(|(number, _)| number).collect()
@@ -195,14 +208,20 @@ impl LogFiles {
         if let Some(faults) = &self.0.faults {
             faults.opened(path, metadata.len());
         }
+        let in_use = Arc::new(());
         if let Some(number) = tail::file_number(path) {
-            let known = (path.to_owned(), [metadata.dev(), metadata.ino()]);
+            let known = Opened {
+                path: path.to_owned(),
+                inode: [metadata.dev(), metadata.ino()],
+                in_use: Arc::downgrade(&in_use),
+            };
             self.0.opened.lock().insert(number, known);
         }
         Ok(LogFile {
             file,
             path: path.to_owned(),
             state: Arc::clone(&self.0),
+            _in_use: in_use,
         })
     }
 }
@@ -227,14 +246,11 @@ impl FileSystem for LogFiles {
         self.file(File::options().read(true).write(write).open(path)?, path)
     }
 
-    /// Removes the name. Freeing the blocks of a long file takes milliseconds, so that is left to a
-    /// thread of its own: it is done when the last one who has the file open lets go of it.
+    /// Removes the name, and leaves the blocks to [`Freeing`].
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
         let path = path.as_ref();
-        let file = File::open(path);
-        if let Some(number) = tail::file_number(path) {
-            self.0.opened.lock().remove(&number);
-        }
+        let file = File::options().write(true).open(path);
+        let opened = tail::file_number(path).and_then(|it| self.0.opened.lock().remove(&it));
         self.0
             .attempt("deleting a file", || match std::fs::remove_file(path) {
                 // Another program has deleted the file, and its records were written again.
@@ -244,9 +260,13 @@ impl FileSystem for LogFiles {
         if let Some(faults) = &self.0.faults {
             faults.deleted(path);
         }
-        let letting_go = std::thread::Builder::new().name("record-log-free".to_owned());
-        // Without a thread the file is released here.
-        let _ = letting_go.spawn(move || drop(file));
+        let (Ok(file), Some(dir)) = (file, path.parent()) else {
+            return Ok(());
+        };
+        let in_use = opened.map(|it| it.in_use).unwrap_or_default();
+        // The engine would panic at an error. The writer finds it in `failure`.
+        let sync = || self.0.attempt("syncing a directory", || sync_dir(dir));
+        self.0.freeing.add(file, in_use, sync);
         Ok(())
     }
 
@@ -270,6 +290,7 @@ pub(crate) struct LogFile {
     file: File,
     path: PathBuf,
     state: Arc<State>,
+    _in_use: Arc<()>,
 }
 
 impl LogFile {
