@@ -179,11 +179,16 @@ impl CollectorArgs {
             Some(..SMALL_CONTAINER_BYTES) => quorate_allocator::keep_no_freed_memory(),
             _ => quorate_allocator::keep_freed_memory(),
         }
-        let runtime = Runtime::on_all_cores()?;
-        runtime.block_on(async {
+        let (runtime, mut is_running) = (Runtime::on_all_cores()?, false);
+        let outcome = runtime.block_on(async {
             task::spawn(quorate_allocator::release_unused_memory());
-            serve(settings).await
-        })
+            serve(settings, &mut is_running).await
+        });
+        if is_running {
+            // The collector's threads still use the runtime's timers, and would panic if it shut down before the process ends.
+            std::mem::forget(runtime);
+        }
+        outcome
     }
 
     fn settings(self) -> Result<Settings, ConfigError> {
@@ -241,7 +246,8 @@ impl ConfigAction {
     }
 }
 
-async fn serve(settings: Settings) -> Result<Outcome, Failure> {
+/// `is_running` says afterwards whether the collector has started and was not stopped cleanly.
+async fn serve(settings: Settings, is_running: &mut bool) -> Result<Outcome, Failure> {
     quorate::process::raise_open_files_limit();
     let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
     let config = &settings.config;
@@ -256,6 +262,7 @@ async fn serve(settings: Settings) -> Result<Outcome, Failure> {
         () = signals.stop_requested(|| {}), if is_interruptible => return Ok(Outcome::Holds),
     };
     let addresses = collector.addresses();
+    *is_running = true;
     let cluster = collector.cluster().cloned();
     let state = match &cluster {
         Some(cluster) => format!(
@@ -308,7 +315,7 @@ async fn serve(settings: Settings) -> Result<Outcome, Failure> {
     }
     let must_restart = collector.must_restart();
     tokio::select! {
-        saved = collector.stop() => match saved {
+        saved = collector.stop() => match saved.inspect(|_| *is_running = false) {
             Ok(_) if must_restart => return Err(restart()),
             Ok(open) if open > 0 => eprintln!(
                 "quorate: the collector has stopped; {open} open traces go on after the next start"
