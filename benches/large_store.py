@@ -20,7 +20,7 @@ from servers import Collectors, Failure, fetch, interrupt_on_signals, run
 
 RATIO_MAX = 1.5
 REQUEST_TRACES = 1000
-# A round sends this many bursts to the full store, and one to an empty store.
+# A round sends this many bursts to each store. With fewer, a new store would not write its traces from memory to its tables.
 ROUND_BURSTS = 4
 READS = 200
 ID_BYTES = 16
@@ -163,7 +163,7 @@ def compare(options: argparse.Namespace, data: Path, cores: int) -> dict[str, fl
             with Collector(options.quorate, cores) as empty:
                 # Without a warm-up, the first page faults of a process would make the empty store look more expensive.
                 empty.send(options.burst)
-                of_empty += empty.cost(1, options.burst)
+                of_empty += empty.cost(ROUND_BURSTS, options.burst)
                 empty_mib = max(empty_mib, empty.peak_mib())
             of_full += full.cost(ROUND_BURSTS, options.burst)
         return {

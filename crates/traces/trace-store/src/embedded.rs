@@ -184,7 +184,7 @@ impl Tree {
                 .max_cached_files(Some(FILES_MAX))
                 .with_compaction_filter_factories(Arc::new(filters))
         };
-        let keyspaces: [lsm::Named<'_>; 2] = [("traces", small_values), ("names", small_values)];
+        let keyspaces: [lsm::Named<'_>; 2] = [("traces", head::options), ("names", small_values)];
         lsm::open(dir, configure, keyspaces, |db, keyspaces| {
             Tree::load(dir, db, keyspaces, Arc::clone(&oldest))
         })

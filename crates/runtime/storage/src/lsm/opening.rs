@@ -22,7 +22,8 @@ pub type Named<'a> = (&'a str, fn() -> KeyspaceCreateOptions);
 ///
 /// `load` must refuse a database that lacks writes that the store cannot do without, because a journal may have lost its end. It
 /// is called again if it fails and the newest journal ends with a torn write, which is then cut off. Existing keyspaces get the
-/// policies of [`keyspace_options`](super::keyspace_options).
+/// policies for filters, indexes and compaction with which they would be created now; those that are not among `keyspaces` get the
+/// ones of [`keyspace_options`](super::keyspace_options).
 ///
 /// # Errors
 ///
@@ -50,7 +51,8 @@ fn open_once(
     keyspaces: &[Named<'_>],
 ) -> fjall::Result<(Database, Vec<Keyspace>)> {
     let has_data = has_data(dir)?;
-    let database = open_database(dir, configure).map_err(|error| match error.io() {
+    let database = open_database(dir, configure, keyspaces);
+    let database = database.map_err(|error| match error.io() {
         Some(source) if source.kind() == ErrorKind::NotFound => damaged("a file is missing"),
         _ => error,
     })?;

@@ -8,25 +8,18 @@
 //! which takes about two bytes of memory for each key. Pinning has no effect on a partitioned table.
 
 use super::directory::{KEYSPACES, Lock};
-use super::opening::Configure;
+use super::opening::{Configure, Named};
 use fjall::config::{PartitioningPolicy, PinningPolicy};
 use fjall::{Database, KeyspaceCreateOptions};
 use lsm_tree::{AbstractTree, SequenceNumberCounter};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The keyspace in which fjall lists the others, with their options.
 pub(super) const CATALOG: &str = "0";
 
-/// The names under which fjall 3.1 stores the policies of [`keyspace_options`], in ascending order.
-const POLICIES: [&str; 4] = [
-    "filter_block_partitioning_policy",
-    "filter_block_pinning_policy",
-    "index_block_partitioning_policy",
-    "index_block_pinning_policy",
-];
-
-/// The stored form of a policy that is on at all levels: the length of a list, and its one item.
-const ALL_LEVELS: [u8; 2] = [1, 1];
+/// Stored options, by their keys in the catalog.
+type Settings = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The options from which every keyspace starts: its filters and indexes are read in small blocks.
 pub fn keyspace_options() -> KeyspaceCreateOptions {
@@ -37,18 +30,23 @@ pub fn keyspace_options() -> KeyspaceCreateOptions {
         .index_block_pinning_policy(PinningPolicy::all(true))
 }
 
-/// Opens the database in `dir` with the settings that `configure` makes, and gives its existing keyspaces the policies of
-/// [`keyspace_options`]. If those cannot be written, as on a full disk, it logs a warning, and the next opening tries again.
-pub(super) fn open_database(dir: &Path, configure: Configure<'_>) -> fjall::Result<Database> {
+/// Opens the database in `dir` with the settings that `configure` makes. Its existing keyspaces get the policies for filters,
+/// indexes and compaction that `named` gives them, or else those of [`keyspace_options`]. If those cannot be written, as on a full
+/// disk, it logs a warning, and the next opening tries again.
+pub(super) fn open_database(
+    dir: &Path,
+    configure: Configure<'_>,
+    named: &[Named<'_>],
+) -> fjall::Result<Database> {
     let open = || configure(Database::builder(dir)).open();
     let database = open()?;
-    let outdated = outdated_keyspaces(&database)?;
-    if outdated.is_empty() {
+    let changes = changed_settings(&database, named)?;
+    if changes.is_empty() {
         return Ok(database);
     }
     drop(database);
     let lock = Lock::try_take(dir)?.ok_or(fjall::Error::Locked)?;
-    if let Err(error) = store_policies(dir, &outdated) {
+    if let Err(error) = store_settings(dir, changes) {
         let dir = dir.display();
         tracing::warn!(%dir, %error, "cannot update the options of the database; lookups may be slow");
     }
@@ -56,28 +54,47 @@ pub(super) fn open_database(dir: &Path, configure: Configure<'_>) -> fjall::Resu
     open()
 }
 
-/// The ids of the keyspaces that have other policies, in ascending order.
-fn outdated_keyspaces(database: &Database) -> fjall::Result<Vec<u64>> {
-    let mut ids = Vec::new();
+fn changed_settings(database: &Database, named: &[Named<'_>]) -> fjall::Result<Settings> {
+    let mut changes = Settings::new();
     for name in database.list_keyspace_names() {
+        let own = named.iter().find(|(own, _)| **own == *name);
+        let wanted = own.map_or_else(keyspace_options, |(_, options)| options());
         let keyspace = database.keyspace(&name, keyspace_options)?;
-        let policies = [
-            &keyspace.config.filter_block_partitioning_policy,
-            &keyspace.config.filter_block_pinning_policy,
-            &keyspace.config.index_block_partitioning_policy,
-            &keyspace.config.index_block_pinning_policy,
-        ];
-        if policies.iter().any(|levels| levels.contains(&false)) {
-            ids.push(keyspace.id());
-        }
+        let stored = settings(keyspace.id(), &keyspace.config);
+        let wanted = settings(keyspace.id(), &wanted).into_iter();
+        changes.extend(wanted.filter(|(key, value)| stored.get(key).is_some_and(|it| it != value)));
     }
-    ids.sort_unstable();
-    Ok(ids)
+    Ok(changes)
+}
+
+/// The options that may change in the life of a keyspace, as fjall 3.1 stores them. A policy is the length of a list, and its items.
+fn settings(keyspace: u64, options: &KeyspaceCreateOptions) -> Settings {
+    let key = |name: &[u8]| [b"c", &keyspace.to_be_bytes()[..], name].concat();
+    let policy = |name: &str, levels: &[bool]| {
+        let items = levels.iter().map(|is_on| u8::from(*is_on));
+        let value = [levels.len() as u8].into_iter().chain(items).collect();
+        (key(format!("{name}_policy").as_bytes()), value)
+    };
+    let mut settings = Settings::from([
+        policy(
+            "filter_block_partitioning",
+            &options.filter_block_partitioning_policy,
+        ),
+        policy("filter_block_pinning", &options.filter_block_pinning_policy),
+        policy(
+            "index_block_partitioning",
+            &options.index_block_partitioning_policy,
+        ),
+        policy("index_block_pinning", &options.index_block_pinning_policy),
+    ]);
+    let compaction = options.compaction_strategy.get_config().into_iter();
+    settings.extend(compaction.map(|(name, value)| (key(&name), value.to_vec())));
+    settings
 }
 
 /// fjall has no call that changes the options of a keyspace. It keeps them in the tree `keyspaces/0`, to which this adds one
 /// table atomically, as fjall does for a new keyspace.
-fn store_policies(dir: &Path, keyspaces: &[u64]) -> lsm_tree::Result<()> {
+fn store_settings(dir: &Path, settings: Settings) -> lsm_tree::Result<()> {
     let (path, sequence) = (
         dir.join(KEYSPACES).join(CATALOG),
         SequenceNumberCounter::new(0),
@@ -87,11 +104,8 @@ fn store_policies(dir: &Path, keyspaces: &[u64]) -> lsm_tree::Result<()> {
     // A compaction orders the values of a key by their sequence numbers.
     sequence.set(tree.get_highest_seqno().map_or(0, |highest| highest + 1));
     let mut ingestion = tree.ingestion()?;
-    for id in keyspaces {
-        for policy in POLICIES {
-            let key = [b"c", &id.to_be_bytes()[..], policy.as_bytes()].concat();
-            ingestion.write(key, ALL_LEVELS)?;
-        }
+    for (key, value) in settings {
+        ingestion.write(key, value)?;
     }
     ingestion.finish()
 }

@@ -6,9 +6,12 @@
 //!      4     28  for each revision: revision, block, row, chunk, offset in the chunk, length
 //! ```
 
+use fjall::KeyspaceCreateOptions;
+use fjall::compaction::Leveled;
 use fjall::compaction::filter::{
     CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict,
 };
+use fjall::config::PartitioningPolicy;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -16,6 +19,25 @@ use super::reader::Part;
 use crate::StoreError;
 
 const LOCATION_BYTES: usize = 28;
+
+/// The flushed tables that one compaction merges into level 1. Each of them costs a lookup one more filter.
+const FLUSHED_TABLES: u8 = 8;
+/// Level 1 holds [`FLUSHED_TABLES`] tables of this size, and level 2 ten times as many: 27 million heads together.
+const TABLE_BYTES: u64 = 16 << 20;
+
+/// The options of the keyspace of heads, in which every new trace is looked up and then written.
+///
+/// Trace ids are random, so each compaction rewrites all of level 1. That level is therefore small, and is rewritten rarely. The
+/// filters down to level 2 stay in memory, at most 40 MiB, because finding a block of a partitioned filter takes several times as
+/// long as testing it. Deeper levels have no bound on their size, so their filters are partitioned.
+pub(super) fn options() -> KeyspaceCreateOptions {
+    let compaction = Leveled::default()
+        .with_l0_threshold(FLUSHED_TABLES)
+        .with_table_target_size(TABLE_BYTES);
+    super::small_values()
+        .filter_block_partitioning_policy(PartitioningPolicy::new([false, false, false, true]))
+        .compaction_strategy(Arc::new(compaction))
+}
 
 /// All revisions of a trace.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -97,11 +97,11 @@ fn the_tables_of_an_earlier_release_are_pinned_until_they_are_compacted() {
     // The earlier release still opens the database.
     let earlier = plain().open().unwrap();
     assert!(bytes_for_a_lookup(&earlier) < LOOKUP_BYTES_MAX);
-    assert_has_small_blocks(&earlier);
+    assert_has_small_blocks(&earlier, "traces");
 }
 
 #[test]
-fn all_keyspaces_of_a_new_or_earlier_store_have_small_blocks() {
+fn the_keyspaces_of_a_new_and_of_an_earlier_store_have_the_same_options() {
     for is_earlier in [false, true] {
         let temp = tempfile::tempdir().unwrap();
         let plain = || Database::builder(temp.path()).open().unwrap();
@@ -111,18 +111,30 @@ fn all_keyspaces_of_a_new_or_earlier_store_have_small_blocks() {
         let store = EmbeddedStore::open(temp.path()).unwrap();
         store.put(&[Trace::new(1, 2, 1).fragment(1)]).unwrap();
         drop(store);
-        assert_eq!(plain().keyspace_count(), 3);
-        assert_has_small_blocks(&plain());
+        let database = plain();
+        assert_eq!(database.keyspace_count(), 3);
+        assert_has_small_blocks(&database, "names");
+        assert_has_small_blocks(&database, "partition-");
+        let heads = database.keyspace("traces", || unreachable!()).unwrap();
+        let config = &heads.config;
+        assert_eq!(
+            *config.filter_block_partitioning_policy,
+            [false, false, false, true]
+        );
+        assert_eq!(*config.filter_block_pinning_policy, [true]);
+        let compaction = config.compaction_strategy.get_config();
+        let defaults = KeyspaceCreateOptions::default();
+        assert_ne!(compaction, defaults.compaction_strategy.get_config());
     }
 }
 
-fn assert_has_small_blocks(database: &Database) {
-    for name in database.list_keyspace_names() {
-        let keyspace = database.keyspace(&name, || unreachable!()).unwrap();
-        let config = &keyspace.config;
-        assert_eq!(*config.filter_block_partitioning_policy, [true], "{name}");
-        assert_eq!(*config.index_block_partitioning_policy, [true], "{name}");
-    }
+fn assert_has_small_blocks(database: &Database, prefix: &str) {
+    let names = database.list_keyspace_names();
+    let name = names.iter().find(|it| it.starts_with(prefix)).unwrap();
+    let keyspace = database.keyspace(name, || unreachable!()).unwrap();
+    let config = &keyspace.config;
+    assert_eq!(*config.filter_block_partitioning_policy, [true], "{name}");
+    assert_eq!(*config.index_block_partitioning_policy, [true], "{name}");
 }
 
 #[test]
