@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use quorate::{MembersListener, Replica, View};
+use quorate::{MembersListener, NodeId, Replica, View};
 use quorate_admin::TRANSACTIONS_LACK_MAJORITY;
 use quorate_kv::Map;
 use quorate_register::Registers;
@@ -61,6 +61,10 @@ impl MembersListener for TransactionViews {
 
     fn settled(&self) -> watch::Receiver<u64> {
         self.passed.clone()
+    }
+
+    fn require_name(&self, name: NodeId) {
+        self.transactions.require_name(name);
     }
 
     fn delays_restores(&self) -> bool {

@@ -162,6 +162,26 @@ async fn an_operators_mistakes_are_refused() {
     cluster.finish().await;
 }
 
+/// Such a member has missed its removal from the feed, and forgets its messages when it learns of it.
+#[simulated]
+async fn a_member_that_joins_again_publishes_nothing_in_its_earlier_view() {
+    let mut cluster = Cluster::start(Setup::default());
+    cluster.retrying_client().put("key", "value").await.unwrap();
+    cluster.kill_process(3);
+    done(&cluster, "remove 3 --force").await;
+    cluster.start_member(3);
+    assert_eq!(cluster.ended(3).await.code, Some(0));
+    cluster.start_joining(3);
+    let feed_at = |id| quorate_feed::Client::new([cluster.client_address(id)], Default::default());
+    let (first, joining) = (feed_at(1).unwrap(), feed_at(3).unwrap());
+    let publish = async { while joining.publish("anna", ["hello"]).await.is_err() {} };
+    tokio::join!(publish, done(&cluster, "add 3"));
+    eventually("the message spreads", || async {
+        first.retained().await.ok()?.pop()
+    })
+    .await;
+}
+
 /// The fields of `Introduction` in `peer.proto` with which a node of release 0.2 asks to join.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Introduction {

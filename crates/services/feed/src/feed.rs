@@ -510,6 +510,10 @@ impl quorate::MembersListener for Feed {
     fn settled(&self) -> watch::Receiver<u64> {
         self.0.shared.settled.subscribe()
     }
+
+    fn require_name(&self, name: NodeId) {
+        self.0.shared.state.lock().lowest_name = name;
+    }
 }
 
 /// Reports to the machine the position up to which messages are no longer kept. A later report covers a lost one.

@@ -55,7 +55,7 @@ pub(crate) fn others(member: &Member, me: NodeId) -> impl Iterator<Item = (NodeI
     rows.filter(move |(other, _)| *other != me)
 }
 
-/// How many messages no member but `me` has, as far as it is known.
+/// How many messages no member but `me` has, as far as it is known. That includes those that it has yet to broadcast.
 pub(crate) fn alone(member: &Member, me: NodeId) -> u64 {
     let Some(machine) = member.machine() else {
         return 0;
@@ -65,5 +65,5 @@ pub(crate) fn alone(member: &Member, me: NodeId) -> u64 {
     for (_, row) in others(member, me) {
         elsewhere.merge(row);
     }
-    ahead(ledger.received(), &elsewhere)
+    ahead(ledger.received(), &elsewhere).saturating_add(machine.gathered() as u64)
 }

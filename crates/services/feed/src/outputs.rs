@@ -36,6 +36,8 @@ pub(crate) struct State {
     view: View,
     /// See [`State::hand_over`].
     hands_over_until: Option<Instant>,
+    /// A view in which this member has a lower name is from before its removal.
+    pub(crate) lowest_name: NodeId,
     pub(crate) kept: Kept,
     pub(crate) requests: Requests,
     /// Requests submitted to the machine, by the id that it answers with.
@@ -69,7 +71,7 @@ impl State {
         let hands_over = self
             .hands_over_until
             .is_some_and(|until| Instant::now() < until);
-        hands_over || !self.view.has(self.me)
+        hands_over || !self.view.has(self.me) || self.name() < self.lowest_name
     }
 }
 
@@ -112,6 +114,7 @@ impl Outputs {
             me,
             view,
             hands_over_until: None,
+            lowest_name: me,
             kept,
             requests,
             asked: HashMap::new(),

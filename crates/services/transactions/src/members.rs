@@ -18,6 +18,8 @@ struct State {
     view: View,
     /// See [`Members::hand_over`].
     hands_over_until: Option<Instant>,
+    /// A view in which this member has a lower name is from before its removal.
+    lowest_name: NodeId,
 }
 
 impl Members {
@@ -25,6 +27,7 @@ impl Members {
         let state = State {
             view,
             hands_over_until: None,
+            lowest_name: me,
         };
         Members {
             me,
@@ -34,6 +37,10 @@ impl Members {
 
     pub(crate) fn follow(&self, view: View) {
         self.state.lock().view = view;
+    }
+
+    pub(crate) fn require_name(&self, name: NodeId) {
+        self.state.lock().lowest_name = name;
     }
 
     pub(crate) fn has(&self, member: NodeId) -> bool {
@@ -61,6 +68,6 @@ impl Members {
         let hands_over = state
             .hands_over_until
             .is_some_and(|until| Instant::now() < until);
-        hands_over || !state.view.has(self.me)
+        hands_over || !state.view.has(self.me) || state.view.name(self.me) < state.lowest_name
     }
 }

@@ -429,6 +429,10 @@ impl Transactions {
 }
 
 impl quorate::MembersListener for Transactions {
+    fn require_name(&self, name: NodeId) {
+        self.0.members.require_name(name);
+    }
+
     fn delays_restores(&self) -> bool {
         false
     }

@@ -38,6 +38,11 @@ pub trait MembersListener: Send + 'static {
     fn is_reported_when_late(&self) -> bool {
         true
     }
+
+    /// Reports that the member was removed under every [name](View::name) below `name`. One that joins again with its data
+    /// directory may still be in such a view, and will forget what it does there. So it must not acknowledge anything on its own.
+    #[doc(hidden)]
+    fn require_name(&self, _name: NodeId) {}
 }
 
 /// The progress of a [`MembersListener`].
@@ -62,6 +67,11 @@ where
             task::spawn(self.complete_changes());
         }
         self.0.followers.lock().push(progress.clone());
+        let roster = self.node().transport().roster();
+        if let Some(own) = roster.and_then(|mut roster| roster.seats.remove(&self.id())) {
+            let NodeId(latest) = own.name.unwrap_or(self.id());
+            follower.require_name(NodeId(latest.saturating_add(own.left.into())));
+        }
         let (replica, settled) = (Arc::downgrade(&self.0), follower.settled());
         if follower.delays_restores() {
             self.node().refuse_restores_while(move || {
