@@ -346,12 +346,22 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'quorate_collector_findings{instance="bad",kind="hand_over"}', values: 1+0x90}
+      - {series: 'quorate_collector_findings{instance="bad",kind="relay"}', values: 1+0x90}
+      - {series: 'quorate_collector_findings{instance="bad",kind="connections"}', values: 1+0x90}
       - {series: 'quorate_collector_findings{instance="good",kind="export"}', values: 1+0x90}
     alert_rule_test:
       - alertname: QuorateCollectorDegraded
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, instance: bad, kind: hand_over}
+            exp_annotations:
+              summary: A hand-over is stuck, or requests are not handled as their senders expect
+              runbook: docs/operations/runbook.md#quoratecollectordegraded
+          - exp_labels: {severity: warning, instance: bad, kind: relay}
+            exp_annotations:
+              summary: A hand-over is stuck, or requests are not handled as their senders expect
+              runbook: docs/operations/runbook.md#quoratecollectordegraded
+          - exp_labels: {severity: warning, instance: bad, kind: connections}
             exp_annotations:
               summary: A hand-over is stuck, or requests are not handled as their senders expect
               runbook: docs/operations/runbook.md#quoratecollectordegraded

@@ -201,7 +201,7 @@ groups:
           summary: The collector takes no spans or answers no queries
           runbook: docs/operations/runbook.md#quoratecollectornotready
       - alert: QuorateCollectorDegraded
-        expr: quorate_collector_findings{kind=~"hand_over|tenants|relay"} > 0
+        expr: quorate_collector_findings{kind=~"hand_over|tenants|relay|connections"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
