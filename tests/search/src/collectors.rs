@@ -302,26 +302,30 @@ impl Collectors {
     }
 }
 
+fn tolerates(kind: Kind, has_one_copy: bool) -> bool {
+    match kind {
+        // The Raft logs of two nodes may be hit, which loses the majority.
+        Kind::DamageTwo => false,
+        Kind::StuckStore | Kind::FailingStore => false,
+        // These aim at a record log that has the data.
+        Kind::KillInWrite
+        | Kind::PowerInRepair
+        | Kind::PowerAfterRepair
+        | Kind::DeletedInRepair => false,
+        // All other kinds of damage hit the stores too.
+        Kind::StoreDamage => false,
+        _ if kind.is_damage() || kind == Kind::MinorityDown => !has_one_copy,
+        _ => true,
+    }
+}
+
 impl Deployment for Collectors {
     fn recovery_time(&self) -> Duration {
         Duration::from_secs(30)
     }
 
     fn tolerates(&self, kind: Kind) -> bool {
-        match kind {
-            // The Raft logs of two nodes may be hit, which loses the majority.
-            Kind::DamageTwo => false,
-            Kind::StuckStore | Kind::FailingStore => false,
-            // These aim at a record log that has the data.
-            Kind::KillInWrite
-            | Kind::PowerInRepair
-            | Kind::PowerAfterRepair
-            | Kind::DeletedInRepair => false,
-            // All other kinds of damage hit the stores too.
-            Kind::StoreDamage => false,
-            _ if kind.is_damage() || kind == Kind::MinorityDown => !self.has_one_copy,
-            _ => true,
-        }
+        tolerates(kind, self.has_one_copy)
     }
 
     fn own_faults(&self) -> Vec<Kind> {
@@ -497,6 +501,18 @@ impl Deployment for Collectors {
     fn finish(&self) {
         if self.world.site().is_some() {
             self.check_stores();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn collectors_with_copies_get_damage_and_read_errors() {
+        for kind in [Kind::Damage, Kind::BadSector, Kind::MinorityDown] {
+            assert!(tolerates(kind, false), "{kind:?}");
         }
     }
 }

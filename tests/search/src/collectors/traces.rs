@@ -257,3 +257,22 @@ impl Traces {
         self.casualties.clear();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn traces_are_excused_only_after_damage_to_as_many_stores_as_copies() {
+        let hit = |entry: &str| Hit {
+            entry: entry.into(),
+            groups: None,
+        };
+        let mut traces = Traces::new(2, false, false);
+        traces.admit(0, &hit("store/0.jnl"));
+        traces.admit(1, &hit("member/log-end"));
+        assert!(!traces.may_have_lost(2));
+        traces.admit(1, &hit("log/log-end"));
+        assert!(traces.may_have_lost(2));
+    }
+}

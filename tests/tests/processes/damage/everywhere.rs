@@ -30,7 +30,7 @@ const HEALING_TIME: Duration = Duration::from_secs(22);
 /// The time within which a running member reads its store for transactions.
 const STORE_SCRUB_TIME: Duration = Duration::from_secs(35);
 
-const LOG: &str = "segments/0000000000000001.raftlog";
+pub(super) const LOG: &str = "segments/0000000000000001.raftlog";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum While {

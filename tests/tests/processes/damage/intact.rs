@@ -1,6 +1,6 @@
 //! Damage must not cost data that is intact, nor stop a member that the others can repair.
 
-use super::everywhere::flip_in_first_batch;
+use super::everywhere::{LOG, flip_in_first_batch};
 use super::filled::{Filled, flip};
 use super::setup;
 use crate::backups::run;
@@ -108,6 +108,30 @@ async fn a_store_with_damaged_records_lists_the_rest_and_then_fails() {
     }
 }
 
+/// A sector of zeros after a power failure also hides which group it belonged to.
+#[simulated]
+async fn the_keys_of_a_member_stay_readable_after_damage_to_an_unknown_group() {
+    let mut it = Filled::start("raft").await;
+    let data = it.cluster.data(2);
+    let durable_end = fs::read(data.join("log-end")).unwrap();
+    for (key, value) in [("a", &*"x".repeat(600)), ("b", "unlucky"), ("c", "intact")] {
+        it.put(key, value).await;
+        sleep(Duration::from_millis(200)).await;
+    }
+    it.cluster.kill_process(2);
+    fs::write(data.join("log-end"), durable_end).unwrap();
+    let path = data.join(LOG);
+    let mut log = fs::read(&path).unwrap();
+    let at = log.windows(7).position(|it| it == b"unlucky").unwrap();
+    log[at - 512..at].fill(0);
+    fs::write(path, log).unwrap();
+    (it.without_transactions, it.has_given_up) = (Some(2), Some(2));
+    it.start_members(&[2]);
+    it.assert_complete().await;
+    let (_, said) = it.run("txn list 2");
+    assert!(said.starts_with("account-of-2  100\n"), "{said}");
+}
+
 #[simulated]
 async fn a_damaged_feed_message_that_has_not_spread_costs_only_that_message() {
     let mut it = Filled::start("raft").await;
@@ -124,6 +148,32 @@ async fn a_damaged_feed_message_that_has_not_spread_costs_only_that_message() {
         (last.body == "lucky").then_some(())
     })
     .await;
+}
+
+#[simulated]
+async fn a_failed_repair_advises_a_restore_while_a_majority_is_intact() {
+    let mut cluster = Cluster::create(setup("raft"));
+    cluster.add_founder();
+    cluster.add_founder();
+    cluster
+        .ids()
+        .into_iter()
+        .for_each(|id| cluster.start_member(id));
+    cluster.retrying_client().put("key", "value").await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    for id in [4, 5] {
+        cluster.partition(id, true);
+        let feed = quorate_feed::Client::new([cluster.client_address(id)], Default::default());
+        feed.unwrap().publish("anna", ["unlucky"]).await.unwrap();
+        cluster.signal(id, rustix::process::Signal::TERM);
+        cluster.ended(id).await;
+        flip(&cluster.data(id), "unlucky");
+        cluster.partition(id, false);
+    }
+    [4, 5].into_iter().for_each(|id| cluster.start_member(id));
+    assert_eq!(cluster.ended(4).await.code, Some(4));
+    let log = cluster.log(4);
+    assert!(log.contains("A majority of the members is intact"), "{log}");
 }
 
 #[simulated]

@@ -84,6 +84,10 @@ async fn a_transaction_takes_effect_when_it_commits_and_its_locks_keep_others_aw
     let temp = tempfile::tempdir().unwrap();
     let node = node(temp.path()).await;
     let (store, mut embedded) = Store::open(&node, GROUP).unwrap();
+    for name in ["values", "own"] {
+        let keyspace = embedded.db.keyspace(name, || unreachable!()).unwrap();
+        assert_eq!(*keyspace.config.filter_block_partitioning_policy, [true]);
+    }
     embedded
         .try_prepare(1, vec![Operation::add("a", 5)])
         .unwrap();

@@ -84,6 +84,15 @@ fn a_missing_or_changed_file_current_is_damage_and_costs_no_other_file() {
 }
 
 #[test]
+fn a_new_tree_has_small_filter_blocks() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(Tree::open(dir.path()).unwrap());
+    let database = fjall::Database::builder(dir.path()).open().unwrap();
+    let table = database.keyspace("table", || unreachable!()).unwrap();
+    assert_eq!(*table.config.filter_block_partitioning_policy, [true]);
+}
+
+#[test]
 fn a_missing_file_or_folder_is_damage_unless_it_is_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let (store, away) = (dir.path().join("store"), dir.path().join("away"));
