@@ -88,7 +88,8 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
         let mut ports = JoinSet::new();
         let opened = tokio::select! {
             opened = open(&config, is_promoted, &mut ports) => opened?,
-            () = &mut stop => return Ok(()),
+            // A repair may be blocking a thread, for which the runtime would wait. A start can be interrupted at any point.
+            () = &mut stop => std::process::exit(0),
         };
         is_promoted = live(opened, &listeners, ports, stop.as_mut()).await?;
         if !is_promoted {
@@ -249,12 +250,10 @@ async fn open(
             sleep(POLL / 10).await;
         }
     }
-    let (server, queues) = start(Role::Voter(StoredReplica::start(
-        &node,
-        GROUP,
-        store_options(config),
-        disk,
-    )?));
+    // With a damaged log, this waits for other members. Signals must be handled meanwhile.
+    let (own, options) = (node.clone(), store_options(config));
+    let replica = task::spawn_blocking(move || StoredReplica::start(&own, GROUP, options, disk));
+    let (server, queues) = start(Role::Voter(replica.await??));
     if !has_learned {
         node.connect_with(routes);
     }

@@ -4,6 +4,7 @@ use crate::members::{Client, base64, eventually, kill, log, start};
 use quorate::stored::Store;
 use quorate::testing::simulate;
 use quorate_etcd::disk::Disk;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -58,6 +59,23 @@ fn a_member_repairs_its_damaged_log() {
         sleep(Duration::from_secs(5)).await;
         Client(3, "").assert_has("key", VALUE).await;
         members[1..].iter_mut().for_each(kill);
+    });
+}
+
+#[test]
+fn a_member_that_waits_for_its_repair_stops_at_sigterm() {
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|it| start(it, 3, &[]));
+        Client(2, "").put("key", VALUE).await;
+        sleep(Duration::from_secs(1)).await;
+        members.iter_mut().for_each(kill);
+        assert_eq!(flip("m2/log/segments/0000000000000001.raftlog".as_ref()), 1);
+
+        members[1] = start(2, 3, &[]);
+        eventually("it waits", async || log(2).contains("This member waits")).await;
+        kill_process(Pid::from_child(&members[1]), Signal::TERM).unwrap();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(members[1].try_wait().unwrap().unwrap().code(), Some(0));
     });
 }
 
