@@ -24,28 +24,57 @@ use std::path::Path;
 ///
 /// If the file cannot be opened, or a read fails for another reason.
 pub fn read_leniently(path: &Path) -> io::Result<Bytes> {
+    Ok(read_file(path)?.bytes)
+}
+
+/// The result of a lenient read.
+struct Read {
+    bytes: Bytes,
+    /// The end of the last sector that could not be read; 0 if there is none.
+    unreadable_to: usize,
+}
+
+impl From<Vec<u8>> for Read {
+    fn from(bytes: Vec<u8>) -> Read {
+        Read {
+            bytes: bytes.into(),
+            unreadable_to: 0,
+        }
+    }
+}
+
+fn read_file(path: &Path) -> io::Result<Read> {
     match fs::read(path) {
         Err(error) if is_unreadable(&error) => {}
-        read => return read.map(Bytes::from),
+        read => return read.map(Read::from),
     }
     let file = File::open(path)?;
-    read_leniently_at(&file, 0, file.metadata()?.len() as usize)
+    read_part(&file, 0, file.metadata()?.len() as usize)
 }
 
 /// Like [`read_leniently`], for `length` bytes from `offset` on.
 pub(crate) fn read_leniently_at(file: &File, offset: usize, length: usize) -> io::Result<Bytes> {
-    let mut bytes = vec![0; length];
+    Ok(read_part(file, offset, length)?.bytes)
+}
+
+fn read_part(file: &File, offset: usize, length: usize) -> io::Result<Read> {
+    let (mut bytes, mut unreadable_to) = (vec![0; length], 0);
     match file.read_exact_at(&mut bytes, offset as u64) {
         Err(error) if is_unreadable(&error) => {}
         read => return read.map(|()| bytes.into()),
     }
     for part in tail::sectors(offset, length) {
-        let (at, sector) = ((offset + part.start) as u64, &mut bytes[part]);
+        let (at, sector) = ((offset + part.start) as u64, &mut bytes[part.clone()]);
         if file.read_exact_at(sector, at).is_err() {
             sector.fill(0xff);
+            unreadable_to = part.end;
         }
     }
-    Ok(bytes.into())
+    let bytes = bytes.into();
+    Ok(Read {
+        bytes,
+        unreadable_to,
+    })
 }
 
 /// Whether `error` is how a disk or a file system with checksums reports a bad sector.
@@ -221,23 +250,35 @@ fn find_end(files: &Files, frames: &[Listed], durable: u64) -> io::Result<End> {
         });
     };
     let (round, first) = (complete[0].header.round, complete[0].place);
-    let mut was_written = false;
+    let (mut was_written, mut may_hide_rounds) = (false, false);
     for (later, (number, path)) in files.paths[first.file as usize..].iter().enumerate() {
-        let file = read_leniently(path)?;
+        let Read {
+            bytes: file,
+            unreadable_to,
+        } = read_file(path)?;
         let end = match later {
             0 => tail::end_of_round(&file, first.offset, first.bytes as usize),
             _ => Some(0),
         };
+        // An unreadable sector after the next round may hold further ones, with the headers that would say so.
+        let next = end.map_or(first.offset, |end| {
+            end + tail::length_of_round(&file[end..])
+        });
+        may_hide_rounds |= unreadable_to > next;
         was_written |= match end {
             Some(end) => tail::was_written(files.id, *number, end, &file[end..]),
             // The engine's bytes of the complete round are wrong, so only its frames say where it ends.
             None => seen > round,
         };
     }
-    let is_torn = !was_written && seen <= round + 1 && durable <= round;
+    let further = match may_hide_rounds {
+        true => 2,
+        false => u64::from(was_written),
+    };
+    let is_torn = further == 0 && seen <= round + 1 && durable <= round;
     let last_round = match is_torn {
         true => round,
-        false => seen.max(durable).max(round + u64::from(was_written)),
+        false => seen.max(durable).max(round + further),
     };
     Ok(End {
         last_round,

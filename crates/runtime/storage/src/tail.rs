@@ -61,6 +61,12 @@ pub(crate) fn end_of_round(file: &[u8], frame_offset: usize, frame_bytes: usize)
     (frame_offset + frame_bytes < end && end <= file.len()).then_some(end)
 }
 
+/// The length of the round with which `tail` begins; 0 if its header is missing or names more bytes than there are.
+pub(crate) fn length_of_round(tail: &[u8]) -> usize {
+    let length = number_at(tail, 0).map(|number| number >> 8);
+    length.filter(|it| *it <= tail.len()).unwrap_or(0)
+}
+
 /// Whether `tail`, which is the rest of the file `number` from `offset` on, begins with a round that was written completely.
 pub(crate) fn was_written(id: LogId, number: u64, offset: usize, tail: &[u8]) -> bool {
     let (offset, tail) = match offset {

@@ -128,6 +128,33 @@ fn a_torn_write_after_damage_is_no_gap() {
 }
 
 #[test]
+fn an_unreadable_end_is_damage_and_may_have_held_batches_of_any_group() {
+    quorate_lockstep::simulate(1, || {
+        quorate_lockstep::intercept_reads();
+        let host = quorate_lockstep::Host::named("node");
+        // The last sector begins at different places of the last rounds.
+        for padding in (0..512).step_by(scaled(53, 7)) {
+            let temp = tempfile::tempdir().unwrap();
+            let mut probe = Probe::open(temp.path());
+            let padded = batch(3, &"x".repeat(600 + padding));
+            let batches = [padded, batch(1, "a"), batch(2, "b"), batch(1, "c")];
+            probe.append_all(&batches);
+            probe.lose_power(0);
+            fs::remove_file(temp.path().join("log-end")).unwrap();
+            let file = newest_segment(temp.path());
+            assert!(host.make_unreadable(&file, file.metadata().unwrap().len() - 1));
+            let log = host.run(|| salvage(temp.path()));
+            for (group, batches) in [(1, 2), (2, 1), (3, 1)] {
+                log.suspect(GroupId(group)).unwrap();
+                let found = pieces(&log, group);
+                let is_honest = found.contains(&Piece::Gap) || found.len() == batches;
+                assert!(is_honest, "padding {padding}, group {group}: {found:?}");
+            }
+        }
+    });
+}
+
+#[test]
 fn a_flipped_bit_beside_zeros_is_damage_and_a_missing_sector_is_torn() {
     let temp = tempfile::tempdir().unwrap();
     let (mut probe, mut batches) = six_rounds(temp.path());
