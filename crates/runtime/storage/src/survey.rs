@@ -265,6 +265,8 @@ fn find_end(files: &Files, frames: &[Listed], durable: u64) -> io::Result<End> {
             end + tail::length_of_round(&file[end..])
         });
         may_hide_rounds |= unreadable_to > next;
+        // No checksum can confirm the zeros of such a round, so it would pass for a torn write.
+        was_written |= unreadable_to > end.unwrap_or(first.offset);
         was_written |= match end {
             Some(end) => tail::was_written(files.id, *number, end, &file[end..]),
             // The engine's bytes of the complete round are wrong, so only its frames say where it ends.

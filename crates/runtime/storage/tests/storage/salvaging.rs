@@ -137,7 +137,8 @@ fn an_unreadable_end_is_damage_and_may_have_held_batches_of_any_group() {
             let temp = tempfile::tempdir().unwrap();
             let mut probe = Probe::open(temp.path());
             let padded = batch(3, &"x".repeat(600 + padding));
-            let batches = [padded, batch(1, "a"), batch(2, "b"), batch(1, "c")];
+            let last = "\0".repeat(1 + padding % 2 * 1500);
+            let batches = [padded, batch(1, "a"), batch(2, "b"), batch(1, &last)];
             probe.append_all(&batches);
             probe.lose_power(0);
             fs::remove_file(temp.path().join("log-end")).unwrap();
