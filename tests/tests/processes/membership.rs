@@ -8,6 +8,7 @@ use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use std::fs;
+use std::time::Duration;
 use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
@@ -171,6 +172,12 @@ async fn a_member_that_joins_again_publishes_nothing_in_its_earlier_view() {
     done(&cluster, "remove 3 --force").await;
     cluster.start_member(3);
     assert_eq!(cluster.ended(3).await.code, Some(0));
+    // The news of the view is then slower than the client's retries.
+    for id in [1, 2] {
+        cluster
+            .host(id)
+            .delay(cluster.host(3), Duration::from_millis(300));
+    }
     cluster.start_joining(3);
     let feed_at = |id| quorate_feed::Client::new([cluster.client_address(id)], Default::default());
     let (first, joining) = (feed_at(1).unwrap(), feed_at(3).unwrap());
