@@ -124,7 +124,8 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         self.take(request);
     }
 
-    fn take(&self, request: &R) -> Option<oneshot::Sender<A>> {
+    /// Removes a request, and returns the way to its caller.
+    pub(crate) fn take(&self, request: &R) -> Option<oneshot::Sender<A>> {
         let mut waiting = self.waiting.lock();
         let sender = waiting.take(request);
         if waiting.stopped && waiting.requests.is_empty() {

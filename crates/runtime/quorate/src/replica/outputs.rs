@@ -3,12 +3,15 @@
 //! Outputs arrive in order on the driver's task, tens of thousands a second, so each must be cheap: one map lookup, and
 //! no work for absent subscribers.
 
+mod pacing;
+
 use crate::replica::integrity::store_lags::StoreLags;
 use crate::replica::members::Known;
 use crate::replica::requests::batches::BatchSubscribers;
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
+use pacing::Pacing;
 use parking_lot::Mutex;
 use quorate_raft::{Output, Request};
 use std::pin::Pin;
@@ -199,6 +202,7 @@ pub(crate) struct Outputs<S: StateMachine> {
     leadership: watch::Sender<Leadership>,
     is_leader: bool,
     growth: Growth<S>,
+    pacing: Pacing,
     members: watch::Sender<Known>,
     /// Takes what the log says of the members.
     update_roster: UpdateRoster,
@@ -241,6 +245,7 @@ impl<S: StateMachine> Outputs<S> {
             leadership,
             is_leader: false,
             growth,
+            pacing: Pacing::default(),
             members,
             update_roster,
             length: S::size_bytes,
@@ -277,10 +282,9 @@ impl<S: StateMachine> Outputs<S> {
                 }
                 self.growth.applied((self.length)(&command));
                 self.publish(index, command, &outcome);
-                let request = Request::Write { session, sequence };
-                shared
-                    .waiting
-                    .answer(&request, Ok(Answer::Written(outcome)));
+                if let Some(caller) = shared.waiting.take(&Request::Write { session, sequence }) {
+                    self.pacing.send(caller, Ok(Answer::Written(outcome)));
+                }
             }
             Output::Opened { nonce, session } => {
                 // A session is named after the entry that opened it.
