@@ -15,7 +15,7 @@ pub const BYTES_MAX: usize = 4 << 20;
 #[derive(Default)]
 pub struct Lookups {
     /// `None` means that the table lacks the key.
-    pub values: HashMap<Vec<u8>, Option<Bytes>>,
+    pub values: HashMap<Vec<u8>, Option<Bytes>, ahash::RandomState>,
     bytes: usize,
 }
 
