@@ -300,6 +300,11 @@ impl Store for Disk {
         })))
     }
 
+    /// etcd's clients have no sessions, so none can ask for an answer again.
+    fn stores_all_answers() -> bool {
+        false
+    }
+
     fn image_bytes(reader: &Reader) -> Option<u64> {
         Some(View::open(reader).ok()?.summary.size_bytes)
     }

@@ -34,14 +34,15 @@ mod rescue;
 mod timeouts;
 
 use bytes::Bytes;
-use quorate::GroupId;
-use quorate::stored::{StoreError, StoreOptions, StoredReplica, check_store};
+use quorate::stored::{Store, StoreError, StoreOptions, StoredReplica, check_store};
 use quorate::testing::Cluster;
+use quorate::{GroupId, Outcome, RequestError};
 use quorate_etcd::disk::{Disk, Proto, Reader};
+use quorate_etcd::internals::Tree;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Command, Sweep};
 use quorate_etcd_core::pb::request_op::Request;
-use quorate_etcd_core::{MemoryTable, Table, Writer, pb};
+use quorate_etcd_core::{MemoryTable, Table, TableMut, Writer, pb};
 use std::time::Duration;
 
 fn txn(request: Request) -> Kind {
@@ -240,5 +241,50 @@ fn keys_survive_a_power_failure_after_the_log_was_cut() {
         cluster.restart(id).await.unwrap();
         cluster[id].ready(Duration::from_secs(10)).await.unwrap();
         assert_eq!(cluster[id].query(read).await.unwrap(), before);
+    });
+}
+
+#[test]
+fn the_disk_has_only_the_last_answer_even_if_an_earlier_release_has_stored_more() {
+    quorate::testing::simulate(4, async || {
+        let mut cluster = single_member(16 << 20).await;
+        let id = cluster.leader().await.unwrap();
+        let (dir, mut sessions) = (cluster.dir(id), Vec::new());
+        for _ in 0..4 {
+            sessions.push(cluster[id].new_session().await.unwrap());
+        }
+        let write = async |member: &StoredReplica<Disk>, number: usize| {
+            member.ready(Duration::from_secs(10)).await.unwrap();
+            let kind = Some(put("abc", 0));
+            let command = Proto(Command { kind, caller: None });
+            member.apply_in(sessions[number], 1, command).await
+        };
+        let mut first_answer = None;
+        for numbers in [0..1, 1..2, 2..4] {
+            for number in numbers.clone() {
+                write(&cluster[id], number).await.unwrap();
+            }
+            let retried = write(&cluster[id], numbers.start).await;
+            assert!(matches!(retried, Ok(Outcome::Repeated(_))), "{retried:?}");
+            cluster.stop(id).await.unwrap();
+
+            let mut answers = Disk::open(&dir).unwrap().notes().unwrap();
+            answers.retain(|(key, _)| sessions.iter().any(|it| it.0 == *key));
+            let keys = Vec::from_iter(answers.iter().map(|(key, _)| *key));
+            assert_eq!(keys, [sessions[numbers.end - 1].0]);
+            let (key, value) = first_answer.get_or_insert(answers.remove(0));
+            if numbers.end == 2 {
+                let mut transaction = Tree::open(&dir.join("store")).unwrap().reader().begin();
+                transaction.put([&[1][..], &key.to_be_bytes()].concat(), value);
+                transaction.commit().unwrap();
+            }
+            cluster.restart(id).await.unwrap();
+        }
+        let retried = [write(&cluster[id], 2).await, write(&cluster[id], 3).await];
+        let is_expected = matches!(
+            retried,
+            [Err(RequestError::ResponseLost), Ok(Outcome::Repeated(_))]
+        );
+        assert!(is_expected, "{retried:?}");
     });
 }

@@ -165,9 +165,19 @@ fn header(owner: Owner, applied: Index) -> NoteChange {
 
 /// The changes that store `update`.
 pub(super) fn changes(owner: Owner, update: &Update<Bytes>) -> Vec<NoteChange> {
-    let mut changes = vec![header(owner, update.applied)];
-    changes.extend(update.expired.iter().map(|session| (session.0, None)));
-    changes.extend(update.answers.iter().map(|answer| {
+    replace_answers(owner, update.applied, &update.expired, &update.answers)
+}
+
+/// The changes that advance a store to `applied`, and delete the answers of the sessions `deleted` before they add `answers`.
+pub(super) fn replace_answers(
+    owner: Owner,
+    applied: Index,
+    deleted: &[SessionId],
+    answers: &[Answer<Bytes>],
+) -> Vec<NoteChange> {
+    let mut changes = vec![header(owner, applied)];
+    changes.extend(deleted.iter().map(|session| (session.0, None)));
+    changes.extend(answers.iter().map(|answer| {
         let value = [&answer.index.0.to_le_bytes()[..], &answer.response].concat();
         (answer.session.0, Some(value))
     }));

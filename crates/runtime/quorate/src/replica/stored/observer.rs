@@ -171,6 +171,7 @@ impl<S: Store> StoredObserver<S> {
             files: None,
             applying: None,
             witnessed: None,
+            last_session: None,
             cluster_id: Box::new(move || known.lock().map(|it| it.cluster)),
             name: "observer".to_owned(),
             progress: progress.clone(),

@@ -192,6 +192,7 @@ impl<S: Store> StoredReplica<S> {
             }),
             applying: None,
             witnessed: None,
+            last_session: None,
             cluster_id: Box::new(move || transport.cluster_id()),
             name: node.id().to_string(),
             progress: progress.clone(),

@@ -118,6 +118,15 @@ pub trait Store: Send + Sized + 'static {
         None
     }
 
+    /// Whether the notes have the last answer of every session, which takes one write for each command.
+    ///
+    /// Otherwise they have only the answer to the store's last command, and the others are kept in memory. A command is still
+    /// applied once, but a retry may get [`ResponseLost`](crate::RequestError::ResponseLost) from a member that has since
+    /// restarted or imported an image. Releases and members may differ in this choice.
+    fn stores_all_answers() -> bool {
+        true
+    }
+
     /// See [`StateMachine::version`](crate::StateMachine::version). Until a version is in effect, older programs must be able to
     /// open the store and to import its images, so change the schema only in a [migration](Store::migration).
     fn version() -> u16 {

@@ -9,12 +9,12 @@ use super::rejection::Promise;
 use super::replay::{Replay, Trail};
 use super::store::transact;
 use super::versions::apply_entry;
-use super::{Damaged, Encoded, Store, StoreError};
+use super::{Damaged, Encoded, NoteChange, Store, StoreError};
 use crate::replica::versions::Versions;
-use crate::{Bytes, Index};
+use crate::{Bytes, Index, SessionId};
 use quorate_replicated::versions::check_program;
 use quorate_stored::origin::Origin;
-use quorate_stored::{Batch, Notes, Work};
+use quorate_stored::{Batch, Notes, Update, Work};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -44,6 +44,8 @@ pub(super) struct Worker<S: Store> {
     /// The command that the store is applying, for the text of a fault.
     pub(super) applying: Option<Index>,
     pub(super) witnessed: Option<Instant>,
+    /// The session of the last command that this thread has applied to the present store.
+    pub(super) last_session: Option<SessionId>,
     /// Returns the id of the cluster, once that is known.
     pub(super) cluster_id: Box<dyn Fn() -> Option<u64> + Send>,
     /// Names the member or the observer in the log.
@@ -74,6 +76,28 @@ pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or(panic.downcast_ref::<&str>().copied());
     text.unwrap_or("no text").to_owned()
+}
+
+/// The changes of the notes for `update`. A store without [all answers](Store::stores_all_answers) must lose the older ones,
+/// because a gap among its answers would seem to [contradict](super::ahead) the log.
+fn note_changes<S: Store>(
+    progress: &Progress,
+    owner: Owner,
+    update: &Update<Bytes>,
+    last_session: Option<SessionId>,
+) -> Vec<NoteChange> {
+    let Some(last) = update.answers.last().filter(|_| !S::stores_all_answers()) else {
+        return notes::changes(owner, update);
+    };
+    let stored = match last_session {
+        Some(session) => vec![session],
+        // The store was just opened or imported, so it has the answers that are in memory.
+        None => progress.look(|applier| {
+            let answers = applier.notes().into_iter().flat_map(Notes::answers);
+            answers.map(|it| it.session).collect()
+        }),
+    };
+    notes::replace_answers(owner, update.applied, &stored, std::slice::from_ref(last))
 }
 
 impl<S: Store> Worker<S> {
@@ -181,7 +205,7 @@ impl<S: Store> Worker<S> {
             }
             let update = self.progress.look(|it| it.update(batch, responses));
             let update = update.ok_or("the store has no notes")?;
-            let mut changes = notes::changes(owner, &update);
+            let mut changes = note_changes::<S>(&self.progress, owner, &update, self.last_session);
             changes.extend(witness.map(notes::witness));
             changes.extend((version != before).then(|| notes::version(version)));
             Ok((changes, (update, version)))
@@ -190,6 +214,7 @@ impl<S: Store> Worker<S> {
             self.set_version(version);
         }
         self.witnessed = witness.map(|_| began).or(self.witnessed);
+        self.last_session = (update.answers.last().map(|it| it.session)).or(self.last_session);
         self.progress.change(|state| state.applier.applied(update));
         Ok(())
     }
@@ -246,9 +271,10 @@ impl<S: Store> Worker<S> {
             .progress
             .look(|it| it.update(batch, vec![Bytes::new()]));
         let update = update.ok_or("the store has no notes")?;
-        let mut changes = notes::changes(owner, &update);
+        let mut changes = note_changes::<S>(&self.progress, owner, &update, self.last_session);
         changes.push(notes::rejected(&rejected));
         transact(&mut self.store, |_| Ok((changes.clone(), ())))?;
+        self.last_session = update.answers.last().map(|it| it.session);
         self.store.sync()?;
         self.progress.change(|state| {
             state.rejection.rejected = rejected;
@@ -287,6 +313,7 @@ impl<S: Store> Worker<S> {
         check_program(S::version(), recorded.version)?;
         self.set_version(recorded.version);
         let (notes, rejected) = (recorded.notes, recorded.rejected);
+        self.last_session = None;
         self.files.iter().try_for_each(|it| it.awaited.clear())?;
         // Reads may begin as soon as the applier has notes.
         self.readers.publish(Some(self.store.reader()?));
