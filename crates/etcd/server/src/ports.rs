@@ -133,7 +133,7 @@ impl Listener {
             .accepted()?
             .map(move |io| task::spawn(greet(handle.clone(), io, modes, Arc::clone(&warned))));
         let connections = (greetings.buffer_unordered(usize::MAX))
-            .filter_map(|it| async { it.ok()?.map(Gathering::new).map(io::Result::Ok) });
+            .filter_map(|it| async { it.ok()?.map(Gathering::all_writes).map(io::Result::Ok) });
         let (ping_interval, ping_timeout) = server.config.pings.unzip();
         let builder = transport::server_for_clients()
             .accept_http1(true)

@@ -22,6 +22,8 @@ const GATHERED_BYTES_MAX: usize = 32 << 10;
 pub struct Gathering<S> {
     stream: S,
     gathered: Vec<u8>,
+    /// A write is gathered if it has this many slices.
+    slices_min: usize,
     /// Whether bytes were gathered since the last flush.
     has_new_bytes: bool,
     /// Whether a flush was reported as done, and is not complete.
@@ -34,8 +36,18 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         Gathering {
             stream,
             gathered: Vec::new(),
+            slices_min: 2,
             has_new_bytes: false,
             owes_flush: false,
+        }
+    }
+
+    /// Like [`Gathering::new`], but gathers writes of one slice too. Use it for many short responses on a runtime with
+    /// several threads, which runs the connection's task right after each call that has woken it.
+    pub fn all_writes(stream: S) -> Self {
+        Gathering {
+            slices_min: 1,
+            ..Self::new(stream)
         }
     }
 
@@ -95,11 +107,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.write_through(cx, &[IoSlice::new(bytes)])
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -108,7 +120,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
-        if slices.len() < 2 || self.gathered.len() + bytes > GATHERED_BYTES_MAX {
+        if slices.len() < self.slices_min || self.gathered.len() + bytes > GATHERED_BYTES_MAX {
             return self.write_through(cx, slices);
         }
         self.gathered.reserve(bytes);
@@ -167,6 +179,28 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn single_slices_wait_for_the_next_poll_only_if_all_writes_are_gathered() {
+        let wraps = [Gathering::new, Gathering::all_writes];
+        for (wrap, early) in wraps.into_iter().zip([&b"ab"[..], b""]) {
+            let (near, mut far) = duplex(100);
+            let (mut near, mut cx) = (wrap(near), Context::from_waker(std::task::Waker::noop()));
+            let mut arrived = |cx: &mut Context<'_>| {
+                let mut bytes = [0; 10];
+                let mut buffer = ReadBuf::new(&mut bytes);
+                let _ = Pin::new(&mut far).poll_read(cx, &mut buffer);
+                buffer.filled().to_vec()
+            };
+            for response in [b"a", b"b"] {
+                near.write_all(response).await.unwrap();
+                AsyncWriteExt::flush(&mut near).await.unwrap();
+            }
+            assert_eq!(arrived(&mut cx), early);
+            AsyncWriteExt::flush(&mut near).await.unwrap();
+            assert_eq!([early, &arrived(&mut cx)].concat(), b"ab");
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -175,6 +209,7 @@ mod tests {
             frames in vec((1..20_000_usize, 0..20_usize), 1..8),
             room in 100..50_000_usize,
             end in 0..3,
+            gathers_all: bool,
         ) {
             let mut bytes = (0..251).cycle();
             let frame = |(length, head)| (Vec::from_iter(bytes.by_ref().take(length)), head);
@@ -182,7 +217,7 @@ mod tests {
             let sent = Vec::from_iter(frames.iter().flat_map(|(frame, _)| frame.clone()));
             let (near, mut far) = duplex(room);
             let write = async move {
-                let mut near = Gathering::new(near);
+                let mut near = if gathers_all { Gathering::all_writes(near) } else { Gathering::new(near) };
                 send(&mut near, &frames).await;
                 match end {
                     0 => drop(near.read_u8().await),

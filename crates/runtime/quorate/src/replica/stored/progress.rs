@@ -6,6 +6,7 @@ use super::rejection::Rejection;
 use super::{Checksum, Encoded, StoreError, StoreStatus};
 use crate::{Bytes, Index, NotReady};
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use quorate_process::task;
 use quorate_replicated::versions::FIRST;
 use quorate_stored::origin::Origin;
 use quorate_stored::{Batch, Notes, Work};
@@ -179,6 +180,23 @@ pub(super) struct Progress {
     pub(super) goes_down: Notify,
     /// The index that the published reader reflects. The store's thread drops the sender last.
     applied: watch::Receiver<Option<Index>>,
+    /// A copy of `applied`, for the requests that wait. See [`relay`].
+    relayed: watch::Receiver<Option<Index>>,
+}
+
+/// Copies `source` in a task, so that the store's thread wakes the runtime once for each batch.
+///
+/// If that thread woke the requests itself, the first could be answered before the second is woken, so their responses would
+/// not share a system call.
+fn relay(mut source: watch::Receiver<Option<Index>>) -> watch::Receiver<Option<Index>> {
+    let (sender, copy) = watch::channel(*source.borrow_and_update());
+    task::spawn(async move {
+        while source.changed().await.is_ok() {
+            let applied = *source.borrow_and_update();
+            sender.send_replace(applied);
+        }
+    });
+    copy
 }
 
 impl Progress {
@@ -221,6 +239,7 @@ impl Progress {
             has_commands: Notify::new(),
             needs_peers: Notify::new(),
             goes_down: Notify::new(),
+            relayed: relay(applied.clone()),
             applied,
         };
         (progress, sender)
@@ -364,7 +383,10 @@ impl Progress {
 
     /// Waits until a read reflects `index`.
     pub(super) async fn reach(&self, index: Index) -> Result<(), NotReady> {
-        let mut applied = self.applied.clone();
+        if self.applied() >= Some(index) {
+            return Ok(());
+        }
+        let mut applied = self.relayed.clone();
         let reached = applied.wait_for(|applied| *applied >= Some(index)).await;
         reached.map(drop).map_err(|_| self.why_stopped())
     }
