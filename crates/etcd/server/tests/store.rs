@@ -249,7 +249,7 @@ fn the_disk_has_only_the_last_answer_even_if_an_earlier_release_has_stored_more(
     quorate::testing::simulate(4, async || {
         let mut cluster = single_member(16 << 20).await;
         let id = cluster.leader().await.unwrap();
-        let (dir, mut sessions) = (cluster.dir(id), Vec::new());
+        let mut sessions = Vec::new();
         for _ in 0..4 {
             sessions.push(cluster[id].new_session().await.unwrap());
         }
@@ -268,6 +268,7 @@ fn the_disk_has_only_the_last_answer_even_if_an_earlier_release_has_stored_more(
             assert!(matches!(retried, Ok(Outcome::Repeated(_))), "{retried:?}");
             cluster.stop(id).await.unwrap();
 
+            let dir = cluster.dir(id);
             let mut answers = Disk::open(&dir).unwrap().notes().unwrap();
             answers.retain(|(key, _)| sessions.iter().any(|it| it.0 == *key));
             let keys = Vec::from_iter(answers.iter().map(|(key, _)| *key));
