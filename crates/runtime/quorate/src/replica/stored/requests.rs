@@ -78,7 +78,8 @@ impl<S: Store> StoredReplica<S> {
     }
 
     /// Like [`StoredReplica::apply`], for a client that has a session of its own and can therefore retry any error; see
-    /// [`Replica::apply_in`](crate::Replica::apply_in). A retry gets the first response also after all members have restarted.
+    /// [`Replica::apply_in`](crate::Replica::apply_in). A retry gets the first response also after all members have restarted,
+    /// if the store [has all answers](Store::stores_all_answers).
     ///
     /// # Errors
     ///
