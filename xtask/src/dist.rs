@@ -1,6 +1,7 @@
 //! `cargo xtask dist`: packs one program as an archive for any Linux and as a Debian package.
 //!
-//! Both contain the program, its licenses, its installation guide, the manual as a book, and the files that [`programs`] lists for it.
+//! Both contain the program, its licenses, its installation guide, the changelog, the manual as a book, and the files that
+//! [`programs`] lists for it.
 
 mod programs;
 
@@ -19,6 +20,9 @@ const MAINTAINER_ADDRESS: &str = "maintainers@quorate.example";
 const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
 const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+
+/// The manual refers to it for the steps of an upgrade.
+const CHANGELOG: &str = "CHANGELOG.md";
 
 /// The folder of the book, beside `README.md`.
 const BOOK: &str = "manual";
@@ -218,7 +222,7 @@ impl Dist<'_> {
         let date = output(Command::new("date").args(["--utc", "-R"]))?;
         let (name, maintainer) = (self.program.name, &self.maintainer);
         let entry = format!(
-            "{name} ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source for the changes.\n\n -- {maintainer}  {date}"
+            "{name} ({version}) unstable; urgency=medium\n\n  * See {CHANGELOG} for the changes.\n\n -- {maintainer}  {date}"
         );
         write(&self.stage.join("changelog"), &entry)?;
         let changelog = documents.join("changelog");
@@ -281,7 +285,12 @@ impl Dist<'_> {
         let guide = fs::read_to_string(self.root.join("docs").join(page))
             .map_err(|error| format!("{page}: {error}"))?;
         write(&self.stage.join("README.md"), &linked_to_book(&guide, page))?;
-        self.staged_file("README.md", &folder.join("README.md"))
+        self.staged_file("README.md", &folder.join("README.md"))?;
+        let changes = fs::read_to_string(self.root.join(CHANGELOG))
+            .map_err(|error| format!("{CHANGELOG}: {error}"))?;
+        let changes = linked_to_book(&changes.replace("](docs/", "]("), CHANGELOG);
+        write(&self.stage.join(CHANGELOG), &changes)?;
+        self.staged_file(CHANGELOG, &folder.join(CHANGELOG))
     }
 
     fn staged_file(&self, name: &str, to: &Path) -> Result<(), String> {

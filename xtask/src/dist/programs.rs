@@ -51,6 +51,12 @@ const QUORATE_FILES: [(&str, &str); 4] = [
     ("private-state.conf", "usr/share/quorate/private-state.conf"),
 ];
 
+/// The files of `packaging/monitoring`, each with its path in the Debian package.
+const MONITORING_FILES: [(&str, &str); 2] = [
+    ("alerts.yaml", "usr/share/quorate/alerts.yaml"),
+    ("dashboard.json", "usr/share/quorate/dashboard.json"),
+];
+
 /// The files of `packaging/etcd`, each with its path in the Debian package.
 #[rustfmt::skip]
 const ETCD_FILES: [(&str, &str); 3] = [
@@ -98,6 +104,8 @@ fn quorate_files(root: &Path, stage: &Path) -> Result<Vec<File>, String> {
         write(&file, &output(quorate().args(arguments))?).map(|()| file)
     };
     let mut files = listed(&root.join("packaging/systemd"), &QUORATE_FILES);
+    let monitoring = root.join("packaging/monitoring");
+    files.extend(listed(&monitoring, &MONITORING_FILES));
     for (name, arguments) in CONFIGURATIONS {
         files.push(File {
             source: generate(name, arguments)?,
