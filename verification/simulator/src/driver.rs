@@ -11,8 +11,8 @@ use quorate_machine::{Allowance, Effects, Machine};
 /// The share of turns in which a run that feigns panics has them.
 const PANIC_PERCENT: u64 = 10;
 
-/// The names of the [coverage](crate::Subject::coverage) counters for the driver's actions, in the order of [`Deed`]. A
-/// run has only those that are not zero.
+/// The names of the [coverage](crate::Subject::coverage) counters for the driver's actions. A run reports only those above zero.
+// The order is that of the variants of `Deed`.
 pub const DRIVER_COUNTERS: [&str; 6] = [
     "logs compacted",
     "checkpoints completed",

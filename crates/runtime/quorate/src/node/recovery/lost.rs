@@ -38,8 +38,8 @@ impl Node {
     }
 
     /// Makes `groups` [lost](Node::has_lost) for good, because records that only this member had are damaged. For an
-    /// application's own records in the [log](Node::log), if [`RecordLog::is_damaged`] says so. The remains are kept in the
-    /// directory `damaged`.
+    /// application's own records in the [log](Node::log), if [`quorate_storage::RecordLog::is_damaged`] says so. The remains
+    /// are kept in the directory `damaged`.
     ///
     /// # Errors
     ///
