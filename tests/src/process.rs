@@ -5,9 +5,11 @@ use quorate_lockstep::{Host, is_simulated};
 use quorate_process::ports;
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The number of lines of a log that are shown when a wait fails.
@@ -15,6 +17,9 @@ const LINES_SHOWN: usize = 20;
 
 /// The virtual time within which a server has installed its signal handlers.
 const START_TIME: Duration = Duration::from_millis(300);
+
+/// The hosts that [`host_of`] has returned. A simulated test has a process of its own, so these are all its hosts.
+static HOSTS: Mutex<BTreeSet<Host>> = Mutex::new(BTreeSet::new());
 
 /// How a process has ended by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +163,9 @@ impl Drop for Process {
 
 /// The host of the processes that write this log. So a server keeps its host when it restarts.
 pub fn host_of(log: &Path) -> Host {
-    Host::named(&log.to_string_lossy())
+    let host = Host::named(&log.to_string_lossy());
+    HOSTS.lock().expect("no holder has panicked").insert(host);
+    host
 }
 
 /// The resident memory of a process, in MiB; nothing if it does not run.
@@ -189,8 +196,14 @@ pub fn move_data(from: &Path, to: &Path) {
 
 /// Makes the writes of all hosts of a simulation durable, as the time would that an operator needs to move files.
 pub fn flush_disks() {
-    if is_simulated() {
-        rustix::fs::sync();
+    if !is_simulated() {
+        return;
+    }
+    // `sync` covers only the caller's host. A host without power has nothing to write, and a visit would switch it on.
+    rustix::fs::sync();
+    let hosts = HOSTS.lock().expect("no holder has panicked").clone();
+    for host in hosts.into_iter().filter(|host| host.has_power()) {
+        host.run(rustix::fs::sync);
     }
 }
 
@@ -216,6 +229,23 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let process = shell("echo port in use >&2; exit 4", dir.path());
         process.until("it is ready", || false).await;
+    }
+
+    #[crate::simulated]
+    fn a_flush_covers_all_hosts_and_leaves_their_power_as_it_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Vec::from_iter((0..16).map(|number| dir.path().join(number.to_string())));
+        for file in &files {
+            host_of(file).run(|| std::fs::write(file, "kept").unwrap());
+        }
+        let off = host_of(&dir.path().join("off"));
+        off.lose_power();
+        flush_disks();
+        assert!(!off.has_power());
+        for file in &files {
+            host_of(file).lose_power();
+            assert_eq!(std::fs::read_to_string(file).unwrap(), "kept");
+        }
     }
 
     #[tokio::test]
