@@ -124,6 +124,9 @@ async fn clients_learn_whom_a_new_cluster_waits_for() {
         "broadcast send a",
         "broadcast follow",
         "cluster status",
+        "cluster hand-over",
+        "member remove 2",
+        "backup save -",
     ];
     let running = commands.map(|words| {
         let mut command = Cluster::quorate();

@@ -63,6 +63,7 @@ mod signals;
 mod skips;
 mod slow_links;
 mod snapshots;
+mod starting;
 mod status;
 mod store;
 mod trace;

@@ -99,7 +99,7 @@ impl BackupArgs {
                 self.print("saved", file, &contents, &left_out, None)
             }
             Request::Restore { file, replace } => {
-                warn_of_absent_members(cluster).await;
+                let was_running = warn_of_absent_members(cluster).await;
                 match restore(
                     Restore::new(cluster, store, timeout).replace(*replace),
                     file,
@@ -107,6 +107,9 @@ impl BackupArgs {
                 .await?
                 {
                     Some(done) => {
+                        if !was_running {
+                            warn_of_absent_members(cluster).await;
+                        }
                         let left_out = done.contents.left_out();
                         self.print("restored", file, &done.contents, &left_out, Some(&done))
                     }
@@ -231,17 +234,19 @@ pub(super) async fn save(
     Ok((contents, left_out))
 }
 
-/// The feed cannot be changed, so a restore cannot keep out the messages that only an absent member has.
-async fn warn_of_absent_members(cluster: &Cluster) {
+/// The feed cannot be changed, so a restore cannot keep out the messages that only an absent member has. Returns `false`,
+/// without a warning, if the cluster has no leader yet.
+async fn warn_of_absent_members(cluster: &Cluster) -> bool {
     let survey = Survey::take(cluster, STATUS_TIMEOUT).await;
     let Some(survey) = survey.ok().filter(|survey| survey.leader().is_some()) else {
-        return;
+        return false;
     };
     for member in survey.silent() {
         eprintln!(
             "quorate: not reached: {member}. Messages that only this member has are added to the feed when it returns"
         );
     }
+    true
 }
 
 /// Restores a file. Returns `None`, after printing the reason, if the cluster has other data.

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use quorate::Unsupported;
 use quorate_admin::{MemberStatus, STATUS_TIMEOUT, Survey};
-use quorate_kv::{Client, ClientOptions, Credentials};
+use quorate_kv::{Client, ClientOptions};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
 use serde_json::{Value, json};
 
@@ -60,17 +60,13 @@ impl ClusterArgs {
     /// Makes the request.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let ClusterArgs { request, client } = self;
-        let max_wait = client.timeout.min(STATUS_TIMEOUT.max(client.timeout / 5));
-        let survey = || {
-            let (cluster, runtime) = (client.cluster()?, runtime()?);
-            let survey = runtime.block_on(Survey::take(&cluster, max_wait))?;
-            Ok::<_, Failure>((survey, cluster, runtime))
-        };
         match request {
             #[cfg(feature = "tools")]
             Request::Local(local) => local.run(|| client.cluster()),
             Request::Status { all } => {
-                let (mut survey, cluster, runtime) = survey()?;
+                let max_wait = client.timeout.min(STATUS_TIMEOUT.max(client.timeout / 5));
+                let (cluster, runtime) = (client.cluster()?, runtime()?);
+                let mut survey = runtime.block_on(Survey::take(&cluster, max_wait))?;
                 runtime.block_on(survey.check_readiness(&cluster, max_wait));
                 status(&client, &survey, all)
             }
@@ -78,10 +74,7 @@ impl ClusterArgs {
             Request::HandOver { to: Some(0) } => {
                 Err(Failure::Cluster("there is no member 0".to_owned()))
             }
-            Request::HandOver { to } => {
-                let (survey, cluster, runtime) = survey()?;
-                runtime.block_on(hand_over(&client, cluster.credentials(), &survey, to))
-            }
+            Request::HandOver { to } => runtime()?.block_on(hand_over(&client, to)),
         }
     }
 }
@@ -131,12 +124,9 @@ fn status(client: &ClientArgs, survey: &Survey, all: bool) -> Result<Outcome, Fa
 }
 
 /// Has the leader hand over, and prints who leads then.
-async fn hand_over(
-    client: &ClientArgs,
-    credentials: Credentials,
-    survey: &Survey,
-    to: Option<u32>,
-) -> Result<Outcome, Failure> {
+async fn hand_over(client: &ClientArgs, to: Option<u32>) -> Result<Outcome, Failure> {
+    let cluster = client.cluster()?;
+    let survey = Survey::take_until(&cluster, client.timeout, |it| it.leader().is_some()).await?;
     if let Some(consensus) = survey.consensus() {
         Unsupported::check(consensus, Unsupported::HAND_OVER)
             .map_err(|error| Failure::usage(error.to_string()))?;
@@ -155,7 +145,7 @@ async fn hand_over(
         timeout: client.timeout,
         ..ClientOptions::default()
     };
-    let asked = Client::with_credentials([address.clone()], options, credentials)?;
+    let asked = Client::with_credentials([address.clone()], options, cluster.credentials())?;
     let now = asked.hand_over(leader, to).await?;
     let line = match (client.json, now) {
         (true, now) => json!({ "before": leader, "leader": now }).to_string(),

@@ -278,14 +278,17 @@ impl BackupError {
     }
 }
 
-/// Asks for the status of a cluster that must have a majority.
+/// Waits until the cluster is founded and a majority answers, and returns its status.
 async fn survey(
     cluster: &crate::Cluster,
     timeout: std::time::Duration,
 ) -> Result<crate::Survey, BackupError> {
-    let survey = crate::Survey::take(cluster, timeout.min(crate::STATUS_TIMEOUT)).await?;
-    match survey.not_founded().or(survey.too_few("majority")) {
-        Some(why) => Err(BackupError::Unavailable(why)),
+    fn problem(survey: &crate::Survey) -> Option<String> {
+        survey.not_founded().or(survey.too_few("majority"))
+    }
+    let survey = crate::Survey::take_until(cluster, timeout, |it| problem(it).is_none()).await?;
+    match problem(&survey) {
+        Some(why) => Err(BackupError::Unavailable(survey.with_silent(why))),
         None => Ok(survey),
     }
 }

@@ -9,7 +9,7 @@ use quorate_kv::{Client, ClientError, ClientOptions};
 use tokio::time::{Instant, sleep};
 
 use crate::hand_over::Leaving;
-use crate::{Cluster, STATUS_TIMEOUT, Survey};
+use crate::{Cluster, Survey};
 
 /// The pause before the members are asked again whether a new node has contacted them.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -104,8 +104,8 @@ impl MembershipChange {
         MembershipChange { force, ..self }
     }
 
-    /// Makes the change and returns the new members. `timeout` limits the wait for new nodes and each request. The whole
-    /// change takes as long as new members need to catch up. Repeating a change does no harm.
+    /// Makes the change and returns the new members. `timeout` limits each request, and each wait for a leader or for
+    /// new nodes. The whole change takes as long as new members need to catch up. Repeating a change does no harm.
     ///
     /// # Errors
     ///
@@ -134,7 +134,7 @@ impl MembershipChange {
         let deadline = Instant::now() + timeout;
         while !survey.last_copies(&self.remove).is_empty() && Instant::now() + PAUSE < deadline {
             sleep(PAUSE).await;
-            survey = Survey::take(cluster, timeout.min(STATUS_TIMEOUT)).await?;
+            survey = survey_with_leader(cluster, timeout).await?;
         }
         let options = ClientOptions {
             timeout,
@@ -240,10 +240,7 @@ impl MembershipChange {
     ) -> Result<(Survey, Vec<Applicant>), ChangeError> {
         let deadline = Instant::now() + timeout;
         loop {
-            let survey = Survey::take(cluster, timeout.min(STATUS_TIMEOUT)).await?;
-            if let Some(consensus) = survey.consensus() {
-                Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)?;
-            }
+            let survey = survey_with_leader(cluster, timeout).await?;
             let mut missing = None;
             let mut found = Vec::new();
             for id in &self.add {
@@ -264,11 +261,25 @@ impl MembershipChange {
             let Some(missing) = missing else {
                 return Ok((survey, found));
             };
-            if survey.answering() == 0 || Instant::now() + PAUSE > deadline {
+            if Instant::now() + PAUSE > deadline {
                 let unavailable = survey.verdict().err().map(ChangeError::Unavailable);
                 return Err(unavailable.unwrap_or(ChangeError::NoJoiner(missing)));
             }
             sleep(PAUSE).await;
         }
     }
+}
+
+/// Waits for a survey that has the leader's answer. Another survey may not list the members that leave, and they would then
+/// be removed without any check of their data.
+async fn survey_with_leader(cluster: &Cluster, timeout: Duration) -> Result<Survey, ChangeError> {
+    let survey = Survey::take_until(cluster, timeout, Survey::leader_answers).await?;
+    if let Some(consensus) = survey.consensus() {
+        Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)?;
+    }
+    if !survey.leader_answers() {
+        let (Ok(why) | Err(why)) = survey.verdict();
+        return Err(ChangeError::Unavailable(survey.with_silent(why)));
+    }
+    Ok(survey)
 }

@@ -4,6 +4,7 @@ mod copies;
 mod faults;
 mod findings;
 mod states;
+mod waiting;
 
 use quorate_process::task::{Boxed, SpawnBoxed};
 use std::collections::{BTreeMap, BTreeSet};
