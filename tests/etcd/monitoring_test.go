@@ -110,7 +110,7 @@ func TestPrometheusEvaluatesTheAlertsAndDashboardsOfEtcd(t *testing.T) {
 	var clients []*clientv3.Client
 	for _, m := range c.Members {
 		client := c.Client(m)
-		<-client.Watch(t.Context(), "key", clientv3.WithCreatedNotify())
+		receiveOpen(t, "the watch", client.Watch(t.Context(), "key", clientv3.WithCreatedNotify()))
 		Must(client.KeepAlive(t.Context(), Must(client.Grant(t.Context(), 600)).ID))
 		clients = append(clients, client)
 	}

@@ -126,10 +126,10 @@ func TestAMemberWithoutAMajorityEndsWatchesThatRequireALeader(t *testing.T) {
 	client, ctx := c.Client(m), clientv3.WithRequireLeader(t.Context())
 	put(t, client, "key", "value")
 	watch := client.Watch(ctx, "key", clientv3.WithCreatedNotify())
-	<-watch
+	receiveOpen(t, "the watch", watch)
 	c.Members[1].Signal(syscall.SIGKILL)
 	c.Members[2].Signal(syscall.SIGKILL)
-	if response := <-watch; !errors.Is(response.Err(), rpctypes.ErrNoLeader) {
+	if response := receiveOpen(t, "the watch", watch); !errors.Is(response.Err(), rpctypes.ErrNoLeader) {
 		t.Errorf("the watch gets %v", response)
 	}
 	if _, err := client.Put(ctx, "key", ""); !errors.Is(err, rpctypes.ErrNoLeader) {

@@ -153,7 +153,7 @@ func TestRestoreGuardsAgainstMistakes(t *testing.T) {
 	if response := Must(client.Get(t.Context(), "key")); response.Header.Revision != revision+1000 || response.Count != 1 {
 		t.Errorf("after the bump: %v", response)
 	}
-	if response := <-client.Watch(t.Context(), "key", clientv3.WithRev(revision+1)); response.CompactRevision != revision+1000 {
+	if response := receiveOpen(t, "the watch", client.Watch(t.Context(), "key", clientv3.WithRev(revision+1))); response.CompactRevision != revision+1000 {
 		t.Errorf("an old watcher gets %v", response)
 	}
 

@@ -1,7 +1,9 @@
 package judges
 
 import (
+	"context"
 	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -19,6 +21,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
@@ -210,6 +214,35 @@ func judge(dir string, requests []model.EtcdRequest) (failures []string) {
 	return failures
 }
 
+// keepsSending waits until the next fault is due, and reports whether the load still sends requests then.
+func keepsSending(traffic *Process) bool {
+	select {
+	case <-traffic.Done():
+		return false
+	case <-time.After(1500 * time.Millisecond):
+		return !strings.Contains(traffic.Output(), "Finished simulating")
+	}
+}
+
+// writeIfFullyCompacted lets the load end after a compaction at the latest revision. A watcher that was behind then restarts
+// at the next revision and waits for a response, but neither etcd nor our server reports progress before that revision exists.
+// An unconditional write would hide a server that holds its last events back.
+func writeIfFullyCompacted(t *testing.T, c *Cluster) {
+	client := c.Client()
+	Eventually(t, "the final write", func(ctx context.Context) error {
+		latest, err := client.Get(ctx, "end")
+		if err != nil {
+			return err
+		}
+		_, err = client.Get(ctx, "end", clientv3.WithRev(latest.Header.Revision-1))
+		if errors.Is(err, rpctypes.ErrCompacted) {
+			t.Log("the load has ended with a compaction at the latest revision")
+			_, err = client.Put(ctx, "end", fmt.Sprint("after ", latest.Header.Revision))
+		}
+		return err
+	})
+}
+
 // Each round lasts 5 to 15 seconds, and etcd's program picks the kind of load at random.
 func TestEtcdRobustness(t *testing.T) {
 	writes, faults := map[string]int{}, map[string]int{}
@@ -227,16 +260,12 @@ func TestEtcdRobustness(t *testing.T) {
 				"ETCD_ROBUSTNESS_REPORT_PATH=" + dir,
 			}
 			traffic.Start()
-			for ended := false; !ended; {
-				select {
-				case <-traffic.Done():
-					ended = true
-				case <-time.After(1500 * time.Millisecond):
-					if !strings.Contains(traffic.Output(), "Finished simulating") {
-						injectFault(c, links, faults)
-					}
+			for began := time.Now(); keepsSending(traffic); injectFault(c, links, faults) {
+				if time.Since(began) > Patience {
+					t.Fatalf("the load does not end")
 				}
 			}
+			writeIfFullyCompacted(t, c)
 			if traffic.Wait() != 0 {
 				t.Fatalf("the load has failed")
 			}
