@@ -2,6 +2,7 @@
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
+use rustix::process::Signal;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -22,7 +23,10 @@ async fn run_before_start(cluster: &mut Cluster, line: &str) -> (Option<i32>, St
     // This is longer than a member may take to report its status.
     tokio::time::sleep(Duration::from_secs(5)).await;
     for id in cluster.ids() {
-        cluster.start_member(id);
+        match id {
+            1..=3 => cluster.start_member(id),
+            _ => cluster.start_joining(id),
+        }
     }
     let output = command.join().unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
@@ -59,5 +63,36 @@ async fn a_removal_that_has_waited_still_protects_the_members_data() {
     assert!(errors.contains("nowhere else"), "{errors}");
     let (_, balance, errors) = run(&cluster, &cluster, "txn get 3/anna --timeout 60");
     assert_eq!(balance.trim(), "5", "{errors}");
+    cluster.finish().await;
+}
+
+#[simulated]
+async fn an_addition_waits_for_the_members() {
+    let mut cluster = Cluster::start(Setup::default());
+    cluster.retrying_client().put("key", "value").await.unwrap();
+    let written = cluster.applied().await;
+    let new = cluster.join_member(&[1, 2, 3]);
+
+    let (status, errors) = run_before_start(&mut cluster, "member add 4").await;
+    assert_eq!(status, Some(0), "{errors}");
+    cluster.caught_up(new, written).await;
+    cluster.finish().await;
+}
+
+#[simulated]
+async fn a_command_that_gives_up_names_only_the_members_that_hang() {
+    let cluster = Cluster::start(Setup::default());
+    cluster.leader().await;
+    for id in [2, 3] {
+        cluster.signal(id, Signal::STOP);
+    }
+    // The timeout passes during the second survey.
+    let (status, _, errors) = run(&cluster, &cluster, "backup save saved --timeout 3");
+    assert_eq!(status, 3, "{errors}");
+    let named = [1, 2, 3].map(|id| errors.contains(cluster.client_address(id)));
+    assert_eq!(named, [false, true, true], "{errors}");
+    for id in [2, 3] {
+        cluster.signal(id, Signal::CONT);
+    }
     cluster.finish().await;
 }

@@ -12,8 +12,8 @@ use crate::Cluster;
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Survey {
-    /// Repeats the survey until it `is_enough`, and returns the last one. That one can be insufficient, if `timeout` has
-    /// passed or the members' access rules refuse this client.
+    /// Repeats the survey until it `is_enough`, and returns the last complete one. That one can be insufficient, if
+    /// `timeout` has passed or the members' access rules refuse this client. The first survey is always completed.
     ///
     /// # Errors
     ///
@@ -24,16 +24,21 @@ impl Survey {
         is_enough: fn(&Survey) -> bool,
     ) -> Result<Self, ClientError> {
         let started = Instant::now();
-        let mut wait = timeout.min(STATUS_TIMEOUT);
+        let wait = timeout.min(STATUS_TIMEOUT);
+        let mut survey = Survey::take(cluster, wait).await?;
         loop {
-            let survey = Survey::take(cluster, wait).await?;
             let is_denied = survey.answering() == 0 && survey.denial().is_some();
             if is_enough(&survey) || is_denied || started.elapsed() + PAUSE >= timeout {
                 return Ok(survey);
             }
             sleep(PAUSE).await;
             // The answers may have been too slow, so a long timeout now gives them more time.
-            wait = wait.max(timeout / 5);
+            let next = Survey::take(cluster, wait.max(timeout / 5));
+            // A survey with a shortened wait would report healthy members as silent, so a late one is abandoned instead.
+            match tokio::time::timeout(timeout.saturating_sub(started.elapsed()), next).await {
+                Ok(next) => survey = next?,
+                Err(_) => return Ok(survey),
+            }
         }
     }
 
