@@ -39,6 +39,7 @@ use self::results::{Results, remarks};
 use crate::bounds::BoundArgs;
 use crate::interrupt::on_interrupt;
 use crate::invocation::{program, quoted};
+use crate::output::stdout;
 use crate::protocols::{Protocols, ScopeName, chosen, some_titles};
 use crate::{Failure, Outcome};
 
@@ -153,7 +154,8 @@ pub struct CheckArgs {
     #[arg(long, value_name = "SECONDS", value_parser = crate::whole_seconds)]
     timeout: Option<u64>,
 
-    /// Give up a configuration once the process uses this many MiB; by default three quarters of the available memory.
+    /// Give up a configuration once the process uses this many MiB; by default three quarters of the available memory on
+    /// Linux, and 4096 elsewhere. Needs Linux with /proc, macOS or Windows; otherwise it has no effect, and a warning says so.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=16_777_216))]
     max_memory: Option<u64>,
 
@@ -436,7 +438,7 @@ impl CheckArgs {
 
     fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {
         let runs = &results.runs[..];
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         write!(out, "{}", refuted(runs, &self.descriptions))?;
         match self.tables {
             true => writeln!(out, "scope {}\n\n{}", self.scope.text(), Table(runs))?,
@@ -471,7 +473,7 @@ impl CheckArgs {
 }
 
 fn list(all: &[Checks]) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     let print = |error| Failure::local("printing the list")(error);
     for checks in all {
         let promise = match checks.promised() {
@@ -501,7 +503,7 @@ fn list(all: &[Checks]) -> Result<(), Failure> {
 /// Writes a file that the user has named; `-` is standard output.
 pub(crate) fn write_file(path: &Path, text: &str) -> io::Result<()> {
     match path == Path::new("-") {
-        true => writeln!(io::stdout(), "{text}"),
+        true => writeln!(stdout(), "{text}"),
         false => fs::write(path, text),
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::{Failure, Outcome};
 use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +14,10 @@ const SAME_REQUEST: Duration = Duration::from_millis(250);
 pub(crate) fn on_interrupt() -> Result<Arc<AtomicBool>, Failure> {
     let flag = Arc::new(AtomicBool::new(false));
     let set = Arc::clone(&flag);
-    let signals = Signals::new([SIGINT, SIGTERM]);
-    let mut signals = signals.map_err(Failure::local("waiting for signals"))?;
+    let signals = signals().map_err(Failure::local("waiting for signals"))?;
     std::thread::spawn(move || {
         let mut first = None;
-        for _ in signals.forever() {
+        for () in signals {
             if first.get_or_insert_with(Instant::now).elapsed() > SAME_REQUEST {
                 std::process::exit(Outcome::Interrupted as i32);
             }
@@ -29,4 +27,27 @@ pub(crate) fn on_interrupt() -> Result<Arc<AtomicBool>, Failure> {
         }
     });
     Ok(flag)
+}
+
+/// An iterator that blocks until the next signal.
+#[cfg(unix)]
+fn signals() -> io::Result<impl Iterator<Item = ()>> {
+    let mut signals = signal_hook::iterator::Signals::new([SIGINT, SIGTERM])?;
+    Ok(std::iter::from_fn(move || {
+        signals.forever().next().map(drop)
+    }))
+}
+
+/// Outside Unix a handler can only set a flag, so the iterator polls.
+#[cfg(not(unix))]
+fn signals() -> io::Result<impl Iterator<Item = ()>> {
+    let received = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&received))?;
+    }
+    Ok(std::iter::repeat_with(move || {
+        while !received.swap(false, Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }))
 }

@@ -53,8 +53,12 @@ impl Source {
             return Ok(Source::Git(text.to_owned()));
         }
         if FULL.is_in(Path::new(text)) {
-            let clone =
-                fs::canonicalize(text).map_err(Failure::local(format!("finding {text}")))?;
+            // On Windows a canonical path begins with `\\?\`, which many tools do not accept.
+            let clone = match cfg!(windows) {
+                true => std::path::absolute(text),
+                false => fs::canonicalize(text),
+            };
+            let clone = clone.map_err(Failure::local(format!("finding {text}")))?;
             return Ok(Source::Clone(clone));
         }
         Err(Failure::Usage(format!(

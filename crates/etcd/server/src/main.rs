@@ -7,7 +7,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // The allocator asks for huge pages, which add half to the resident memory. The server also works with them.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    quorate::process::disable_huge_pages();
     match quorate_etcd::main() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

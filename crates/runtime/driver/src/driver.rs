@@ -266,7 +266,11 @@ where
             signals,
             counters,
             events: Vec::new(),
-            fx: Effects::with_allowance(Allowance::timed(uptime, LONG_TURN)),
+            // The clock is read before every command. Its resolution is not longer than `LONG_TURN`.
+            fx: Effects::with_allowance(Allowance::timed(
+                quorate_process::clock::coarse,
+                LONG_TURN,
+            )),
             turn,
             config,
         }
@@ -672,21 +676,6 @@ where
             }
         }
     }
-}
-
-/// The clock of the application's [`Allowance`], which is read before every command. Linux's coarse clock is several times
-/// cheaper than the exact one, and is behind it by at most a tick of the kernel, which is not longer than [`LONG_TURN`].
-#[cfg(target_os = "linux")]
-fn uptime() -> Duration {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
-    Duration::try_from(now).unwrap_or_default()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn uptime() -> Duration {
-    use std::{sync::LazyLock, time::Instant};
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    START.elapsed()
 }
 
 /// One of `ticks`. An empty range would be the machine's mistake; its start is as good an answer as any.

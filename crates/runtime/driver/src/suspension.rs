@@ -3,49 +3,40 @@
 //! [`Instant`](std::time::Instant) stands still then (rust-lang/rust#87906), and the clocks of other members do not: a
 //! timer would fire too late for what this node has announced to them.
 
+use quorate_process::clock;
 use std::time::Duration;
 
 /// Readings of two clocks are so close to each other, or they are made again later.
 const CLOSE: Duration = Duration::from_millis(1);
 
-/// How long this machine has been suspended since it was started.
+/// The lead of the continuous clock over the one that stops, as far as it was reported. `None` until it is measured.
 #[derive(Debug)]
-pub(crate) struct Suspension(Duration);
+pub(crate) struct Suspension(Option<Duration>);
 
 impl Suspension {
     pub(crate) fn new() -> Self {
-        Suspension(total().unwrap_or_default())
+        Suspension(total())
     }
 
     /// The time in which the machine was suspended since the last call.
     pub(crate) fn added(&mut self) -> Duration {
-        self.reach(total().unwrap_or_default())
+        total().map_or(Duration::ZERO, |total| self.reach(total))
     }
 
     fn reach(&mut self, total: Duration) -> Duration {
-        let added = total.saturating_sub(self.0);
-        if added < CLOSE {
+        let known = self.0.get_or_insert(total);
+        if total.abs_diff(*known) < CLOSE {
             return Duration::ZERO;
         }
-        self.0 = total;
-        added
+        // On macOS the clocks drift apart, so the lead can also shrink.
+        total.saturating_sub(std::mem::replace(known, total))
     }
 }
 
 /// `None` if it cannot be measured now.
-#[cfg(target_os = "linux")]
 fn total() -> Option<Duration> {
-    use rustix::time::{ClockId, clock_gettime};
-    let read = |clock| Duration::try_from(clock_gettime(clock)).ok();
-    let awake = read(ClockId::Monotonic)?;
-    let all = read(ClockId::Boottime)?;
-    let later = read(ClockId::Monotonic)?;
+    let (awake, all, later) = (clock::awake(), clock::continuous(), clock::awake());
     (later.saturating_sub(awake) < CLOSE).then(|| all.saturating_sub(later))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn total() -> Option<Duration> {
-    None
 }
 
 #[cfg(test)]
@@ -60,8 +51,15 @@ mod tests {
     }
 
     #[test]
+    fn drift_does_not_hide_a_suspension() {
+        let mut suspension = Suspension(None);
+        let added = [100, 97, 99].map(|total| suspension.reach(Duration::from_secs(total)));
+        assert_eq!(added, [0, 0, 2].map(Duration::from_secs));
+    }
+
+    #[test]
     fn a_suspension_is_told_once() {
-        let mut suspension = Suspension(Duration::ZERO);
+        let mut suspension = Suspension(Some(Duration::ZERO));
         let total = Duration::from_secs(1);
         assert_eq!(
             [0, 1].map(|_| suspension.reach(total)),

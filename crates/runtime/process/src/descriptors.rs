@@ -5,6 +5,20 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 /// Connections also cost memory, so the limit is capped even if descriptors are unlimited.
 const DESCRIPTORS_MAX: u64 = 64 << 10;
 
+/// macOS reports an infinite hard limit, but guarantees only `OPEN_MAX`, and may refuse more; see its setrlimit(2).
+const RAISED_MAX: u64 = if cfg!(target_os = "macos") {
+    10_240
+} else {
+    DESCRIPTORS_MAX
+};
+
+/// The directory with an entry for each open file.
+const LISTING: &str = if cfg!(target_os = "macos") {
+    "/dev/fd"
+} else {
+    "/proc/self/fd"
+};
+
 /// The largest number of descriptors that clients cannot use.
 const RESERVE_MAX: u64 = 128;
 
@@ -29,11 +43,11 @@ pub fn limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// Raises the soft limit on open files as far as the hard limit allows, up to 65 536. The usual soft limit of 1024 exists for
-/// programs that use `select`. Child processes inherit the new limit. A failure is logged.
+/// Raises the soft limit on open files as far as the hard limit allows, up to 65 536 (10 240 on macOS). The usual soft limit
+/// of 1024 exists for programs that use `select`. Child processes inherit the new limit. A failure is logged.
 pub fn raise_open_files_limit() {
     let mut limits = getrlimit(Resource::Nofile);
-    let wanted = limits.maximum.unwrap_or(u64::MAX).min(DESCRIPTORS_MAX);
+    let wanted = limits.maximum.unwrap_or(u64::MAX).min(RAISED_MAX);
     if limits.current.is_some_and(|current| current < wanted) {
         limits.current = Some(wanted);
         if let Err(error) = setrlimit(Resource::Nofile, limits) {
@@ -44,7 +58,7 @@ pub fn raise_open_files_limit() {
 
 /// The number of open files, if the system reports it.
 pub fn open() -> Option<u64> {
-    let entries = std::fs::read_dir("/proc/self/fd").ok()?;
+    let entries = std::fs::read_dir(LISTING).ok()?;
     // One entry is the directory itself.
     Some((entries.count() as u64).saturating_sub(1))
 }
@@ -67,6 +81,13 @@ fn share(descriptors: Option<u64>, callers: Callers) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_system_accepts_the_raised_limit() {
+        raise_open_files_limit();
+        let hard = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+        assert!(limit().is_none_or(|soft| soft >= hard.min(RAISED_MAX)));
+    }
 
     #[test]
     fn connections_leave_descriptors_to_files_peers_and_operators() {

@@ -104,6 +104,17 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Advises the kernel to drop the clean pages of `file` from its cache, so that the next read reaches the disk. Has no effect
+/// outside Linux.
+#[doc(hidden)]
+pub fn drop_cache(file: &File) {
+    // The kernel may ignore the advice anyway, so a failure is not reported.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 fn parent(path: &Path) -> &Path {
     let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))

@@ -2,16 +2,32 @@
 //!
 //! Members, the collector and the commands all use this crate, so that they read the same limits, accept the same files
 //! and durations, and answer monitoring in the same way.
+//!
+//! Code for a single operating system belongs here, which `cargo xtask tidy` checks. Each such function says what it does on
+//! the other systems. The features need Unix. Without them the crate also compiles for Windows, as the checker requires.
 
 #![warn(missing_docs)]
 
+#[cfg(all(not(unix), any(feature = "clock", feature = "net")))]
+compile_error!(
+    "Quorate's runtime needs Unix. On Windows, use WSL 2, or only the checker (`quorate-lite`)."
+);
+
+#[cfg(feature = "clock")]
+#[doc(hidden)]
+pub mod clock;
 #[cfg(feature = "net")]
 pub mod connections;
+#[cfg(unix)]
 pub mod descriptors;
+#[cfg(unix)]
 pub mod disk;
 pub mod duration;
 #[cfg(feature = "http")]
 pub mod exposition;
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub mod host;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "net")]
@@ -23,8 +39,11 @@ pub mod outcome;
 #[cfg(feature = "net")]
 #[doc(hidden)]
 pub mod ports;
+#[doc(hidden)]
+pub mod processes;
 #[cfg(feature = "net")]
 pub mod signals;
+#[cfg(unix)]
 pub mod systemd;
 #[cfg(feature = "task")]
 #[doc(hidden)]

@@ -1,25 +1,30 @@
 //! The memory of the process, as the system counts and limits it.
 
+use crate::processes::{parse_kib, read_lossy};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The memory that this process may use: the lowest limit of its control groups (versions 1 and 2) and their ancestors,
-/// or the memory of the machine if that is less. `None` if the system reports neither.
+/// or the memory of the machine if that is less. `None` without Linux's `/proc`.
 pub fn limit_bytes() -> Option<u64> {
     limit_below(Path::new("/"))
 }
 
-/// The physical memory of this process, if the system reports it.
+/// The physical memory of this process: on macOS, on Windows, and on Linux with `/proc`.
 pub fn resident_bytes() -> Option<u64> {
+    #[cfg(any(target_os = "macos", windows))]
+    return memory_stats::memory_stats().map(|stats| stats.physical_mem as u64);
+    #[cfg(not(any(target_os = "macos", windows)))]
     kib_field(Path::new("/proc/self/status"), "VmRSS:")
 }
 
-/// The physical memory of this process without mapped files, which the system can evict and read again.
+/// The physical memory of this process without mapped files, which the system can evict and read again. `None` without
+/// Linux's `/proc`.
 pub fn anonymous_bytes() -> Option<u64> {
     kib_field(Path::new("/proc/self/status"), "RssAnon:")
 }
 
-/// Disables transparent huge pages for this process.
+/// Disables transparent huge pages for this process. Only Linux has them.
 ///
 /// The allocator asks for huge pages. A page of 2 MiB stays resident while any part of it is in use, and the kernel's
 /// background thread merges small pages into huge ones even if all but one were freed (`khugepaged/max_ptes_none`). So
@@ -31,12 +36,8 @@ pub fn disable_huge_pages() {
     }
 }
 
-/// Reads a line such as `MemTotal: 4096 kB`, in bytes.
 fn kib_field(file: &Path, name: &str) -> Option<u64> {
-    let text = fs::read_to_string(file).ok()?;
-    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = value.strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
+    parse_kib(&read_lossy(file).ok()?, name)
 }
 
 /// `root` is the directory that contains `proc` and `sys`.
@@ -104,7 +105,6 @@ impl<'a> Mount<'a> {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,10 +188,12 @@ mod tests {
         let written = std::hint::black_box(vec![1_u8; 64 << 20]);
         let after = resident_bytes().unwrap();
         assert!(after >= before + (32 << 20), "{before} {after}");
+        #[cfg(target_os = "linux")]
         assert!(anonymous_bytes().unwrap() >= 64 << 20);
         drop(written);
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn huge_pages_can_be_disabled() {
         disable_huge_pages();

@@ -185,11 +185,9 @@ fn find_detached_files(shared: &Shared) {
 
 /// Makes the kernel read the files from the disk again. Its cache would hide damage.
 fn drop_cache(shared: &Shared) {
-    #[cfg(target_os = "linux")]
     for (_, path) in scan::segments(&shared.directory.segments()).unwrap_or_default() {
         if let Ok(file) = std::fs::File::open(path) {
-            // This is only advice.
-            let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+            quorate_process::disk::drop_cache(&file);
         }
     }
 }

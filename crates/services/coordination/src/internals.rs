@@ -1,10 +1,9 @@
 //! Private items for this package's tests, which are all in `tests` so that the library is compiled only once.
 
-#[cfg(feature = "program")]
-pub use crate::program::groups::{Process, parse_stat};
 pub use crate::saga::execution::{Decision, FIRST_PAUSE, Reply, Retries};
 #[cfg(feature = "worker")]
 pub use crate::saga::request::{IDEMPOTENCY_KEY, build, reason};
 #[cfg(feature = "worker")]
 pub use crate::saga::steps::INPUT_BYTES_MAX;
 pub use crate::session::extended;
+pub use quorate_process::processes::{Process, parse_stat};

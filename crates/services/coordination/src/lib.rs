@@ -40,7 +40,6 @@
 //! to live early: the clock rates of client and leader may differ by that much.
 
 mod barrier;
-mod clock;
 mod counter;
 mod election;
 mod hold;

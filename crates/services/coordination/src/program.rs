@@ -27,7 +27,7 @@
 //! shell script rely on this. The same holds for `quorate node`, `collector`, `demo` and `cluster local`, except that SIGHUP
 //! always makes a server reload.
 
-pub(crate) mod groups;
+mod groups;
 mod terminal;
 mod watchdog;
 
@@ -39,6 +39,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorate_process::clock::continuous as now;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
@@ -47,7 +48,6 @@ use self::groups::Groups;
 use self::terminal::Terminal;
 use self::watchdog::Watchdog;
 use crate::Session;
-use crate::clock::now;
 pub use quorate_process::signals::Signals;
 
 /// The time between SIGTERM and SIGKILL while the session is still valid.

@@ -1,12 +1,12 @@
 //! Sessions: leases that a client renews with keep-alives.
 
-use crate::clock::now;
 use crate::waiting::Outage;
 use crate::{Error, Hold, LockRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_claims::{Answer, ClaimId, Command, LeaseId};
 use quorate_kv::client::{Client, ClientError, is_denied};
+use quorate_process::clock::continuous as now;
 use quorate_process::task::{self, Boxed, SpawnBoxed};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -48,8 +48,7 @@ pub fn keep_no_freed_memory() {
 }
 
 fn set_purge_delay(delay_ms: c_long) {
-    let threads = std::fs::read_dir("/proc/self/task").map(Iterator::count);
-    if threads.is_ok_and(|count| count == 1) {
+    if quorate_process::processes::thread_count() == Some(1) {
         // SAFETY: No other thread exists that could read the options.
         #[allow(unsafe_code)]
         unsafe {

@@ -50,7 +50,7 @@ pub struct ConsensusArgs {
     #[arg(long, value_delimiter = ',', value_name = "ENDPOINTS", value_parser = parse_endpoint)]
     etcd_endpoints: Vec<String>,
 
-    /// Process ids of etcd's members on this machine, to count their CPU time.
+    /// Process ids of etcd's members on this machine, to count their CPU time. Needs Linux.
     #[arg(long, value_delimiter = ',', value_name = "PIDS", requires = "etcd_endpoints",
           value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     etcd_pids: Vec<u32>,

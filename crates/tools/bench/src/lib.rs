@@ -150,7 +150,7 @@ struct LoadArgs {
     #[command(flatten)]
     tls: TlsArgs,
 
-    /// Process ids of all members on this machine, to count the CPU time that they use.
+    /// Process ids of all members on this machine, to count the CPU time that they use. Needs Linux.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     pids: Vec<u32>,
 

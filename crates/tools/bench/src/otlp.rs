@@ -101,7 +101,7 @@ pub struct OtlpArgs {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
     timeout_seconds: u64,
 
-    /// Process id of the server on this machine, to count its CPU time and memory.
+    /// Process id of the server on this machine, to count its CPU time and memory. Needs Linux.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     pid: Option<u32>,
 

@@ -34,7 +34,7 @@ pub(crate) fn new_cluster_id(options: &Options) -> String {
 
 /// A digest of the host's name and the path of the data directory. Both outlast the loss of a disk.
 fn founder_mark(options: &Options) -> String {
-    let mut place = std::fs::read("/proc/sys/kernel/hostname").unwrap_or_default();
+    let mut place = quorate_process::host::name_line();
     let dir = std::path::absolute(&options.dir).unwrap_or_default();
     for part in dir.components() {
         place.extend(part.as_os_str().as_encoded_bytes());

@@ -4,7 +4,7 @@
 //! runs on a thread of its own. A thread cannot be killed: one that is abandoned runs until the process ends.
 
 use crate::Stop;
-use crate::search::memory::rss_bytes;
+use crate::search::memory::used_bytes;
 use crate::system::step::panic_text;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -155,10 +155,7 @@ impl Watchdog {
 
     /// The limit that is reached, if any.
     pub(crate) fn limit(&self, elapsed: Duration) -> Option<Stop> {
-        let is_full = || {
-            self.rss_max_bytes
-                .is_some_and(|max| rss_bytes() >= Some(max))
-        };
+        let is_full = || self.rss_max_bytes.is_some_and(|max| used_bytes() >= max);
         if self.is_interrupted() {
             Some(Stop::Interrupted)
         } else if self.timeout.is_some_and(|max| elapsed >= max) {

@@ -272,19 +272,16 @@ fn of_calls(metrics: &Metrics, text: &mut Text) {
 }
 
 fn of_process(text: &mut Text) {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident = status.lines().find_map(|it| it.strip_prefix("VmRSS:"));
-    if let Some(kib) = resident.and_then(|it| it.trim_end_matches("kB").trim().parse::<u64>().ok())
-    {
-        text.gauge("process_resident_memory_bytes", kib * 1024);
+    if let Some(bytes) = quorate::process::resident_bytes() {
+        text.gauge("process_resident_memory_bytes", bytes);
     }
     let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     text.counter(
         "process_cpu_seconds_total",
         used.tv_sec as f64 + used.tv_nsec as f64 / 1e9,
     );
-    if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-        text.gauge("process_open_fds", open.count());
+    if let Some(open) = quorate::process::open_files() {
+        text.gauge("process_open_fds", open);
     }
     if let Some(limit) = rustix::process::getrlimit(rustix::process::Resource::Nofile).current {
         text.gauge("process_max_fds", limit);

@@ -12,7 +12,7 @@
 use crate::{Node, NodeId};
 use parking_lot::Mutex;
 use quorate_process::memory;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 use tokio::time::interval;
 
@@ -62,6 +62,8 @@ pub(super) struct Memory {
     /// The limit that was set by hand.
     set_bytes: Mutex<Option<u64>>,
     latest: Mutex<Option<MemoryUse>>,
+    /// The warning that memory cannot be measured.
+    unenforced: Once,
 }
 
 impl Memory {
@@ -74,17 +76,23 @@ impl Memory {
             if fills || number.is_multiple_of(LOOKS_PER_LIMIT) {
                 system_limit = memory::limit_bytes();
             }
-            memory.look(system_limit);
+            memory.look(memory::anonymous_bytes(), system_limit);
             drop(memory);
             number += 1;
             looks.tick().await;
         }
     }
 
-    fn look(&self, system_limit: Option<u64>) {
+    fn look(&self, used: Option<u64>, system_limit: Option<u64>) {
         let limit = self.set_bytes.lock().or(system_limit);
-        if let (Some(used), Some(limit)) = (memory::anonymous_bytes(), limit) {
+        if let (Some(used), Some(limit)) = (used, limit) {
             self.update(used, limit);
+        } else if limit != Some(u64::MAX) && self.latest.lock().is_none() {
+            self.unenforced.call_once(|| {
+                tracing::warn!(
+                    "the memory limit is not enforced, because that needs Linux's /proc: writes are accepted until memory runs out"
+                );
+            });
         }
     }
 
@@ -138,7 +146,7 @@ impl MemoryUse {
 
 impl Node {
     /// Sets how much memory the process may use, in place of what its machine and its cgroup allow: for several members on
-    /// one machine.
+    /// one machine. Without Linux's `/proc` no limit is enforced, and the node logs a warning.
     pub fn limit_memory(&self, bytes: u64) {
         *self.memory_watch().set_bytes.lock() = Some(bytes);
     }
@@ -178,6 +186,17 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limit_without_a_measurement_warns() {
+        let warns = |used, limit| {
+            let memory = Memory::default();
+            memory.look(used, limit);
+            memory.unenforced.is_completed()
+        };
+        assert!(warns(None, None) && warns(None, Some(1024)));
+        assert!(!warns(Some(1), Some(1024)) && !warns(None, Some(u64::MAX)));
+    }
 
     #[test]
     fn writes_are_refused_above_half_of_the_limit_and_until_there_is_less() {

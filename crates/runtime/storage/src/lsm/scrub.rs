@@ -5,7 +5,6 @@ use super::formats::{CURRENT, is_list_intact};
 use super::journal::{START, intact_bytes};
 use crate::survey::is_unreadable;
 use fjall::{AbstractTree, Keyspace};
-use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -94,8 +93,7 @@ fn check_journal(path: &Path, writes: &AtomicU64, pace: Pace<'_>) -> io::Result<
 /// Opens a file, and drops its clean pages from the cache, which would hide damage on the disk.
 fn open_uncached(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
-    // The advice is optional for the kernel too.
-    let _ = fadvise(&file, 0, None, Advice::DontNeed);
+    quorate_process::disk::drop_cache(&file);
     Ok(file)
 }
 

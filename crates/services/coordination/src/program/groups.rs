@@ -3,8 +3,7 @@
 //! `/proc` reveals the groups of its descendants, and which processes are zombies. Without `/proc`, only the program's
 //! own group is known.
 
-use std::fs;
-
+use quorate_process::processes::{self, Process};
 use rustix::process::{Pid, Signal, getpgrp, getsid, kill_process_group, test_kill_process_group};
 
 /// The groups that had a live process at the last check. An empty group is forgotten, because its id can be reused.
@@ -36,11 +35,11 @@ impl Groups {
         if self.0.is_empty() {
             return false;
         }
-        let mut table = processes();
+        let mut table = processes::all();
         self.add_descendants(&table);
         // A process that forks and exits during one reading hides its child from that reading.
         if self.0.iter().any(|group| has_only_zombies(&table, *group)) {
-            table.extend(processes());
+            table.extend(processes::all());
             self.0.retain(|group| !has_only_zombies(&table, *group));
         }
         !self.0.is_empty()
@@ -71,7 +70,7 @@ pub(super) fn exists(group: Pid) -> bool {
 
 /// Whether this process's group is orphaned: no shell would continue it after a stop.
 pub(super) fn is_orphaned() -> bool {
-    let table = processes();
+    let table = processes::all();
     if table.is_empty() {
         return getsid(None) == Ok(getpgrp());
     }
@@ -93,40 +92,4 @@ fn members(table: &[Process], group: Pid) -> impl Iterator<Item = &Process> {
     table
         .iter()
         .filter(move |process| process.group == group.as_raw_pid())
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub struct Process {
-    pub id: i32,
-    pub parent: i32,
-    pub group: i32,
-    pub session: i32,
-    pub is_zombie: bool,
-}
-
-fn processes() -> Vec<Process> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| {
-            let id = entry.file_name().to_str()?.parse().ok()?;
-            let stat = fs::read(entry.path().join("stat")).ok()?;
-            parse_stat(id, &String::from_utf8_lossy(&stat))
-        })
-        .collect()
-}
-
-/// Parses the format of `proc_pid_stat(5)`.
-pub fn parse_stat(id: i32, stat: &str) -> Option<Process> {
-    let (_, after_name) = stat.rsplit_once(") ")?;
-    let fields: Vec<&str> = after_name.split(' ').collect();
-    let number = |index: usize| fields.get(index)?.parse::<i32>().ok();
-    let threads = number(17)?;
-    Some(Process {
-        id,
-        parent: number(1)?,
-        group: number(2)?,
-        session: number(3)?,
-        // A process whose main thread has exited is shown as a zombie while its other threads run.
-        is_zombie: matches!(fields.first(), Some(&("Z" | "X"))) && threads <= 1,
-    })
 }

@@ -5,18 +5,18 @@
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, process, thread};
 
 use nix::sys::signal::SigSet;
+use quorate_process::clock::continuous as now;
+use quorate_process::processes::executable;
 use rustix::process::{Pid, Signal};
 
 use super::groups::Groups;
 use super::{POLL_MAX, POLL_MIN, STOP_TIMEOUT, is_initialized};
-use crate::clock::now;
 
 /// The `argv[0]` that makes a process a watchdog.
 const NAME: &str = "quorate-watchdog";
@@ -67,14 +67,6 @@ impl Watchdog {
     pub(super) fn cancel(mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
-    }
-}
-
-/// The link in `/proc` remains valid when an upgrade has replaced the file.
-fn executable() -> io::Result<PathBuf> {
-    match Path::new("/proc/self/exe") {
-        link if link.exists() => Ok(link.to_owned()),
-        _ => env::current_exe(),
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{AnySystem, Searching};
 use crate::erase::any::AnyProtocol;
 use crate::search::check::Watched;
-use crate::search::memory::rss_bytes;
+use crate::search::memory::used_bytes;
 use crate::{Counterexample, Stop, System, default_memory_limit};
 use serde::Serialize;
 use stateright::{Checker, Model};
@@ -81,7 +81,7 @@ impl<C: Checker<AnySystem>> Searching for Search<C> {
 
 fn limit_memory(workers: Vec<JoinHandle<()>>, system: &AnySystem, is_limited: &Mutex<bool>) {
     let limit = default_memory_limit();
-    while rss_bytes().is_none_or(|bytes| bytes < limit) {
+    while used_bytes() < limit {
         if workers.iter().all(JoinHandle::is_finished) {
             return;
         }

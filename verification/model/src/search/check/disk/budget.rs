@@ -3,7 +3,7 @@
 //! The filter, the batch and the threads' caches have fixed shares. The rest is for the parts of states that the model
 //! keeps. Their size is unknown, so it is measured, and the model is rebuilt without them when they outgrow that rest.
 
-use crate::search::memory::rss_bytes;
+use crate::search::memory::used_bytes;
 use crate::{Checkpoint, default_memory_limit};
 
 /// The search plans with this much even if the process is already at its limit.
@@ -30,7 +30,7 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn new(checkpoint: &Checkpoint, rss_max_bytes: Option<u64>) -> Self {
-        let used = rss_bytes().unwrap_or(0);
+        let used = used_bytes();
         let limit = rss_max_bytes.unwrap_or_else(default_memory_limit);
         let free = limit.saturating_sub(used).max(BYTES_MIN);
         let bytes = checkpoint.memory_bytes.unwrap_or(free);
@@ -68,7 +68,7 @@ impl Budget {
     ) -> bool {
         self.batch_peak_bytes = self.batch_peak_bytes.max(batch_bytes as u64);
         let own = filter_bytes + self.batch_peak_bytes;
-        let rest = rss_bytes().unwrap_or(0).saturating_sub(own);
+        let rest = used_bytes().saturating_sub(own);
         // An allocator keeps freed memory, so the resident size does not fall after a rebuild. From then on the number of
         // parts decides, and only further growth lowers it.
         if rest > self.high_water_bytes && parts >= PARTS_MIN {

@@ -139,8 +139,7 @@ pub(super) fn program() -> Result<(u64, u32), Error> {
         return Ok(*known);
     }
     let read = || -> io::Result<(u64, u32)> {
-        // On Linux this is the running program even after a build has replaced its file.
-        let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?));
+        let file = File::open(quorate_process::processes::executable()?);
         let mut file = BufReader::with_capacity(64 << 10, file?);
         let (mut bytes, mut checksum) = (0, crc32fast::Hasher::new());
         while let piece @ [_, ..] = file.fill_buf()? {
