@@ -6,7 +6,7 @@ mod tests;
 
 pub(crate) use proof::ShowArgs;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
@@ -17,6 +17,7 @@ use quorate_model::{Configuration, Explorable, Scope, explore_with_runs};
 
 use crate::bounds::BoundArgs;
 use crate::check::actors::NetworkName;
+use crate::output::stdout;
 use crate::protocols::{Protocols, ScopeName, chosen, names, some_titles};
 use crate::{Failure, Outcome};
 
@@ -64,7 +65,7 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 
 fn announce(subject: &str, address: SocketAddr) {
     // A closed output is no failure, because the user has chosen the address.
-    let _ = writeln!(io::stdout(), "{subject}: http://{address} (Ctrl-C ends)");
+    let _ = writeln!(stdout(), "{subject}: http://{address} (Ctrl-C ends)");
 }
 
 impl ExploreArgs {

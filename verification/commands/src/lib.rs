@@ -71,6 +71,7 @@ mod echo;
 mod explore;
 mod interrupt;
 mod invocation;
+mod output;
 mod protocols;
 mod prove;
 mod simulate;

@@ -9,6 +9,7 @@ use crate::check::write_file;
 use crate::explore::ShowArgs;
 use crate::interrupt::on_interrupt;
 use crate::invocation::program;
+use crate::output::stdout;
 use crate::protocols::{chosen, names};
 use crate::{Failure, Outcome};
 use clap::Args;
@@ -16,7 +17,7 @@ use quorate_check::Checks;
 use quorate_model::Scope;
 use quorate_proof::{Proof, Rules, Solver, prove};
 use std::fs;
-use std::io::{self, Write};
+use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -132,7 +133,7 @@ impl ProveArgs {
         }
         let written = self.write(&results, &version);
         let text = report::text(&results, &version, self.tables);
-        let printed = io::stdout().write_all(text.as_bytes());
+        let printed = stdout().write_all(text.as_bytes());
         written.and(printed.map_err(Failure::local("printing the result")))?;
         let outcome = match results.iter().all(|one| one.proof.passed()) {
             _ if solver.interrupt.load(Ordering::Relaxed) => Outcome::Interrupted,

@@ -27,6 +27,7 @@ use serde_json::{Value, json};
 
 use crate::interrupt::on_interrupt;
 use crate::invocation::{program, quoted, without_options};
+use crate::output::stdout;
 use crate::protocols::{Protocols, ScopeName};
 use crate::{Failure, Outcome};
 
@@ -532,7 +533,7 @@ fn list(all: &[Simulated<'_>]) -> String {
 }
 
 fn print(text: &str) -> Result<(), Failure> {
-    let written = io::stdout().lock().write_all(text.as_bytes());
+    let written = stdout().write_all(text.as_bytes());
     written.map_err(Failure::local("printing the result"))
 }
 

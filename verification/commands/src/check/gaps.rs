@@ -4,13 +4,14 @@
 //! the fault. A simulation that reaches one counts for less than a search, which tries every order of the two.
 
 use std::collections::{BTreeSet, HashSet};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 
 use quorate_check::{Checks, Run};
 use quorate_model::{Category, DAMAGE_REQUESTS};
 use quorate_simulator::{Cause, Keep, Plan, RunReport};
 
+use crate::output::stdout;
 use crate::{Failure, Outcome};
 
 /// The sample of each simulation: its seeds, and the virtual seconds of faults in each run.
@@ -43,7 +44,7 @@ pub(super) fn print(
             ),
         },
     };
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     let printed = [heading]
         .iter()
         .chain(&lines)

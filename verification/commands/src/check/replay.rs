@@ -1,9 +1,10 @@
 //! `check --replay`: one counterexample instead of a search.
 
+use crate::output::stdout;
 use crate::{Failure, Outcome};
 use quorate_check::{Checks, describe_replay, replay_within};
 use quorate_model::Counterexample;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ pub(super) fn replay(
         }
     };
     let result = describe_replay(&counterexample, replayed);
-    let told = writeln!(io::stdout(), "{}: {result}", counterexample.violates);
+    let told = writeln!(stdout(), "{}: {result}", counterexample.violates);
     told.map_err(Failure::local("printing the result"))?;
     Ok(match replayed.passed() {
         true => Outcome::Holds,

@@ -1,5 +1,6 @@
 //! The runs of a check, and their summary, of which some lines are printed before the check ends.
 
+use crate::output::stdout;
 use quorate_check::{Run, Summary};
 use quorate_model::{INCOMPLETE_HASH, NO_SYMMETRY};
 use std::io::{self, Write};
@@ -27,7 +28,7 @@ impl Results {
 
     /// Prints the summary of one protocol's runs now. If that fails, [`Results::write_rest`] tries again.
     pub(super) fn report(&mut self, runs: &[Run]) {
-        if write!(io::stdout(), "{:1$}", Summary(runs), self.width).is_ok() {
+        if write!(stdout(), "{:1$}", Summary(runs), self.width).is_ok() {
             let protocol = runs.first().map(|run| run.protocol.clone());
             self.reported.extend(protocol);
         }
