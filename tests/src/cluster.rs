@@ -5,6 +5,7 @@ use crate::links::Links;
 use crate::namespaces::Namespaces;
 pub use crate::process::Ended;
 use crate::process::{Process, free_addresses, host_of, memory_mib};
+use crate::programs;
 use crate::wait::eventually;
 use quorate_kv::proto::StatusResponse;
 use quorate_kv::{Client, ClientOptions};
@@ -249,9 +250,9 @@ impl Cluster {
         id
     }
 
-    /// Starts member `id` by the command `outer`, which becomes the program that it is given, such as `prlimit`.
+    /// Starts member `id` by the command `outer`, which becomes the program that it is given, such as `env`.
     pub fn start_member_under(&mut self, id: u32, outer: &[&str]) {
-        let mut command = Command::new(outer[0]);
+        let mut command = programs::command(outer[0]);
         command.args(&outer[1..]).arg(binary::quorate());
         self.run_member(id, command, &[]);
     }
@@ -403,15 +404,15 @@ impl Cluster {
 
     /// The command `quorate` with its log as verbose as that of members.
     pub fn quorate() -> Command {
-        let mut command = Command::new(binary::quorate());
+        let mut command = programs::command(binary::quorate());
         command.env("QUORATE_LOG", "info");
         command
     }
 
     /// [`Cluster::quorate`] for a test that sends SIGINT, which is ignored if the tests run as a background job.
     pub fn interruptible_quorate() -> Command {
-        let mut command = Command::new("env");
-        command.arg("--default-signal=INT").arg(binary::quorate());
+        let mut command = programs::with_default_signals();
+        command.arg(binary::quorate());
         command.env("QUORATE_LOG", "info");
         command
     }

@@ -2,6 +2,7 @@
 
 use crate::binary;
 use crate::process::{Ended, Process, free_addresses, host_of};
+use crate::programs;
 use quorate_lockstep::Host;
 use rustix::process::Signal;
 use std::fs;
@@ -88,12 +89,12 @@ impl Collector {
     ///
     /// If it runs already.
     pub fn launch(&mut self) {
-        self.start_process(Command::new(binary::quorate()));
+        self.start_process(programs::command(binary::quorate()));
     }
 
     /// Like [`Collector::launch`], as the last argument of the command `outer`, which must `exec` it.
     pub fn launch_under(&mut self, outer: &[&str]) {
-        let mut command = Command::new(outer[0]);
+        let mut command = programs::command(outer[0]);
         command.args(&outer[1..]).arg(binary::quorate());
         self.start_process(command);
     }

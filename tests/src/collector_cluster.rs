@@ -4,11 +4,12 @@ use crate::binary;
 use crate::collector::Collector;
 use crate::links::Links;
 use crate::process::free_addresses;
+use crate::programs;
 use crate::wait::eventually;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -158,7 +159,7 @@ impl CollectorCluster {
 
     /// Runs `quorate collector ARGUMENTS` against a node.
     pub fn command(&self, node: usize, arguments: &[&str]) -> Output {
-        let mut command = Command::new(binary::quorate());
+        let mut command = programs::command(binary::quorate());
         command.arg("collector").args(arguments).arg("--from");
         command.arg(format!("http://{}", self.nodes[node].query));
         command.output().expect("the binary can be run")

@@ -38,7 +38,7 @@ macro_rules! consensus_suite {
     };
     ($name:ident, $consensus:expr, $(#[$attribute:meta])? $rest:ident) => {
         mod $name {
-            use $crate::quorate_lockstep;
+            use $crate::{quorate_lockstep, quorate_skip};
 
             fn setup() -> $crate::cluster::Setup {
                 $crate::cluster::Setup {
@@ -49,8 +49,8 @@ macro_rules! consensus_suite {
 
             $crate::consensus_suite! { @tests []
                 crashes::a_partitioned_or_paused_member_serves_no_stale_read,
-                recovery::a_follower_behind_the_log_receives_a_snapshot,
-                recovery::a_restored_member_has_what_only_it_and_the_leader_had
+                recovery::a_follower_behind_the_log_receives_a_snapshot or_real_time,
+                recovery::a_restored_member_has_what_only_it_and_the_leader_had or_real_time
             }
 
             #[$crate::simulated]
@@ -60,14 +60,14 @@ macro_rules! consensus_suite {
             }
 
             mod $rest {
-                use super::{quorate_lockstep, setup};
+                use super::{quorate_lockstep, quorate_skip, setup};
 
                 $crate::consensus_suite! { @tests [$($attribute)?]
                     crashes::a_killed_leader_takes_nothing_with_it_and_returns,
-                    crashes::all_members_killed_at_once_have_everything_when_they_return,
-                    crashes::a_rolling_restart_under_load_loses_nothing,
+                    crashes::all_members_killed_at_once_have_everything_when_they_return or_real_time,
+                    crashes::a_rolling_restart_under_load_loses_nothing or_real_time,
                     recovery::a_follower_far_behind_catches_up_while_writes_go_on,
-                    recovery::a_leader_is_restored_under_load,
+                    recovery::a_leader_is_restored_under_load or_real_time,
                     slow_disks::a_leader_with_the_only_slow_disk_is_replaced,
                     slow_disks::disks_slower_than_the_election_timeout_still_elect_and_serve
                 }
@@ -86,11 +86,11 @@ macro_rules! consensus_suite {
             }
         }
     };
-    (@tests $attribute:tt $($module:ident :: $test:ident),*) => {$(
-        $crate::consensus_suite! { @test $attribute $module::$test }
+    (@tests $attribute:tt $($module:ident :: $test:ident $($fallback:ident)?),*) => {$(
+        $crate::consensus_suite! { @test $attribute $module::$test $($fallback)? }
     )*};
-    (@test [$($attribute:meta)?] $module:ident :: $test:ident) => {
-        #[$crate::simulated]
+    (@test [$($attribute:meta)?] $module:ident :: $test:ident $($fallback:ident)?) => {
+        #[$crate::simulated($($fallback)?)]
         $(#[$attribute])?
         async fn $test() {
             $crate::consensus::$module::$test(setup()).await;

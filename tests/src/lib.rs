@@ -19,6 +19,7 @@
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`collector_cluster`]: several of them as a cluster.
+//! - [`programs`]: commands that do not depend on the user's settings.
 //! - [`http`]: an HTTP client that uses no proxy.
 //! - [`released`]: the program of an earlier release.
 //! - [`manual`]: the code blocks and links of the manual.
@@ -42,6 +43,7 @@ pub mod manual;
 pub mod namespaces;
 pub mod nemesis;
 pub mod process;
+pub mod programs;
 pub mod progress;
 pub mod registers;
 pub mod released;
@@ -52,4 +54,6 @@ pub mod wait;
 #[doc(hidden)]
 pub use quorate_lockstep;
 pub use quorate_lockstep::Host;
-pub use quorate_test_macros::simulated;
+#[doc(hidden)]
+pub use quorate_skip;
+pub use quorate_test_macros::{simulated, uses_simulation};

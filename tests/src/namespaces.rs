@@ -10,6 +10,7 @@
 //!                    └── namespace 3: member 3
 //! ```
 
+use crate::programs;
 use quorate_skip::skip;
 use rand::Rng;
 use std::fs::File;
@@ -123,7 +124,7 @@ impl Namespaces {
 
     /// The command `inner`, in the namespace of member `id`. The process becomes that of the command.
     pub fn command(&self, id: u32, inner: &Command) -> Command {
-        let mut command = Command::new("ip");
+        let mut command = programs::command("ip");
         command.args(["netns", "exec", &self.space(id)]);
         command.arg(inner.get_program()).args(inner.get_args());
         for (name, value) in inner.get_envs() {
@@ -197,7 +198,7 @@ fn tc(words: &str) -> Result<(), String> {
 }
 
 fn run(program: &str, words: &str) -> Result<(), String> {
-    let ran = Command::new(program).args(words.split(' ')).output();
+    let ran = programs::command(program).args(words.split(' ')).output();
     let ran = ran.map_err(|error| format!("{program}: {error}"))?;
     if ran.status.success() {
         return Ok(());

@@ -3,7 +3,7 @@
 use crate::wait::eventually;
 use quorate_lockstep::{Host, is_simulated};
 use quorate_process::ports;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,6 +17,9 @@ const LINES_SHOWN: usize = 20;
 
 /// The virtual time within which a server has installed its signal handlers.
 const START_TIME: Duration = Duration::from_millis(300);
+
+/// The same in real time, on a system that does not show the handlers.
+const REAL_START_TIME: Duration = Duration::from_secs(10);
 
 /// The hosts that [`host_of`] has returned. A simulated test has a process of its own, so these are all its hosts.
 static HOSTS: Mutex<BTreeSet<Host>> = Mutex::new(BTreeSet::new());
@@ -62,10 +65,9 @@ impl Process {
         let pid = i32::try_from(self.child.borrow().id()).ok();
         let pid = pid.and_then(Pid::from_raw).expect("a process has an id");
         kill_process(pid, signal).expect("a child that was not waited for can be signalled");
-        let is_active = || {
-            let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()));
-            stat.is_ok_and(|stat| stat.contains(") R ") || stat.contains(") S "))
-        };
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+        let peek = events | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let is_active = || matches!(waitid(WaitId::Pid(pid), peek), Ok(None));
         let must_wait = signal == Signal::STOP && !is_simulated();
         let polls = if must_wait { 5000 } else { 0 };
         for _ in (0..polls).take_while(|_| is_active()) {
@@ -79,7 +81,9 @@ impl Process {
             return self.started.elapsed() > START_TIME;
         }
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()));
-        let status = status.unwrap_or_default();
+        let Ok(status) = status else {
+            return !self.runs() || self.started.elapsed() > REAL_START_TIME;
+        };
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
         let caught = caught.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
         !self.runs() || caught.is_none_or(|mask| mask & (1 << (Signal::TERM.as_raw() - 1)) != 0)
@@ -219,7 +223,7 @@ mod tests {
     use crate::wait::until;
 
     fn shell(script: &str, dir: &Path) -> Process {
-        let mut command = Command::new("sh");
+        let mut command = crate::programs::command("sh");
         Process::start(command.args(["-c", script]), &dir.join("log"))
     }
 

@@ -3,8 +3,8 @@
 //! `tests/released/build` builds it from its commit, and prints the path to put into `QUORATE_RELEASED`.
 
 use crate::binary;
+use crate::programs;
 use std::path::Path;
-use std::process::Command;
 use std::{env, fs};
 
 /// A command that runs the released program in place of its first argument.
@@ -37,7 +37,7 @@ fn path() -> String {
 }
 
 fn version_of(program: &Path) -> String {
-    let output = Command::new(program).arg("--version").output();
+    let output = programs::command(program).arg("--version").output();
     let output = output.unwrap_or_else(|error| panic!("{}: {error}", program.display()));
     let printed = String::from_utf8_lossy(&output.stdout);
     let version = printed.split_whitespace().nth(1);

@@ -1,10 +1,10 @@
 //! A real S3 server on loopback: SeaweedFS, which must be on the `PATH` as `weed`.
 
 use crate::process::{Process, free_addresses};
+use crate::programs;
 use quorate_skip::skip;
 use serde_json::json;
 use std::fs;
-use std::process::Command;
 use tempfile::TempDir;
 
 /// The only bucket.
@@ -35,7 +35,7 @@ pub struct S3 {
 impl S3 {
     /// Starts a server, which may also take writes without a signature. `None` if SeaweedFS is not installed.
     pub async fn start(takes_unsigned: bool) -> Option<Self> {
-        if Command::new("weed").arg("version").output().is_err() {
+        if programs::command("weed").arg("version").output().is_err() {
             skip("S3", "`weed` of SeaweedFS is not on the PATH");
             return None;
         }
@@ -52,7 +52,7 @@ impl S3 {
         fs::write(dir.path().join("s3.json"), identity.to_string()).expect("a file is written");
         let addresses = free_addresses::<4>().into_iter().flatten();
         let ports: Vec<String> = addresses.map(|it| it.replace("127.0.0.1:", "")).collect();
-        let mut command = Command::new("weed");
+        let mut command = programs::command("weed");
         command.current_dir(dir.path()).arg("server");
         command.args([
             "-dir=.",

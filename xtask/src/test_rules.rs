@@ -1,5 +1,5 @@
-//! The rules of `cargo xtask tidy` for tests: some level of CI runs every ignored test, and a package has one program of
-//! integration tests.
+//! The rules of `cargo xtask tidy` for tests: some level of CI runs every ignored test, a package has one program of
+//! integration tests, and tests do not depend on the user's privileges and settings.
 
 use crate::children;
 use std::collections::BTreeSet;
@@ -15,6 +15,9 @@ const CHILD_PROCESS: &str = "process of";
 /// The starter crate, whose tests are separate files so that a newcomer can find them.
 const STARTER: [&str; 2] = ["crates/checker/template", "crates/checker/tests/template"];
 
+/// The tests that start servers and clients, which read their settings from the environment.
+const PROCESS_TESTS: [&str; 2] = ["tests/tests", "crates/etcd/server/tests"];
+
 /// Adds a complaint for each violation.
 pub(crate) fn check(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
     let read = |file: &Path| fs::read_to_string(file).unwrap_or_default();
@@ -22,10 +25,43 @@ pub(crate) fn check(root: &Path, sources: &[PathBuf], complaints: &mut Vec<Strin
     let mut tests = Vec::new();
     for file in sources {
         let name = file.strip_prefix(root).unwrap_or(file);
-        tests.extend(ignored_tests(name, &read(file)));
+        let source = read(file);
+        tests.extend(ignored_tests(name, &source));
+        independence(name, &source, complaints);
     }
     compare(&tests, &filters(&scripts), complaints);
     one_test_program(root, sources, complaints);
+}
+
+/// Finds two mistakes that `.ci/run` cannot notice, because it has all privileges and none of a user's settings.
+fn independence(file: &Path, source: &str, complaints: &mut Vec<String>) {
+    let mut complain = |text: &str| complaints.push(format!("{}: {text}", file.display()));
+    if PROCESS_TESTS.iter().any(|tests| file.starts_with(tests)) && source.contains("Command::new(")
+    {
+        complain(
+            "use `programs::command`, so that the program does not inherit the user's settings",
+        );
+    }
+    let is_call = |line: &str| {
+        let starts = [
+            "simulate(",
+            "quorate_lockstep::simulate(",
+            "quorate::testing::simulate(",
+        ];
+        starts
+            .iter()
+            .any(|start| line.trim_start().starts_with(start))
+    };
+    // The checker has a function with the same name. A call in a helper, or after an empty line, is not found.
+    let is_checker = file.starts_with("verification") || file.starts_with("crates/checker");
+    for test in source.split("\n\n").filter(|it| it.contains("#[test]\n")) {
+        let is_marked = test.contains("uses_simulation") || test.contains(CHILD_PROCESS);
+        if !is_checker && !is_marked && test.lines().any(is_call) {
+            complain(
+                "a test that calls `simulate` needs `#[uses_simulation]`, or it fails in a container",
+            );
+        }
+    }
 }
 
 /// An ignored test.
@@ -149,7 +185,7 @@ fn one_test_program(root: &Path, sources: &[PathBuf], complaints: &mut Vec<Strin
 
 #[cfg(test)]
 mod tests {
-    use super::{compare, filters, ignored_tests};
+    use super::{compare, filters, ignored_tests, independence};
     use std::path::Path;
 
     fn complaints(file: &str, attribute: &str, script: &str) -> Vec<String> {
@@ -208,6 +244,29 @@ mod tests {
             Vec::from_iter(tests.iter().map(|it| &it.name)),
             ["disk::matrix"]
         );
+    }
+
+    #[test]
+    fn tests_that_depend_on_privileges_or_settings_are_reported() {
+        let simulated = "#[test]\nfn power() {\n    simulate(3, || {});\n}\n";
+        for (file, source, count) in [
+            ("a/tests/all.rs", simulated, 1),
+            (
+                "a/tests/all.rs",
+                &format!("#[uses_simulation]\n{simulated}"),
+                0,
+            ),
+            ("tests/tests/processes/a.rs", "Command::new(quorate())", 1),
+            (
+                "tests/tests/processes/a.rs",
+                "programs::command(quorate())",
+                0,
+            ),
+        ] {
+            let mut complaints = Vec::new();
+            independence(Path::new(file), source, &mut complaints);
+            assert_eq!(complaints.len(), count, "{source}: {complaints:?}");
+        }
     }
 
     #[test]

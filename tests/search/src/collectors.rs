@@ -23,9 +23,9 @@ use backend::Backend;
 use fastrand::Rng;
 use http::Api;
 use parking_lot::Mutex;
+use quorate_tests::programs;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
@@ -225,7 +225,7 @@ impl Collectors {
         let name = format!("{}-{mode}.toml", self.world.name(node));
         let path = self.world.directory().join(name);
         fs::write(&path, config).expect("the test's host has no faults");
-        let mut command = Command::new(self.world.program("quorate"));
+        let mut command = programs::command(self.world.program("quorate"));
         command.args(["-v", "collector", "--config"]).arg(path);
         self.world.set_command(node, command);
     }

@@ -17,6 +17,7 @@ use fastrand::Rng;
 use leases::Lessee;
 use parking_lot::Mutex;
 use quorate_etcd_core::pb;
+use quorate_tests::programs;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -79,7 +80,7 @@ impl Etcd {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new(self.world.program("quorate-etcd"));
+        let mut command = programs::command(self.world.program("quorate-etcd"));
         // With more threads, one of them may spin and keep its turn for ever.
         command.env("QUORATE_STORE_THREADS", "1");
         command

@@ -17,6 +17,7 @@ use crate::world::{Exit, Node, World};
 use fastrand::Rng;
 use procedures::Backup;
 use quorate_certificates::Authority;
+use quorate_tests::programs;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -207,7 +208,7 @@ impl Members {
     /// A command of `quorate` that reaches the cluster. The words of `line` are separated by spaces.
     fn command(&self, line: &str) -> Command {
         let is_member = line.starts_with("node ") || line.starts_with("member restore ");
-        let mut command = Command::new(self.world.program("quorate"));
+        let mut command = programs::command(self.world.program("quorate"));
         if is_member && self.settings.application {
             command = self.world.own_program();
             command.arg(application::NAME);

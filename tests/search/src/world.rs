@@ -15,6 +15,7 @@ use crate::real_time::Site;
 use fastrand::Rng;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use quorate_lockstep::Host;
+use quorate_tests::programs;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs;
@@ -374,7 +375,7 @@ impl World {
         if self.site.is_none() {
             return Host::TEST.copy_files(from, to, false);
         }
-        let result = self.run(None, Command::new("cp").arg("-a").args([from, to]));
+        let result = self.run(None, programs::command("cp").arg("-a").args([from, to]));
         result.expect("the test's host has no faults");
     }
 

@@ -7,6 +7,7 @@ use crate::chance;
 use crate::cluster::Setup;
 use crate::nemesis::{FAULTS, Nemesis};
 use crate::process::Process;
+use crate::programs;
 use crate::wait::{deadline, eventually, until};
 use bytes::Bytes;
 use quorate_coordination::{Counter, Error, Session};
@@ -17,7 +18,6 @@ use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 use tokio::time::sleep;
@@ -130,7 +130,7 @@ pub async fn hand_over_under_faults(setup: Setup, module: &str) {
     let marker = |holder: usize| dir.join(format!("paused{holder}"));
     let log = || fs::read_to_string(dir.join("holders.log")).unwrap();
     let start = |holder| {
-        let mut command = Command::new(env::current_exe().unwrap());
+        let mut command = programs::command(env::current_exe().unwrap());
         command.args([holder_test.as_str(), "--exact", "--ignored", "--nocapture"]);
         command
             .env(MARKER, marker(holder))

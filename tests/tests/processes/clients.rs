@@ -67,7 +67,7 @@ impl Drop for Running {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_range_of_several_pages_is_printed_whole() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -96,7 +96,7 @@ async fn a_range_of_several_pages_is_printed_whole() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_watch_goes_on_over_restarts_with_each_change_once() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -156,7 +156,7 @@ async fn a_watch_goes_on_over_restarts_with_each_change_once() {
 }
 
 /// Members keep the latest changes up to 16 MiB.
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_watch_from_changes_that_are_not_kept_is_refused() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -250,7 +250,7 @@ async fn the_address_of_something_else_is_named() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn options_are_not_published_and_unknown_transactions_are_not_committed() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;

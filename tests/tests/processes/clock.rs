@@ -1,10 +1,11 @@
 //! `quorate clock`, as a script sees it, with time servers on loopback.
 
 use std::net::UdpSocket;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::thread;
 use std::time::SystemTime;
 
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use serde_json::Value;
 
@@ -31,7 +32,7 @@ fn server(ahead_seconds: i64) -> String {
 }
 
 fn offset(servers: &[&str], more: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = programs::command(env!("CARGO_BIN_EXE_quorate"));
     command.args(["clock", "offset", "--servers", &servers.join(",")]);
     command.args(more).output().expect("the binary runs")
 }

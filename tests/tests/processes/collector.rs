@@ -1,6 +1,7 @@
 //! What a collector does with traces: whole, late, incomplete, too many; and when it stops.
 
 use quorate_tests::collector::Collector;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use quorate_tests::wait::eventually;
@@ -88,7 +89,7 @@ async fn a_missing_parent_is_named_and_a_late_span_amends_the_verdict() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn metrics_count_an_open_trace_at_once_unless_sampling_may_drop_it() {
     let policy = "[[sampling.policy]]\nname = \"all\"\ntype = \"always_sample\"\n";
     for (sampling, count) in [("", 1.0), (policy, 0.0)] {
@@ -141,7 +142,7 @@ async fn spans_that_share_an_identifier_are_both_kept() {
     assert_eq!(found["summary"]["revision"], 1);
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn what_is_open_when_it_stops_is_assembled_on_after_the_next_start() {
     let windows = "[assembly]\nquiet = \"1s\"\ndeadline = \"30s\"\n";
     let mut collector = Collector::with(windows).await;
@@ -195,7 +196,7 @@ async fn spans_are_refused_before_the_disk_is_full_and_queries_are_not() {
     assert!(why.contains("disk"), "{why}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
     const TRACES: u64 = 600;
     const SPANS: u64 = 20;
@@ -236,7 +237,7 @@ async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn what_was_accepted_with_more_memory_is_taken_up_with_less() {
     const TRACES: u64 = 40 * 64;
     let sections = |memory| {
@@ -307,7 +308,7 @@ async fn one_large_trace_is_whole_and_holds_up_no_other() {
     assert_eq!(live["store"]["spans"], SPANS + 2 * REQUESTS, "each once");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_collector_for_this_host_says_how_others_can_send() {
     let collector = Collector::start().await;
     let port = collector.grpc.rsplit(':').next().unwrap();
@@ -318,10 +319,10 @@ async fn a_collector_for_this_host_says_how_others_can_send() {
     .await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_second_collector_on_the_same_data_is_refused() {
     let collector = Collector::start().await;
-    let second = std::process::Command::new(quorate_tests::binary::quorate())
+    let second = programs::command(quorate_tests::binary::quorate())
         .args([
             "collector",
             "--grpc",
@@ -338,10 +339,10 @@ async fn a_second_collector_on_the_same_data_is_refused() {
     assert!(words.contains("in use"), "{words}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_configuration_is_printed_checked_and_refused_with_its_line() {
     let run = |arguments: &[&str]| {
-        let mut command = std::process::Command::new(quorate_tests::binary::quorate());
+        let mut command = programs::command(quorate_tests::binary::quorate());
         command.arg("collector").args(arguments).output().unwrap()
     };
     let dir = tempfile::TempDir::new().unwrap();

@@ -88,7 +88,7 @@ fn metric(cluster: &CollectorCluster, node: usize, name: &str) -> Option<u64> {
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn open_traces_of_a_killed_node_are_sealed_whole_by_the_others() {
     // The traces lack their roots until the end, so they are open when their owner is killed.
     let sections = "[assembly]\nquiet = \"1s\"\ndeadline = \"10m\"\n";
@@ -101,8 +101,8 @@ async fn open_traces_of_a_killed_node_are_sealed_whole_by_the_others() {
     cluster.nodes[0].kill();
     cluster.send(1, &spans(first_traces(), 1)).await;
     all_have(&cluster, first_traces(), 1, 4).await;
-    let status = cluster.command(1, &["status"]);
-    assert!(said(&status).contains("  down ("), "{}", said(&status));
+    let is_down = || said(&cluster.command(1, &["status"])).contains("  down (");
+    until("the status shows the killed node", is_down).await;
 
     // The node copies what it has missed, and then has the only running copy of some of it.
     cluster.launch(0);
@@ -211,7 +211,7 @@ async fn more_copies_are_made_of_stored_traces_on_request() {
     until("spans are refused with a retryable status", is_refused).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_idle_cluster_replaces_a_node_that_falls_silent() {
     let cluster = CollectorCluster::start(3, 2).await;
     // The probes slow down after ten seconds.

@@ -4,6 +4,7 @@
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::faketime::{Clock, JUMP_DELAY};
+use quorate_tests::programs;
 use quorate_tests::s3::{BUCKET, S3};
 use quorate_tests::spans::{hex, request, span};
 use quorate_tests::wait::{eventually, until};
@@ -11,7 +12,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
@@ -28,7 +28,7 @@ struct Site {
 impl Site {
     /// Starts three of four nodes with two copies; `None` if a tool is missing.
     async fn start(file_age: &str, moves_clock: bool) -> Option<Self> {
-        let python = Command::new("python3")
+        let python = programs::command("python3")
             .args(["-c", "import duckdb, s3fs"])
             .output();
         if !python.is_ok_and(|it| it.status.success()) {
@@ -86,7 +86,7 @@ impl Site {
     /// The hours of the archive, as `read.py` prints them.
     fn hours(&self) -> Vec<Value> {
         let script = "../../tests/tests/processes/collector_cluster_archive/read.py";
-        let mut command = Command::new("python3");
+        let mut command = programs::command("python3");
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(script));
         command
             .arg(format!("s3://{BUCKET}/shop"))

@@ -22,7 +22,7 @@ async fn dependencies(collector: &Collector) -> Value {
 }
 
 /// The two sides have one id and one parent, as Zipkin's instrumentation has it; the callee fails.
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_call_with_one_id_is_one_call_also_after_a_restart() {
     let mut collector = Collector::start().await;
     let trace: TraceNumber = 0x61;
@@ -57,7 +57,7 @@ async fn a_call_with_one_id_is_one_call_also_after_a_restart() {
     assert_eq!(dependencies(&collector).await, expected);
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_span_without_a_start_is_found_where_it_ended() {
     let collector = Collector::start().await;
     let trace: TraceNumber = 0x71;
@@ -79,7 +79,7 @@ async fn a_span_without_a_start_is_found_where_it_ended() {
 }
 
 /// A request that lasts for longer than a trace may be open: its steps are decided on without its root.
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_root_that_fails_after_its_steps_were_dropped_is_kept() {
     let collector = Collector::with(
         "[assembly]\nquiet = \"300ms\"\ndeadline = \"1s\"\n\

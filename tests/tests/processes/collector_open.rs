@@ -2,18 +2,18 @@
 
 use quorate_tests::binary;
 use quorate_tests::collector::Collector;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use quorate_tests::wait::eventually;
 use serde_json::{Value, json};
-use std::process::Command;
 
 const TRACE: TraceNumber = 0x0be;
 
 /// The traces that the command line finds, as it prints them.
 fn listed(collector: &Collector, arguments: &[&str]) -> String {
     let from = format!("http://{}", collector.query);
-    let searched = Command::new(binary::quorate())
+    let searched = programs::command(binary::quorate())
         .args(["trace", "search", "--from", &from])
         .args(arguments)
         .output()
@@ -21,7 +21,7 @@ fn listed(collector: &Collector, arguments: &[&str]) -> String {
     String::from_utf8(searched.stdout).unwrap()
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_trace_that_waits_for_a_parent_is_found_before_its_time_is_up() {
     // Nothing is sealed as incomplete while this test runs.
     let collector = Collector::with("[assembly]\nquiet = \"300ms\"\ndeadline = \"1h\"\n").await;

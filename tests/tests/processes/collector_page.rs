@@ -4,11 +4,12 @@
 
 use quorate_tests::collector::Collector;
 use quorate_tests::namespaces::keep_interfaces_unchanged;
+use quorate_tests::programs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 fn run(program: &str, arguments: &[&str], dir: &Path) -> Output {
-    let output = Command::new(program)
+    let output = programs::command(program)
         .args(arguments)
         .current_dir(dir)
         .output();

@@ -282,7 +282,7 @@ async fn the_comparison_repairs_what_no_outbox_has() {
     falls_silent(&link, &[&eu, &us]).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_wrong_peer_is_named_and_gets_nothing() {
     let single = Collector::start().await;
     let asia = Collector::with(&region("asia", "", &[])).await;

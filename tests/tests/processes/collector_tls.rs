@@ -5,12 +5,12 @@ use quorate_certificates::{Authority, Issued};
 use quorate_kv::Tls;
 use quorate_tests::binary;
 use quorate_tests::collector::Collector;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use quorate_tests::wait::{DEADLINE, eventually};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -31,7 +31,7 @@ fn section(port: &str, Issued { cert, key }: &Issued) -> String {
 
 /// The exit status of `quorate trace` with these arguments, and all that it says.
 fn trace(arguments: &[&str], more: &[&Path]) -> (Option<i32>, String) {
-    let mut command = Command::new(binary::quorate());
+    let mut command = programs::command(binary::quorate());
     let output = command.arg("trace").args(arguments).args(more).output();
     let output = output.unwrap();
     let said = [output.stdout, output.stderr].concat();
@@ -51,7 +51,7 @@ async fn send(collector: &Collector, ca: &Path, request: &[u8]) -> Result<(), St
     sent.map(drop).map_err(|status| status.to_string())
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn spans_and_queries_go_by_tls() {
     let dir = TempDir::new().unwrap();
     let ca = Authority::new(dir.path(), "ca");
@@ -119,7 +119,7 @@ async fn spans_and_queries_go_by_tls() {
     .await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn files_that_cannot_be_used_are_refused_by_the_check() {
     let dir = TempDir::new().unwrap();
     let ca = Authority::new(dir.path(), "ca");
@@ -131,7 +131,7 @@ fn files_that_cannot_be_used_are_refused_by_the_check() {
     };
     let file = dir.path().join("collector.toml");
     fs::write(&file, section("clients", &mixed)).unwrap();
-    let mut command = Command::new(binary::quorate());
+    let mut command = programs::command(binary::quorate());
     let checked = command.args(["collector", "config", "check"]).arg(&file);
     let checked = checked.output().unwrap();
     let said = String::from_utf8_lossy(&checked.stderr).into_owned();

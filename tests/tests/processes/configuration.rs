@@ -30,7 +30,7 @@ fn refused(change: impl Fn(&Cluster, String) -> String) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn an_unknown_key_is_named() {
     let words = refused(|_, config| config.replace("heartbeat_ticks", "heartbeat"));
     assert!(words.contains("unknown field `heartbeat`"), "{words}");
@@ -40,7 +40,7 @@ fn an_unknown_key_is_named() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_member_that_is_not_among_the_members_is_told_who_is() {
     let words = refused(|_, config| config.replace("id = 1\n", "id = 4\n"));
     assert!(
@@ -49,7 +49,7 @@ fn a_member_that_is_not_among_the_members_is_told_who_is() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn an_election_timeout_is_longer_than_a_heartbeat() {
     let words = refused(|_, config| config.replace("heartbeat_ticks = 10", "heartbeat_ticks = 40"));
     assert!(
@@ -58,7 +58,7 @@ fn an_election_timeout_is_longer_than_a_heartbeat() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn two_members_have_two_addresses() {
     let words =
         refused(|cluster, config| config.replace(cluster.peer_address(2), cluster.peer_address(3)));
@@ -66,13 +66,13 @@ fn two_members_have_two_addresses() {
     assert!(words.contains("is that of members.2 already"), "{words}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_duplicate_id_is_refused() {
     let words = refused(|_, config| config.replace("[members.2]", "[members.3]"));
     assert!(words.contains("duplicate key"), "{words}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_port_in_use_is_named() {
     let cluster = Cluster::create(Setup::default());
     let taken = std::net::TcpListener::bind(cluster.client_address(1)).unwrap();
@@ -92,7 +92,7 @@ fn a_port_in_use_is_named() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn the_example_is_a_configuration() {
     let output = Cluster::quorate()
         .args(["node", "--example-config"])

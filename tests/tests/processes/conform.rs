@@ -4,12 +4,13 @@ use quorate::NodeId;
 use quorate::driver::event_logs;
 use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::programs;
 use quorate_tests::progress::Progress;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,7 +116,7 @@ fn copy_recording(cluster: &Cluster) {
     }
     fs::create_dir_all(RECORDING).unwrap();
     for id in cluster.ids() {
-        let mut copy = Command::new("cp");
+        let mut copy = programs::command("cp");
         copy.arg("-r").arg(cluster.events(id)).arg(RECORDING);
         assert!(copy.status().unwrap().success());
         let config = fs::read_to_string(cluster.config(id)).unwrap();
@@ -124,6 +125,7 @@ fn copy_recording(cluster: &Cluster) {
     }
 }
 
+#[quorate_tests::uses_simulation]
 #[test]
 fn what_members_record_under_faults_conforms_to_the_specification() {
     quorate_lockstep::simulate(1, record);

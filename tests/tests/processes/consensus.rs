@@ -117,7 +117,7 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_directory_of_raft_is_refused_by_other_protocols() {
     let mut cluster = Cluster::start(Setup {
         consensus: None,
@@ -195,7 +195,7 @@ async fn features_of_raft_are_refused_by_name_on_other_protocols() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn backups_move_keys_tokens_and_sagas_between_protocols() {
     let first = Cluster::start(on("raft"));
     let saga = "[[step]]\ndo = [\"true\"]\nundo = [\"true\"]\n";

@@ -94,7 +94,7 @@ async fn a_holder_that_was_paused_changes_nothing_when_it_wakes_up() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_office_goes_to_the_next_and_observers_see_it() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;

@@ -268,7 +268,7 @@ async fn equal_copies_agree_while_clients_write(consensus: &'static str) {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn equal_copies_agree_with_raft() {
     equal_copies_agree_while_clients_write("raft").await;
 }
@@ -285,7 +285,7 @@ async fn matrix_equal_copies_agree_with_zab() {
     equal_copies_agree_while_clients_write("zab").await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn different_access_rules_are_a_warning() {
     let mut cluster = Cluster::create(Setup::default());
     let dir = cluster.dir().to_owned();

@@ -51,7 +51,7 @@ async fn clients_of_all_services_outlive_their_only_endpoint() {
     assert_ne!(stores.new_id(None).await.unwrap().coordinator(), NodeId(1));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_address_that_leads_to_another_cluster_is_not_adopted() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.leader().await;

@@ -18,7 +18,7 @@ fn newest_segment(data: &Path) -> PathBuf {
 
 /// The write that this test tears was acknowledged, and a leader that remembers that would stop the member. So all members
 /// are killed, once they all have everything.
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -92,7 +92,7 @@ async fn a_flipped_bit_is_repaired_under_load_and_its_file_is_named() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_second_process_on_a_data_directory_is_refused() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

@@ -1,7 +1,7 @@
 //! A build without a feature does not compile that feature's dependencies.
 
+use quorate_tests::programs;
 use std::collections::BTreeSet;
-use std::process::Command;
 
 /// Each feature, with large packages that only it needs.
 const HEAVY: [(&str, &[&str]); 4] = [
@@ -28,7 +28,7 @@ const HEAVY: [(&str, &[&str]); 4] = [
 ];
 
 fn packages(features: &str) -> BTreeSet<String> {
-    let tree = Command::new(env!("CARGO"))
+    let tree = programs::command(env!("CARGO"))
         .args(["tree", "--locked", "--package", "quorate-cli"])
         .args(["--no-default-features", "--features", features])
         .args(["--edges", "normal,build", "--prefix", "none"])

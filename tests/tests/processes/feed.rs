@@ -149,7 +149,13 @@ async fn misfortune(cluster: &mut Cluster, dice: &mut StdRng, fault: usize) -> &
         1..=3 => fault - 1,
         _ => dice.random_range(0..3),
     };
-    match kind {
+    // Only the simulation has partitions.
+    let kinds = if quorate_lockstep::is_simulated() {
+        3
+    } else {
+        2
+    };
+    match kind % kinds {
         0 => {
             cluster.kill(id);
             sleep(a_while).await;
@@ -176,7 +182,7 @@ async fn misfortune(cluster: &mut Cluster, dice: &mut StdRng, fault: usize) -> &
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_recorded_feed_is_causal_while_members_are_killed_and_cut_off() {
     let (seed, scale) = (chance::seed(), chance::scale());
     let mut dice = StdRng::seed_from_u64(seed);

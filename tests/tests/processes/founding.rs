@@ -4,11 +4,11 @@ use quorate_register::{self as register, Held};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
 use quorate_tests::process::move_data;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 const NO_PART: Ended = Ended { code: Some(4) };
 const REFUSED: Ended = Ended { code: Some(2) };
@@ -58,7 +58,7 @@ async fn two_members_without_memory_of_a_write_do_not_replace_it() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_follower_that_lost_its_directory_ends_and_the_others_serve() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -152,7 +152,7 @@ async fn clients_learn_whom_a_new_cluster_waits_for() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_member_with_another_list_of_members_is_named() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.write_config(3, |config| {
@@ -172,14 +172,14 @@ async fn a_member_with_another_list_of_members_is_named() {
 }
 
 /// A copy has forgotten what the member has acknowledged since.
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_older_copy_of_a_directory_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     client.put("before", "1").await.unwrap();
     cluster.kill(2);
     let copy = cluster.dir().join("copy");
-    let copied = Command::new("cp")
+    let copied = programs::command("cp")
         .arg("-r")
         .arg(cluster.data(2))
         .arg(&copy)
@@ -213,7 +213,7 @@ async fn an_older_copy_of_a_directory_is_refused() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_directory_without_its_own_log_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -252,7 +252,7 @@ async fn a_directory_without_its_own_log_is_refused() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn directories_of_other_members_and_clusters_are_refused() {
     let mut cluster = Cluster::create(Setup::default());
     let whole = fs::read_to_string(cluster.config(1)).unwrap();

@@ -4,8 +4,9 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ fn files() -> TempDir {
 
 /// Asserts the exit status, and returns standard output followed by standard error.
 fn check(folder: &TempDir, arguments: &str, status: i32) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = programs::command(env!("CARGO_BIN_EXE_quorate"));
     command
         .current_dir(folder.path())
         .args(["history", "check"]);
@@ -44,7 +45,7 @@ fn check(folder: &TempDir, arguments: &str, status: i32) -> String {
     text
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_violation_is_printed_and_drawn() {
     let folder = files();
     let text = check(&folder, "stale --diagram stale.svg", 1);
@@ -66,7 +67,7 @@ fn a_violation_is_printed_and_drawn() {
     check(&folder, "stale --level sequential,causal", 0);
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn json_has_one_object_for_each_level() {
     let text = check(&files(), "stale --level all --json", 1);
     let objects: Vec<Value> = text
@@ -81,7 +82,7 @@ fn json_has_one_object_for_each_level() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_level_that_cannot_be_checked_is_an_error_only_if_it_was_named() {
     let folder = files();
     let text = check(&folder, "untimed", 0);
@@ -94,7 +95,7 @@ fn a_level_that_cannot_be_checked_is_an_error_only_if_it_was_named() {
     check(&folder, "untimed --level all", 2);
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn an_unreadable_file_does_not_hide_the_others() {
     let folder = files();
     let text = check(&folder, "binary stale", 2);
@@ -106,7 +107,7 @@ fn an_unreadable_file_does_not_hide_the_others() {
     assert!(check(&folder, "stale --input-format awdit", 2).contains("stale: line 1: expected"));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn the_assumptions_of_knossos_are_suggested_where_they_matter() {
     let folder = files();
     assert!(check(&folder, "knossos", 2).contains("--initial 0 --ignore-nil-reads"));
@@ -134,7 +135,7 @@ fn a_check_that_reaches_its_limit_is_undecided() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_damaged_history_does_not_pass() {
     let folder = files();
     let partly_timed = format!("{STALE}\n{{\"session\": 1, \"start\": 45, \"steps\": []}}");
@@ -174,7 +175,7 @@ fn a_damaged_history_does_not_pass() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_diagram_is_written_only_in_the_format_of_its_name() {
     let folder = files();
     assert!(check(&folder, "stale --diagram x.png", 2).contains(".svg or .html"));
@@ -182,7 +183,7 @@ fn a_diagram_is_written_only_in_the_format_of_its_name() {
     assert!(check(&folder, "untimed --diagram x.html", 0).contains("x.html was not written"));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn readings_with_different_verdicts_need_an_option() {
     let folder = files();
     let joined = "{:process 1 :type :invoke :f :read :value nil :time 50}
@@ -223,7 +224,7 @@ fn a_signal_leaves_a_result_for_every_file() {
     });
     fs::write(folder.path().join("hard"), hard.collect::<String>()).unwrap();
     for slow in ["hard", "-"] {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        let mut child = programs::command(env!("CARGO_BIN_EXE_quorate"))
             .current_dir(folder.path())
             .args(["history", "check", "--json", "stale", slow, "untimed"])
             .stdin(Stdio::piped())

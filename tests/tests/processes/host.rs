@@ -6,6 +6,7 @@ use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::http;
 use quorate_tests::namespaces::Namespaces;
+use quorate_tests::programs;
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -61,7 +62,13 @@ fn start_as_service(start: impl FnOnce(&[&str])) {
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let variable = format!("NOTIFY_SOCKET={}", path.display());
-    start(&["env", &variable, "prlimit", "--nofile=200:900"]);
+    start(
+        &[
+            &["env", &variable][..],
+            &programs::with_open_files("100", "250"),
+        ]
+        .concat(),
+    );
     let mut message = [0; 64];
     let length = manager.recv(&mut message).unwrap();
     assert_eq!(&message[..length], b"READY=1");
@@ -76,7 +83,7 @@ fn assert_has_raised_its_limit(metrics: &str) {
     let limit = text
         .lines()
         .find_map(|it| it.strip_prefix("process_max_fds "));
-    assert_eq!(limit.unwrap().parse(), Ok(900.0));
+    assert_eq!(limit.unwrap().parse(), Ok(250.0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,6 +116,9 @@ async fn a_collector_tells_systemd_raises_its_limit_and_outlasts_abandoned_calls
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_unspecified_address_takes_clients_over_ipv4_and_ipv6() {
+    if !quorate_skip::has_file("/proc/net/if_inet6", "clients over IPv6") {
+        return;
+    }
     let Some(network) = Namespaces::create("a member that listens on all addresses") else {
         return;
     };

@@ -84,7 +84,7 @@ async fn send(address: &str, bytes: &[u8]) {
     while let Ok(Ok(1..)) = timeout(moment, stream.read(&mut answer)).await {}
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn garbage_on_the_ports_changes_nothing() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

@@ -2,6 +2,7 @@
 
 use quorate_kv::ClientOptions;
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use std::net::TcpStream;
@@ -63,7 +64,7 @@ async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn sessions_expire_after_a_warning_and_their_clients_go_on() {
     let mut cluster = Cluster::create(Setup::default());
     for id in cluster.ids() {
@@ -89,7 +90,7 @@ async fn sessions_expire_after_a_warning_and_their_clients_go_on() {
 async fn a_leader_without_free_connections_says_so_and_stays() {
     let mut cluster = Cluster::create(Setup::default());
     for id in cluster.ids() {
-        cluster.start_member_under(id, &["prlimit", "--nofile=40:40"]);
+        cluster.start_member_under(id, &programs::with_open_files("40", "40"));
     }
     let client = cluster.retrying_client();
     client.put("a", "1").await.unwrap();
@@ -118,6 +119,9 @@ async fn a_leader_without_free_connections_says_so_and_stays() {
 /// The test runs in real time, because members measure their real memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_are_refused_while_memory_is_short_and_deleting_helps() {
+    if !quorate_skip::has_file("/proc/self/status", "the limit on memory") {
+        return;
+    }
     let mut cluster = Cluster::create(Setup::default());
     for id in cluster.ids() {
         cluster.write_config(id, |config| {

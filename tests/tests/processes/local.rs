@@ -65,7 +65,7 @@ impl Drop for Local {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_local_cluster_survives_a_killed_member_and_leaves_nothing_behind() {
     let (dir, base) = (tempfile::tempdir().unwrap(), free_base_port());
     let mut local = Local::start(dir.path(), &format!("--base-port {base}"));
@@ -87,7 +87,7 @@ fn a_local_cluster_survives_a_killed_member_and_leaves_nothing_behind() {
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_local_cluster_continues_with_its_directory() {
     let (dir, base) = (tempfile::tempdir().unwrap(), free_base_port());
     let run = |line: &str| run(dir.path(), line);

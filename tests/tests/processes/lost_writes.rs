@@ -2,12 +2,12 @@
 
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::process::move_data;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const FAULT: Ended = Ended { code: Some(4) };
 const REFUSED: Ended = Ended { code: Some(2) };
@@ -16,7 +16,7 @@ const REFUSED: Ended = Ended { code: Some(2) };
 pub(super) fn copy_running(cluster: &Cluster, id: u32) -> PathBuf {
     let copy = cluster.dir().join("copy");
     cluster.signal(id, Signal::STOP);
-    let mut command = Command::new("cp");
+    let mut command = programs::command("cp");
     let copied = command.arg("-r").arg(cluster.data(id)).arg(&copy).status();
     cluster.signal(id, Signal::CONT);
     assert!(copied.unwrap().success());
@@ -41,7 +41,7 @@ async fn terminate(cluster: &mut Cluster, id: u32) {
     assert_eq!(cluster.ended(id).await.code, Some(0));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_log_that_was_cut_after_a_clean_stop_is_repaired() {
     let mut cluster = Cluster::start(Setup::default());
     put(&cluster, "last key", &[2]).await;
@@ -150,7 +150,7 @@ async fn a_member_keeps_committed_entries_that_its_leader_has_lost() {
 }
 
 /// The key-value store has no writes after the copy, so Raft has no proof.
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_member_that_lacks_its_own_broadcasts_stops() {
     let mut cluster = Cluster::start(Setup::default());
     let [first, second] = [1, 2].map(|id| {

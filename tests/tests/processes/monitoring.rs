@@ -3,11 +3,12 @@
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::http;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::eventually;
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -76,7 +77,7 @@ async fn member_and_collector_negotiate_the_same_formats() {
 async fn promtool_accepts_the_metrics_of_member_and_collector() {
     let (_cluster, _collector, addresses) = servers().await;
     for address in &addresses {
-        let mut promtool = Command::new("promtool");
+        let mut promtool = programs::command("promtool");
         promtool.args(["check", "metrics"]).stdin(Stdio::piped());
         let mut promtool = promtool.stderr(Stdio::piped()).spawn().unwrap();
         let (_, text) = scrape(address, "*/*");
@@ -97,7 +98,7 @@ fn channel(cluster: &Cluster) -> Channel {
     Channel::from_shared(address).unwrap().connect_lazy()
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_member_is_healthy_only_while_it_knows_a_leader() {
     let mut cluster = Cluster::start(Setup::default());
     let health = HealthClient::new(channel(&cluster));
@@ -129,7 +130,7 @@ async fn a_member_is_healthy_only_while_it_knows_a_leader() {
     becomes(ServingStatus::NotServing).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn reflection_lists_and_describes_every_service() {
     let cluster = Cluster::start(Setup::default());
     cluster.says(1, "is ready").await;

@@ -3,9 +3,10 @@
 //! The faults of these plans have no drawn parameters. The mutants in `tests/operations/mutants` name the plans that find them.
 
 use quorate_search::{COLLECTOR_COMMANDS, COLLECTOR_TASKS, MEMBER_COMMANDS};
+use quorate_tests::programs;
 use quorate_tests::{binary, simulated};
 use std::collections::BTreeSet;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 /// The arguments with which this program runs [`node`].
 const PREFIX: [&str; 5] = [
@@ -158,11 +159,11 @@ fn matrix_of_the_other_procedures_of_collectors() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn every_subcommand_that_changes_a_cluster_has_a_procedure() {
     let mut changing = BTreeSet::new();
     for command in ["cluster", "member", "backup", "kv snapshot", "collector"] {
-        let mut help = Command::new(binary::quorate());
+        let mut help = programs::command(binary::quorate());
         let help = help.args(command.split(' ')).arg("--help").output();
         let help = String::from_utf8(help.unwrap().stdout).unwrap();
         let (_, rest) = help.split_once("Commands:\n").unwrap();

@@ -11,6 +11,7 @@ use std::process::Command;
 use quorate_tests::collector_cluster::CollectorCluster;
 use quorate_tests::http;
 use quorate_tests::process::Process;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans::{hex, request, span};
 use quorate_tests::wait::until;
@@ -90,7 +91,7 @@ impl StatefulSet {
     }
 
     fn in_pod(&self, script: &str) -> Command {
-        let mut command = Command::new("unshare");
+        let mut command = programs::command("unshare");
         let mounts = "mount --bind hosts /etc/hosts; mount --bind nsswitch.conf /etc/nsswitch.conf";
         command.args(["--map-root-user", "--mount", "sh", "-ec"]);
         command.arg(format!("{mounts}; PATH=$PWD:$PATH\n{script}"));
@@ -346,7 +347,7 @@ fn every_alert_has_a_test_and_links_to_its_section_of_the_runbook() {
 #[test]
 #[ignore = "needs Prometheus's promtool on the path"]
 fn promtool_passes_the_tests_of_the_alerts() {
-    let mut promtool = Command::new("promtool");
+    let mut promtool = programs::command("promtool");
     promtool
         .args(["test", "rules"])
         .arg(path("packaging/monitoring/alerts.test.yaml"));

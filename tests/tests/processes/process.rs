@@ -4,6 +4,7 @@ use quorate_certificates::{Authority, Issued};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::http;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::until;
@@ -56,7 +57,7 @@ fn flood(address: &str) -> Vec<TcpStream> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_on_one_port_of_a_collector_leaves_its_other_work_alone() {
     let mut collector = Collector::create("[assembly]\nquiet = \"300ms\"\n");
-    collector.launch_under(&["prlimit", "--nofile=128:128"]);
+    collector.launch_under(&programs::with_open_files("128", "128"));
     collector.ready().await;
     let send = |trace| collector.send(&spans::request("shop", vec![spans::span(trace, 1, 0)]));
 
@@ -81,7 +82,7 @@ async fn a_flood_on_the_monitoring_port_of_a_member_leaves_its_clients_alone() {
     let [[metrics, _]] = cluster.more_addresses();
     cluster.write_config(1, |config| format!("metrics = \"{metrics}\"\n{config}"));
     for id in cluster.ids() {
-        cluster.start_member_under(id, &["prlimit", "--nofile=64:64"]);
+        cluster.start_member_under(id, &programs::with_open_files("64", "64"));
     }
     cluster.retrying_client().put("a", "1").await.unwrap();
     let _idle = flood(&metrics);
@@ -90,7 +91,7 @@ async fn a_flood_on_the_monitoring_port_of_a_member_leaves_its_clients_alone() {
     assert_eq!(run(cluster.dir(), &get), (0, "1\n".to_owned()));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn files_in_utf_16_are_read_and_code_pages_are_named() {
     let mut cluster = Cluster::create(Setup::default());
     let dir = cluster.dir().to_owned();
@@ -134,7 +135,7 @@ async fn files_in_utf_16_are_read_and_code_pages_are_named() {
     assert!(listed.contains(r#""status":"done""#), "{listed}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn checking_a_member_configuration_reads_its_certificates_and_writes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (_, example) = run(dir.path(), "node config print");
@@ -150,7 +151,7 @@ fn checking_a_member_configuration_reads_its_certificates_and_writes_nothing() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn other_users_cannot_enter_data_directories() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.write_config(1, |config| match config.contains("event_log") {
@@ -166,7 +167,7 @@ async fn other_users_cannot_enter_data_directories() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn configuration_queries_and_commands_accept_the_same_durations() {
     let collector = Collector::start().await;
     let (dir, from) = (collector.dir(), &collector.query);
@@ -197,7 +198,7 @@ async fn configuration_queries_and_commands_accept_the_same_durations() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn sighup_reloads_certificates_and_stops_no_server() {
     let mut cluster = Cluster::create(Setup::default());
     let ca = Authority::new(cluster.dir(), "ca");

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::programs;
 use tempfile::TempDir;
 
 const EXPECTED_OUTPUT: &str = "\
@@ -44,7 +45,9 @@ impl Example {
             folder: TempDir::new().unwrap(),
         };
         let folder = example.folder.path();
-        run(Command::new("python3").args(["-m", "venv"]).arg(folder));
+        run(programs::command("python3")
+            .args(["-m", "venv"])
+            .arg(folder));
         run(example
             .python()
             .args(["-m", "pip", "install", "--quiet", "--requirement"])
@@ -62,7 +65,7 @@ impl Example {
     }
 
     fn python(&self) -> Command {
-        let mut command = Command::new(self.folder.path().join("bin/python"));
+        let mut command = programs::command(self.folder.path().join("bin/python"));
         command.current_dir(self.folder.path());
         command
     }

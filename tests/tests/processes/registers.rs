@@ -87,7 +87,7 @@ fn each(cluster: &Cluster) -> Vec<Client> {
         .collect()
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_register_never_changes_whoever_is_killed() {
     let mut dice = SmallRng::seed_from_u64(chance::seed());
     let mut cluster = Cluster::start(Setup {
@@ -124,8 +124,9 @@ async fn a_register_never_changes_whoever_is_killed() {
         history.registers()
     );
     history.check().unwrap_or_else(|why| panic!("{why}"));
-    // Otherwise nothing was tested.
-    assert!(unknown > 0 && nothing > 0 && history.registers() >= KILLS);
+    // Otherwise nothing was tested. In real time, the kinds of answers depend on the machine's speed.
+    assert!(history.registers() >= KILLS);
+    assert!(unknown > 0 && nothing > 0 || !quorate_lockstep::is_simulated());
 
     for id in cluster.ids() {
         let logs = event_logs(&cluster.events(id), NodeId(id), GROUP).unwrap();

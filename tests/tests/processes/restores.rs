@@ -11,11 +11,11 @@ use quorate_kv::{Level, Map};
 use quorate_process::task::{self, SpawnBoxed};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::free_addresses;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, symlink};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::sync::watch;
@@ -163,7 +163,7 @@ async fn sagas_wait_until_an_interrupted_restore_is_complete() {
     until("the saga runs", || calls.load(Ordering::SeqCst) > 0).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
     let old = Cluster::start(Setup::default());
     let client = old.retrying_client();
@@ -185,7 +185,7 @@ async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
     assert_eq!(done(&new, "kv range"), "");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn keys_with_a_time_to_live_are_counted_and_restored_keys_have_none() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -218,13 +218,16 @@ async fn keys_with_a_time_to_live_are_counted_and_restored_keys_have_none() {
 /// The test runs in real time, because named pipes are not simulated.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_go_through_pipes_links_and_standard_output() {
+    if !quorate_skip::has_file("/proc/self/fd", "a backup to Linux's /dev/stdout") {
+        return;
+    }
     let cluster = Cluster::start(Setup::default());
     done(&cluster, "kv put key value");
     let path = |name: &str| cluster.dir().join(name);
     fs::create_dir(path("volume")).unwrap();
     symlink("volume/target", path("link")).unwrap();
     assert!(
-        Command::new("mkfifo")
+        programs::command("mkfifo")
             .arg(path("pipe"))
             .status()
             .unwrap()
@@ -276,7 +279,7 @@ async fn backups_go_through_pipes_links_and_standard_output() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn the_refusal_to_restore_one_of_two_lost_members_names_the_way_out() {
     for (consensus, way_out) in [
         ("raft", "quorate member replace"),

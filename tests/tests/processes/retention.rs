@@ -87,6 +87,9 @@ async fn records_that_nobody_needs_do_not_stay() {
 /// Each put replaces the value before it. The test runs in real time, because it measures real memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_is_set_again_and_again_takes_little_memory_and_disk() {
+    if !quorate_skip::has_file("/proc/self/status", "the memory of members") {
+        return;
+    }
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     for _ in 0..WRITTEN / MIB {

@@ -220,7 +220,7 @@ async fn every_saga_is_completed_or_compensated_under_faults() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn another_member_continues_the_saga_of_one_that_is_killed() {
     let (shop, url) = Shop::serve(0).await;
     let (unlisted, unlisted_url) = Shop::serve(0).await;
@@ -322,7 +322,7 @@ async fn a_compensation_that_keeps_failing_waits_for_an_operator() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn the_command_line_undoes_what_was_done_before_a_step_that_fails() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;

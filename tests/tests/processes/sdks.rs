@@ -15,6 +15,7 @@ use std::process::Command;
 
 use quorate_tests::collector::Collector;
 use quorate_tests::process::{Process, free_addresses};
+use quorate_tests::programs;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -100,12 +101,12 @@ fn tag<'a>(tags: &'a Value, key: &str) -> &'a Value {
 /// An interpreter that has the SDK, and its folder.
 fn python_with_sdk() -> (PathBuf, TempDir) {
     let folder = TempDir::new().unwrap();
-    run(Command::new("python3")
+    run(programs::command("python3")
         .args(["-m", "venv"])
         .arg(folder.path()));
     let python = folder.path().join("bin").join("python");
     let requirements = program("python").join("requirements.txt");
-    run(Command::new(&python)
+    run(programs::command(&python)
         .args(["-m", "pip", "install", "--quiet", "--requirement"])
         .arg(requirements));
     (python, folder)
@@ -126,7 +127,7 @@ async fn metrics_and_logs_reach_an_opentelemetry_collector_behind_ours() {
         },
     });
     let log = folder.path().join("otelcol.log");
-    let mut otelcol = Command::new("otelcol");
+    let mut otelcol = programs::command("otelcol");
     otelcol
         .arg("--config=env:CONFIG")
         .env("CONFIG", config.to_string());
@@ -157,7 +158,7 @@ async fn metrics_and_logs_reach_an_opentelemetry_collector_behind_ours() {
         printed("Everything is ready").await;
         for (protocol, endpoint) in [("grpc", &collector.grpc), ("http", &collector.http)] {
             let service = format!("{protocol}-{onward}-{gzip}");
-            let trace = run(Command::new(&python)
+            let trace = run(programs::command(&python)
                 .arg(program("python").join("signals.py"))
                 .arg(protocol)
                 .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{endpoint}"))
@@ -186,7 +187,7 @@ async fn python_over_grpc_and_http() {
     let (python, _folder) = python_with_sdk();
     let collector = Collector::start().await;
     let shop = |protocol: &str| {
-        let mut command = Command::new(&python);
+        let mut command = programs::command(&python);
         command.arg(program("python").join("shop.py")).arg(protocol);
         command
     };
@@ -225,12 +226,12 @@ async fn javascript_over_http() {
         let from = program("javascript").join(file);
         std::fs::copy(from, folder.path().join(file)).unwrap();
     }
-    run(Command::new("npm")
+    run(programs::command("npm")
         .args(["ci", "--no-audit", "--no-fund"])
         .current_dir(&folder));
     let collector = Collector::start().await;
     for format in ["protobuf", "json"] {
-        let mut shop = Command::new("node");
+        let mut shop = programs::command("node");
         shop.arg("shop.js").arg(format).current_dir(&folder);
         let service = format!("javascript-{format}");
         check(&collector, &service, &mut shop, &collector.http).await;
@@ -244,12 +245,12 @@ async fn javascript_over_http() {
 #[ignore = "needs crates.io"]
 async fn rust_over_grpc() {
     let folder = TempDir::new().unwrap();
-    run(Command::new(env!("CARGO"))
+    run(programs::command(env!("CARGO"))
         .args(["build", "--locked", "--quiet", "--manifest-path"])
         .arg(program("rust").join("Cargo.toml"))
         .arg("--target-dir")
         .arg(folder.path()));
     let collector = Collector::start().await;
-    let mut shop = Command::new(folder.path().join("debug").join("quorate-sdk-test"));
+    let mut shop = programs::command(folder.path().join("debug").join("quorate-sdk-test"));
     check(&collector, "rust-grpc", &mut shop, &collector.grpc).await;
 }

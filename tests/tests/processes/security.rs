@@ -157,7 +157,7 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_member_with_the_certificate_of_another_is_refused() {
     let (mut cluster, _ca) = secured();
     // A mistake: the member notices itself.
@@ -191,7 +191,7 @@ async fn a_member_with_the_certificate_of_another_is_refused() {
         .await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_outsider_is_no_member() {
     let (mut cluster, _ca) = secured();
     // Member 2 is without TLS, and member 3 has a certificate of another CA.
@@ -244,7 +244,7 @@ async fn taken_up(cluster: &Cluster, count: usize) {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn certificate_for_servers_only_is_refused_on_reload_by_the_check_and_at_the_start() {
     let (mut cluster, ca) = secured();
     for id in cluster.ids() {

@@ -1,5 +1,6 @@
 //! The reports of skipped checks, from `quorate-skip` and from its script.
 
+use quorate_tests::programs;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -32,10 +33,10 @@ impl Skipper {
     /// [`skipping_test`] under a harness that captures its output, and the script.
     fn both(lacks: &str, arguments: &[&str], line: &str) -> [Self; 2] {
         let name = "skips::skipping_test";
-        let mut test = Command::new(std::env::current_exe().unwrap());
+        let mut test = programs::command(std::env::current_exe().unwrap());
         test.args(["--ignored", "--exact", name]);
         test.env(LACKS, lacks).env_remove("RUST_TEST_NOCAPTURE");
-        let mut script = Command::new(SCRIPT);
+        let mut script = programs::command(SCRIPT);
         script.args(arguments);
         let both = [(test, format!("{line} ({name})")), (script, line.into())];
         both.map(|(mut command, line)| {

@@ -116,7 +116,7 @@ async fn what_was_saved_is_restored_in_another_cluster() {
     other.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn what_one_member_has_survives_the_disks_of_the_others() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

@@ -66,7 +66,7 @@ async fn a_removal_that_has_waited_still_protects_the_members_data() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_addition_waits_for_the_members() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.retrying_client().put("key", "value").await.unwrap();

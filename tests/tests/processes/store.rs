@@ -57,7 +57,7 @@ async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn new_commands_are_held_back_until_all_members_have_announced_their_versions() {
     let mut cluster = Cluster::start(Setup::default());
     for id in cluster.ids() {

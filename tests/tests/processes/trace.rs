@@ -1,17 +1,17 @@
 //! `quorate trace` on files, as a script sees it.
 
 use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use serde_json::{Value, json};
 
 const TRACE: &str = "5b8efff798038103d269b633813fc60c";
 
 fn quorate(arguments: &[&str], input: &[u8]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = programs::command(env!("CARGO_BIN_EXE_quorate"));
     command.arg("trace").args(arguments);
-    command.env_remove("QUORATE_COLLECTOR");
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -44,7 +44,7 @@ fn lines(output: &Output) -> Vec<Value> {
     values.collect::<Result<_, _>>().expect("JSON")
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_check_tells_by_its_status_whether_a_trace_is_whole() {
     for (parent, status) in [("0000000000000001", 0), ("00000000000000ff", 1)] {
         let output = quorate(&["check", "--file", "-", "--format", "json"], &otlp(parent));
@@ -59,7 +59,7 @@ fn a_check_tells_by_its_status_whether_a_trace_is_whole() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn the_last_line_of_a_check_counts_traces_that_were_not_found() {
     let (whole, broken) = (otlp("0000000000000001"), otlp("00000000000000ff"));
     for (ids, file, expected) in [
@@ -79,7 +79,7 @@ fn the_last_line_of_a_check_counts_traces_that_were_not_found() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn a_trace_keeps_everything_on_its_way_through_the_forms() {
     let original = otlp("0000000000000001");
     let protobuf = quorate(&["export", "--file", "-", "--format", "otlp"], &original);
@@ -102,7 +102,7 @@ fn a_trace_keeps_everything_on_its_way_through_the_forms() {
     assert!(!got["faults"].as_array().unwrap().is_empty(), "{got}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn what_cannot_be_done_has_its_own_status() {
     let file = otlp("");
     for (arguments, status) in [
@@ -129,13 +129,13 @@ fn what_cannot_be_done_has_its_own_status() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn errors_omit_the_password_of_an_address() {
     let dir = tempfile::tempdir().expect("a directory can be created");
     let address = "ftp://user:horse@127.0.0.1";
     let config = dir.path().join("collector.toml");
     std::fs::write(&config, format!("[forward]\nendpoint = '{address}'")).expect("it is writable");
-    let mut collector = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut collector = programs::command(env!("CARGO_BIN_EXE_quorate"));
     collector
         .args(["collector", "--config"])
         .arg(config)
@@ -147,7 +147,7 @@ fn errors_omit_the_password_of_an_address() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 fn every_command_reads_a_cut_file_and_warns() {
     let line = otlp("0000000000000001");
     let file = [&line[9..], b"\n", &line, b"\n", &line[..40]].concat();

@@ -58,12 +58,16 @@ fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.endpoints(), options).unwrap()
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn killed_coordinators_and_participants_never_disagree_and_the_money_stays() {
     let most = number(TRANSACTIONS).unwrap_or(125 * chance::scale());
     let mut random = StdRng::seed_from_u64(chance::seed());
     let mut cluster = Cluster::start(Setup::default());
-    let first = client(&cluster);
+    let options = ClientOptions {
+        timeout: DEADLINE,
+        attempt_timeout: Duration::from_secs(10),
+    };
+    let first = Client::new(cluster.endpoints(), options).unwrap();
     let sum = deposits(&cluster, &first).await;
 
     let begun = Arc::new(AtomicUsize::new(0));

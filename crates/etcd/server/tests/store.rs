@@ -3,33 +3,24 @@
 // A failed `unwrap` in a helper fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/cluster.rs"]
 mod cluster;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/compression.rs"]
 mod compression;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/damage.rs"]
 mod damage;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/faults.rs"]
 mod faults;
-#[cfg(target_os = "linux")]
 #[path = "store/grpc.rs"]
 mod grpc;
-#[cfg(target_os = "linux")]
 #[path = "store/host.rs"]
 mod host;
 #[path = "store/internals/mod.rs"]
 mod internals;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/members.rs"]
 mod members;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/rescue.rs"]
 mod rescue;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/timeouts.rs"]
 mod timeouts;
 
@@ -43,6 +34,8 @@ use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Command, Sweep};
 use quorate_etcd_core::pb::request_op::Request;
 use quorate_etcd_core::{MemoryTable, Table, TableMut, Writer, pb};
+use quorate_tests::programs;
+use quorate_tests::uses_simulation;
 use std::time::Duration;
 
 fn txn(request: Request) -> Kind {
@@ -140,7 +133,7 @@ fn the_disk_opens_after_an_interrupted_first_start() {
     Disk::open(dir.path()).unwrap();
 }
 
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[uses_simulation]
 #[test]
 fn a_saved_snapshot_and_a_restored_directory_survive_a_power_failure() {
     quorate_lockstep::simulate(8, || {
@@ -153,7 +146,7 @@ fn a_saved_snapshot_and_a_restored_directory_survive_a_power_failure() {
             "restore first --data-dir new",
             "save second --data-dir new",
         ] {
-            let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+            let mut command = crate::programs::command(env!("CARGO_BIN_EXE_quorate-etcd"));
             let output = host.run(|| command.args(line.split(' ')).output().unwrap());
             assert!(output.status.success(), "{line}: {output:?}");
             host.lose_power();
@@ -222,6 +215,7 @@ async fn a_compaction_drops_the_overwritten_entries_that_scans_would_step_over()
         .expect("the overwritten entries are dropped");
 }
 
+#[uses_simulation]
 #[test]
 fn keys_survive_a_power_failure_after_the_log_was_cut() {
     quorate::testing::simulate(3, async || {
@@ -244,6 +238,7 @@ fn keys_survive_a_power_failure_after_the_log_was_cut() {
     });
 }
 
+#[uses_simulation(or_real_time)]
 #[test]
 fn the_disk_has_only_the_last_answer_even_if_an_earlier_release_has_stored_more() {
     quorate::testing::simulate(4, async || {

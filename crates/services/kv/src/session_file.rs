@@ -124,7 +124,7 @@ mod tests {
         assert_eq!((both.read.revision, both.written.revision), (3, 4));
     }
 
-    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    #[quorate_test_macros::uses_simulation]
     #[test]
     fn a_token_survives_a_power_failure() {
         quorate_lockstep::simulate(10, || {

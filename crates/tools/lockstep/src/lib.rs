@@ -9,7 +9,7 @@
 //! - Outside: [`simulate`] runs the calling test again under the supervisor, and [`Simulation`] runs any program.
 //! - Inside: each thread belongs to a [`Host`], whose methods inject faults.
 //!
-//! The supervisor needs Linux on x86-64, but neither root nor namespaces.
+//! The supervisor needs Linux on x86-64, but neither root nor namespaces. [`unavailable`] says whether it can start.
 //!
 //! # One thread at a time
 //!
@@ -50,6 +50,7 @@
 //! The filter cannot see instructions such as `RDTSC`. Inode numbers, modification times and the ids of child processes are real. A program whose
 //! behaviour depends on these is found only by a repetition.
 
+mod availability;
 mod cores;
 mod host;
 mod request;
@@ -58,11 +59,12 @@ mod simulation;
 mod supervisor;
 mod test;
 
+pub use availability::unavailable;
 pub use host::{Host, intercept_reads, is_simulated, seed, set_names};
 pub use simulation::{Report, Simulation};
-pub use test::{simulate, simulate_async};
+pub use test::{simulate, simulate_async, use_real_time};
 
-/// Whether this system can run the simulation.
+/// Whether the supervisor is built for this system. It may still be [`unavailable`].
 pub const IS_SUPPORTED: bool = cfg!(all(
     target_os = "linux",
     target_arch = "x86_64",

@@ -82,7 +82,7 @@ impl Simulation {
         return crate::supervisor::run(self);
         #[cfg(not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
         Report {
-            failure: Some("the simulation needs Linux on x86-64 with glibc".to_owned()),
+            failure: Some("the simulation needs Linux on x86-64 with glibc. Use such a machine, or a virtual one.".to_owned()),
             ..Report::default()
         }
     }

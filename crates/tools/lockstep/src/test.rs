@@ -2,7 +2,7 @@
 
 use crate::cores::on_a_free_core;
 use crate::request::Request;
-use crate::{IS_SUPPORTED, Simulation, is_simulated};
+use crate::{IS_SUPPORTED, Simulation, is_simulated, unavailable};
 use std::cell::Cell;
 use std::io::Write;
 use std::pin::Pin;
@@ -21,7 +21,8 @@ const CALL: &str = "QUORATE_SIMULATED_CALL";
 
 thread_local! {
     static CALLS: Cell<u64> = const { Cell::new(0) };
-    static IS_INSIDE: Cell<bool> = const { Cell::new(false) };
+    /// Whether [`simulate`] only calls its test: inside another call, or after [`use_real_time`].
+    static IS_DIRECT: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs `test` in the simulation, with the seeds from 1 to `seeds`. Call it on the thread of a `#[test]`, or on the main thread.
@@ -32,17 +33,18 @@ thread_local! {
 ///
 /// # Panics
 ///
-/// At the first seed with which `test` fails. The message has the command that replays it.
+/// At the first seed with which `test` fails. The message has the command that replays it. Also if the system is
+/// supported but refuses the simulation, as a default container does.
 #[track_caller]
 pub fn simulate<R: Termination>(seeds: u64, test: impl FnOnce() -> R) {
     let current = thread::current();
     let name = current.name().unwrap_or_default();
-    if !IS_SUPPORTED {
+    if !IS_SUPPORTED && !IS_DIRECT.get() {
         // The test harness would discard what `eprintln!` prints.
         let notice = "runs in real time, because the simulation needs Linux on x86-64 with glibc";
         let _ = writeln!(io::stderr(), "{name} {notice}");
     }
-    if !IS_SUPPORTED || IS_INSIDE.get() {
+    if !IS_SUPPORTED || IS_DIRECT.get() {
         return assert!(test().report() == ExitCode::SUCCESS, "the test has failed");
     }
     let call = CALLS.replace(CALLS.get() + 1);
@@ -50,13 +52,19 @@ pub fn simulate<R: Termination>(seeds: u64, test: impl FnOnce() -> R) {
         return run_seeds(name, call, seeds);
     }
     if number(CALL).is_none_or(|selected| selected == call) {
-        IS_INSIDE.set(true);
+        IS_DIRECT.set(true);
         // `#[should_panic]` must judge the caller outside, so a panic may not reach the harness here.
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(test));
         let has_passed = result.is_ok_and(|result| result.report() == ExitCode::SUCCESS);
         Request::Finish.send();
         process::exit(if has_passed { 0 } else { 101 });
     }
+}
+
+/// Makes the calling thread's later calls of [`simulate`] run their test once, in real time.
+#[doc(hidden)]
+pub fn use_real_time() {
+    IS_DIRECT.set(true);
 }
 
 /// [`simulate`] with one seed, for an async test on a runtime with two workers, or with none. It is not generic, so that
@@ -77,6 +85,9 @@ pub fn simulate_async(has_workers: bool, test: fn() -> Pin<Box<dyn Future<Output
 
 #[track_caller]
 fn run_seeds(name: &str, call: u64, seeds: u64) {
+    if let Some(why) = unavailable() {
+        panic!("{why}");
+    }
     let first = number(SEED);
     let count = number(SEEDS).unwrap_or(if first.is_some() { 1 } else { seeds });
     assert!(count > 0, "a simulation needs at least one seed");

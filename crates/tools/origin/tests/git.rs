@@ -41,6 +41,9 @@ fn assert_next_commit_is_noticed(root: &Path) {
 
 #[test]
 fn commits_are_noticed_on_loose_packed_and_detached_heads() {
+    if !quorate_skip::has_program("git", "the commit of a checkout") {
+        return;
+    }
     let root = repository();
     for preparation in ["status", "pack-refs --all", "checkout --detach"] {
         run(root.path(), preparation);
@@ -50,6 +53,9 @@ fn commits_are_noticed_on_loose_packed_and_detached_heads() {
 
 #[test]
 fn a_worktree_has_its_own_commit() {
+    if !quorate_skip::has_program("git", "the commit of a checkout") {
+        return;
+    }
     let root = repository();
     run(root.path(), "worktree add other");
     let other = root.path().join("other");
@@ -59,6 +65,9 @@ fn a_worktree_has_its_own_commit() {
 
 #[test]
 fn a_copy_inside_another_repository_has_no_commit() {
+    if !quorate_skip::has_program("git", "the commit of a checkout") {
+        return;
+    }
     let root = repository();
     let vendored = root.path().join("vendored");
     fs::create_dir(&vendored).unwrap();

@@ -5,12 +5,12 @@ use http::{Method, Request};
 use quorate_admin::Cluster;
 use quorate_http_client::HttpClient;
 use quorate_tests::process::{Process, free_addresses};
+use quorate_tests::programs;
 use quorate_tests::wait::DEADLINE;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -88,7 +88,7 @@ impl Members {
         }
         fs::write(dir.join(format!("{id}.toml")), config).unwrap();
         let script = format!("ulimit -d {MEMORY_KIB} && echo $$ > pid{id} && exec \"$@\"");
-        let mut command = Command::new("sh");
+        let mut command = programs::command("sh");
         command.current_dir(dir).args(["-c", &script, "sh"]);
         command.arg(env!("CARGO_BIN_EXE_replicated-sqlite"));
         command.args([

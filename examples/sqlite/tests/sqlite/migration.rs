@@ -9,6 +9,7 @@ use quorate::stored::{Store, StoreOptions, StoredReplica};
 use quorate::{Bytes, GroupId, Node, NodeId, NodeOptions};
 use quorate_server::Config;
 use quorate_tests::process::{Process, free_addresses};
+use quorate_tests::programs;
 use quorate_tests::wait::{DEADLINE, eventually};
 use replicated_sqlite::Database;
 use serde_json::{Value, json};
@@ -16,7 +17,6 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -117,7 +117,7 @@ impl Cluster {
 
     /// Starts the program with a command line of release 0.4.
     fn start(&self, id: u32, flag: Option<&str>) -> Process {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_replicated-sqlite"));
+        let mut command = programs::command(env!("CARGO_BIN_EXE_replicated-sqlite"));
         command.arg(id.to_string()).args(flag);
         command.args(["--peers", &self.peers[..id.max(3) as usize].join(",")]);
         command.args(["--http", &self.http[id as usize - 1]]);

@@ -9,6 +9,7 @@ use serde_json::json;
 use std::error::Error;
 use std::time::Duration;
 
+#[quorate_tests::uses_simulation]
 #[test]
 fn rows_survive_power_failures() {
     simulate(5, async || -> Result<(), Box<dyn Error>> {

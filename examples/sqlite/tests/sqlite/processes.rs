@@ -103,6 +103,9 @@ async fn kill_randomly(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_row_is_lost_or_doubled() {
+    if !quorate_skip::has_file("/proc/self/io", "the memory and the writes of members") {
+        return;
+    }
     let (mib, seed) = (
         setting("QUORATE_TEST_MIB", 16 * setting("QUORATE_TEST_SCALE", 1)),
         setting("QUORATE_TEST_SEED", 1),

@@ -8,12 +8,12 @@ use crate::world::{Node, World};
 use parquet::file::reader::SerializedFileReader;
 use parquet::record::RowAccessor;
 use parquet::schema::parser::parse_message_type;
+use quorate_tests::programs;
 use quorate_tests::spans::{TraceNumber, hex};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The part of the archive's schema that the check reads.
 const TRACE_ID_COLUMN: &str = "message span { required binary trace_id (STRING); }";
@@ -23,7 +23,7 @@ pub(super) fn can_archive(world: &World) -> bool {
     let path = world.directory().join("archive.toml");
     fs::write(&path, "[archive]\nurl = 'file:///archive'\n")
         .expect("the test's host has no faults");
-    let mut command = Command::new(world.program("quorate"));
+    let mut command = programs::command(world.program("quorate"));
     command.args(["collector", "config", "check"]).arg(path);
     let result = world.run(None, &mut command).inspect_err(|error| {
         world.note(error.trim());

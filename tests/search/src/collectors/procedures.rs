@@ -4,10 +4,10 @@ use super::{Collectors, describe, http, nodes_in};
 use crate::deployment::Check;
 use crate::world::Node;
 use fastrand::Rng;
+use quorate_tests::programs;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 const RESTART: &str = "rolling restart";
@@ -94,7 +94,7 @@ impl Collectors {
         let (line, name) = (arguments.join(" "), self.world.name(node));
         self.world
             .note(&format!("the operator asks {name}: {line}"));
-        let mut command = Command::new(self.world.program("quorate"));
+        let mut command = programs::command(self.world.program("quorate"));
         let url = format!("http://{}", http::address(node, http::QUERY_PORT));
         command
             .arg("collector")

@@ -4,8 +4,8 @@ use super::Collectors;
 use crate::world::Node;
 use fastrand::Rng;
 use quorate_lockstep::Host;
+use quorate_tests::programs;
 use rustix::process::Signal;
-use std::process::Command;
 
 impl Collectors {
     /// Stops all nodes, and makes a new cluster from the directories of some. In most cases, these have a copy of every trace.
@@ -56,7 +56,7 @@ impl Collectors {
     /// Copies the directories of `others` to the host of `first`, runs `quorate collector recover` there, and returns its output.
     fn merge_into(&self, first: Node, others: &[Node]) -> String {
         let data = self.world.data(first);
-        let mut command = Command::new(self.world.program("quorate"));
+        let mut command = programs::command(self.world.program("quorate"));
         command.args(["collector", "recover", "--data"]).arg(&data);
         for &other in others {
             let copy = data.with_file_name(format!("copy-{}", self.world.name(other)));

@@ -3,6 +3,7 @@
 use super::{Collectors, http};
 use crate::deployment::Check;
 use crate::world::{Node, World};
+use quorate_tests::programs;
 use quorate_trace_store::{EmbeddedStore, Summary, TraceStore};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +43,10 @@ pub(crate) fn install_sdk(directory: &Path) {
         let is_done = command.status().is_ok_and(|it| it.success());
         assert!(is_done, "{command:?} has failed");
     };
-    run(Command::new("python3").args(["-m", "venv"]).arg(directory));
-    let mut pip = Command::new(directory.join("bin/pip"));
+    run(programs::command("python3")
+        .args(["-m", "venv"])
+        .arg(directory));
+    let mut pip = programs::command(directory.join("bin/pip"));
     run(pip
         .args(["install", "--quiet", "--requirement"])
         .arg(source("requirements.txt")));
@@ -64,7 +67,7 @@ impl Collectors {
             0 => format!("grpc://{}", http::address(node, http::GRPC_PORT)),
             _ => format!("http://{}", http::address(node, http::INTAKE_PORT)),
         };
-        let mut python = Command::new(std::env::temp_dir().join("bin/python"));
+        let mut python = programs::command(std::env::temp_dir().join("bin/python"));
         python.arg(source("cluster_load.py")).arg(TRACES_PER_SECOND);
         python.args(self.world.nodes().into_iter().map(url));
         python.envs([("no_proxy", "*"), ("no_grpc_proxy", "*")]);

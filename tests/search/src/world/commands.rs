@@ -3,6 +3,7 @@
 use super::{Node, World};
 use crate::deployment::Check;
 use crate::plan::time;
+use quorate_tests::programs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -24,7 +25,7 @@ impl World {
 
     /// This program, for a deployment that embeds a library. The next argument names one of the [programs](crate::NODE_PROGRAMS).
     pub(crate) fn own_program(&self) -> Command {
-        let mut command = Command::new(own_path());
+        let mut command = programs::command(own_path());
         command.args(self.prefix);
         command
     }

@@ -34,7 +34,7 @@ fn ids(cluster: &CollectorCluster) -> Vec<u64> {
     (0..3).map(|node| cluster.id(node)).collect()
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     cluster.send(0, &spans(first_traces(), 1)).await;
@@ -69,7 +69,7 @@ async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
     all_have(&cluster, first_traces(), 1, 1).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn the_last_node_to_start_learns_the_new_addresses_of_all_others() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     let [[a, b], [c, _]] = free_addresses();
@@ -138,7 +138,7 @@ async fn a_new_cluster_at_the_address_of_a_stopped_node_stays_apart() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
     let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "name = \"shop\"\n");
     let peers = cluster.peers.clone();
@@ -166,7 +166,7 @@ async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
     is_refused(&mut cluster.nodes[0], "not to bank").await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_founder_with_a_mistyped_name_founds_nothing() {
     let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "name = \"shop\"\n");
     let peers = cluster.peers.clone();
@@ -178,7 +178,7 @@ async fn a_founder_with_a_mistyped_name_founds_nothing() {
     says_why_not_ready(&cluster, 1 - founder, "that new node has --cluster shpo").await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
     let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "");
     let peers = cluster.peers.clone();
@@ -198,7 +198,7 @@ async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
     all_have(&cluster, first_traces(), 1, 1).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_second_cluster_with_the_same_name_among_the_seeds_is_a_warning() {
     let mut one = CollectorCluster::start(1, 1).await;
     let other = CollectorCluster::start(1, 1).await;
@@ -211,7 +211,7 @@ async fn a_second_cluster_with_the_same_name_among_the_seeds_is_a_warning() {
     until("the warning has ended", || !warns()).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_node_learns_that_its_peer_address_is_wrong() {
     let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n");
     cluster.launch(0);

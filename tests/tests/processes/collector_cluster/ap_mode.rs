@@ -85,7 +85,7 @@ async fn a_removal_says_what_to_do_if_its_node_fails_meanwhile() {
     assert!(said(&cluster.command(0, &["status"])).contains("leaving"));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_full_outbox_refuses_spans_and_loses_none() {
     // Two copies need a second node, so the first one can only fill its outbox.
     let keys = format!("{AP}outbox = \"16 KiB\"\n");

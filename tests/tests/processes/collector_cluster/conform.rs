@@ -3,15 +3,15 @@
 use super::{first_traces, said, spans};
 use quorate_tests::binary;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 /// The exit status and the report.
 fn conform(events: &Path) -> (Option<i32>, Value) {
-    let mut command = Command::new(binary::quorate());
+    let mut command = programs::command(binary::quorate());
     command.args(["conform", "--collectors", "--json"]);
     let output = command.arg(events).output().unwrap();
     let report = serde_json::from_slice(&output.stdout);

@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::process::move_data;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans::{attribute, request, span};
 use quorate_tests::wait::until;
@@ -117,7 +117,7 @@ async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() 
     all_have(&cluster, first_traces(), 2, 2).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_node_that_samples_differently_is_reported() {
     let mut cluster = CollectorCluster::start(2, 1).await;
     cluster.stop(1).await;
@@ -135,7 +135,7 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     let store = cluster.nodes[1].data().join("store");
     let earlier = store.with_extension("earlier");
     cluster.stop(1).await;
-    let mut copy = Command::new("cp");
+    let mut copy = programs::command("cp");
     assert!(
         copy.arg("-a")
             .args([&store, &earlier])

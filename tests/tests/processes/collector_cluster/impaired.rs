@@ -148,7 +148,7 @@ async fn a_node_that_cannot_write_is_left_out_and_its_copies_are_made_again() {
     assert!(warnings.iter().any(is_named), "{text}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn status_gives_up_on_a_paused_node() {
     let cluster = CollectorCluster::start(1, 1).await;
     cluster.nodes[0].signal(Signal::STOP);

@@ -21,7 +21,7 @@ pub(super) async fn is_refused(collector: &mut Collector, reason: &str) {
     assert!(log.contains(reason), "{log}");
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_traces() {
     let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
     let mut cluster = CollectorCluster::create(3, sections, "");
@@ -83,7 +83,7 @@ async fn the_first_node_joins_again_after_losing_its_disk() {
     all_have(&cluster, first_traces(), 1, 1).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn other_copies_and_a_seed_of_another_cluster_are_only_warned_of() {
     let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n");
     cluster.configure(1, |text| text.replace("copies = 1", "copies = 2"));
@@ -104,7 +104,7 @@ async fn other_copies_and_a_seed_of_another_cluster_are_only_warned_of() {
     cluster.settled().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn only_a_node_with_a_certificate_of_the_cluster_joins() {
     let dir = TempDir::new().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| Authority::new(dir.path(), name));
@@ -135,7 +135,7 @@ async fn only_a_node_with_a_certificate_of_the_cluster_joins() {
     all_have(&cluster, first_traces(), 1, 1).await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn contradictory_settings_are_explained() {
     let peer = "[cluster]\npeer = \"127.0.0.1:7401\"\n";
     for (sections, reason) in [

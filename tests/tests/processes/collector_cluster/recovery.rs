@@ -1,9 +1,8 @@
 //! The way back from a lost majority.
 
-use std::process::Command;
-
 use quorate_tests::binary;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::Value;
@@ -12,7 +11,7 @@ use super::{all_have, first_traces, has_warning, metric, said, spans};
 
 /// Recovers the first node's directory, and adds those of the others. Returns the output.
 pub(super) fn recover(cluster: &CollectorCluster, nodes: &[usize]) -> Result<String, String> {
-    let mut command = Command::new(binary::quorate());
+    let mut command = programs::command(binary::quorate());
     command.args(["collector", "recover"]);
     for (at, node) in nodes.iter().enumerate() {
         command.arg(if at == 0 { "--data" } else { "--add" });

@@ -7,6 +7,7 @@
 use quorate_tests::binary;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::Process;
+use quorate_tests::programs;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
 use std::fs::{self, File};
@@ -31,8 +32,8 @@ impl Scene {
 
     /// `env`, which resets the signals that the test runner may have ignored.
     pub(super) fn env(&self) -> Command {
-        let mut command = Command::new("env");
-        command.arg("--default-signal").current_dir(self.0.dir());
+        let mut command = programs::with_default_signals();
+        command.current_dir(self.0.dir());
         command.env("QUORATE_ENDPOINTS", self.0.endpoints().join(","));
         command
     }
@@ -77,12 +78,21 @@ impl Scene {
     }
 }
 
+/// Whether bash and the programs of util-linux are installed. Otherwise reports a skip.
+pub(super) fn has_util_linux() -> bool {
+    let has = |program| quorate_skip::has_program(program, "the processes of a locked program");
+    ["flock", "setsid", "script", "bash"].into_iter().all(has)
+}
+
 fn locking(script: &str) -> String {
     format!("ulimit -c 0; exec 9>$0.busy; flock 9; {script}")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_ends_all_processes_before_the_lock_is_released() {
+    if !has_util_linux() {
+        return;
+    }
     let scene = Scene::start().await;
     let script = "sh work $0; :";
     for (name, command, signal, script) in [
@@ -113,6 +123,9 @@ async fn a_signal_ends_all_processes_before_the_lock_is_released() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn background_processes_keep_the_lock_unless_they_are_detached() {
+    if !has_util_linux() {
+        return;
+    }
     let scene = Scene::start().await;
     let script = "setsid sh work daemon 9>&- & sh work $0 & exit 7";
     let wrapper = scene.wrap("lock it --ttl 600", "job", script).await;
@@ -130,6 +143,9 @@ async fn background_processes_keep_the_lock_unless_they_are_detached() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_is_killed_if_its_wrapper_is_killed_stopped_or_cut_off() {
+    if !has_util_linux() {
+        return;
+    }
     let mut scene = Scene::start().await;
     let killed = scene.wrap("lock a --ttl 5", "killed", STUBBORN).await;
     let stopped = scene.wrap("lock b --ttl 5", "stopped", STUBBORN).await;
@@ -150,6 +166,9 @@ async fn a_program_is_killed_if_its_wrapper_is_killed_stopped_or_cut_off() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_that_was_ignored_stays_ignored() {
+    if !has_util_linux() {
+        return;
+    }
     let scene = Scene::start().await;
     let mut command = scene.env();
     command
@@ -165,6 +184,9 @@ async fn a_signal_that_was_ignored_stays_ignored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_processes_of_a_saga_step_end_before_another_worker_takes_over() {
+    if !has_util_linux() {
+        return;
+    }
     let scene = Scene::start().await;
     for (name, words, signal) in [
         ("run", "saga run run saga.toml --ttl 600", Signal::QUIT),

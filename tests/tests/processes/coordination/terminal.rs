@@ -2,7 +2,7 @@
 //!
 //! The tests run in real time, because terminals are not simulated.
 
-use super::programs::Scene;
+use super::programs::{Scene, has_util_linux};
 use parking_lot::Mutex;
 use quorate_tests::binary;
 use quorate_tests::wait::until;
@@ -87,6 +87,9 @@ impl Drop for Shell {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interactive_program_keeps_its_terminal() {
+    if !has_util_linux() {
+        return;
+    }
     let scene = Scene::start().await;
     let mut shell = Shell::start(&scene).await;
     let line = "$Q lock it --ttl 600 -- sh echo";
@@ -124,6 +127,9 @@ async fn an_interactive_program_keeps_its_terminal() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pipeline_keeps_the_terminal_and_its_keys_reach_the_program() {
+    if !has_util_linux() {
+        return;
+    }
     let scene = Scene::start().await;
     let mut shell = Shell::start(&scene).await;
     let line = "$Q lock it --ttl 600 -- sh -c 'echo $$ >pid; : >ready; exec sleep 600' | sh echo\n";

@@ -3,7 +3,7 @@
 use crate::backups::run;
 use quorate_tests::binary;
 use quorate_tests::cluster::Cluster;
-use std::process::Command;
+use quorate_tests::programs;
 
 const LIMIT_MIB: u64 = 256;
 
@@ -36,7 +36,7 @@ async fn a_restore_from_four_members_stays_within_the_memory_limit() {
     cluster.kill(5);
     std::fs::remove_dir_all(cluster.data(5)).unwrap();
 
-    let mut restore = Command::new("python3");
+    let mut restore = programs::command("python3");
     restore.args(["-c", MEASURE]).arg(binary::quorate());
     restore
         .args(["member", "restore", "--config"])

@@ -102,7 +102,7 @@ async fn a_member_that_missed_a_definition_answers_only_with_the_keys() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn an_added_member_has_the_keys_when_the_command_ends() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

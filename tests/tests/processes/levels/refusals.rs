@@ -156,7 +156,7 @@ async fn a_context_replaces_only_keys_that_its_read_covered() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_write_that_is_refused_until_a_timeout_reports_the_reason_and_no_effect() {
     let mut cluster = Cluster::start(Setup::default());
     let (client, mut all, mut bounded) = (

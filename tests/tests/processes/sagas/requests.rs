@@ -175,7 +175,7 @@ async fn a_step_that_may_still_be_running_is_not_undone() {
     assert_eq!(saga.progress.next(), Err(End::Done));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_saga_that_waits_frees_its_slot() {
     let scene = Scene::start().await;
     for (name, responses) in [("asked", "429+3000"), ("failing", "500")] {
@@ -188,7 +188,7 @@ async fn a_saga_that_waits_frees_its_slot() {
     assert_eq!(saga.progress.next(), Err(End::Done));
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn secrets_in_a_url_are_sent_but_never_printed() {
     let scene = Scene::start().await;
     let step = |scheme| {
@@ -210,7 +210,7 @@ async fn secrets_in_a_url_are_sent_but_never_printed() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_program_gets_large_input_and_a_missing_command_is_retried() {
     let scene = Scene::start().await;
     let input = "a".repeat(200_000);
@@ -229,7 +229,7 @@ async fn a_program_gets_large_input_and_a_missing_command_is_retried() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_participant_may_speak_only_tls_1_2() {
     let scene = Scene::start().await;
     let issued = Authority::new(scene.cluster.dir(), "ca").issue("shop", &["127.0.0.1"]);

@@ -14,13 +14,13 @@ use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::SHORT_WINDOWS;
 use quorate_tests::http;
+use quorate_tests::programs;
 use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use tempfile::TempDir;
 use tonic::client::Grpc;
 use tonic::transport::Endpoint;
@@ -31,8 +31,11 @@ type Channel = quorate_client::Channel;
 
 /// The rules for a client whose token is `NAME-secret`, hashed as the manual describes.
 fn listed(name: &str, rights: &str) -> String {
-    let script = format!("printf %s {name}-secret | sha256sum");
-    let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+    let script = format!("printf %s {name}-secret | (sha256sum || shasum -a 256)");
+    let output = programs::command("sh")
+        .args(["-c", &script])
+        .output()
+        .unwrap();
     let hash = String::from_utf8_lossy(&output.stdout[..64]).into_owned();
     format!("[clients.{name}]\ntoken_sha256 = ['{hash}']\n{rights}\n")
 }
@@ -275,7 +278,7 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
     );
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn levels_and_key_spaces_are_limited_to_the_rights_of_a_token() {
     use quorate_kv::spaces::{Kind, Settings};
     let rules = [
@@ -336,7 +339,7 @@ fn write_request(session: u64, kind: command::Kind) -> proto::WriteRequest {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn leases_and_sessions_belong_to_their_client() {
     let rules = [
         listed("shop", "write = ['shop/']"),
@@ -439,7 +442,7 @@ async fn changed_rules_end_streams_and_leases_and_invalid_ones_are_ignored() {
     cluster.finish().await;
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn every_denied_command_for_a_collector_exits_with_3() {
     let dir = TempDir::new().unwrap();
     let rules = write_rules(dir.path(), &listed("guest", ""));
@@ -477,7 +480,7 @@ async fn every_denied_command_for_a_collector_exits_with_3() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn the_collector_separates_sending_from_querying() {
     let dir = TempDir::new().unwrap();
     let rules = [
@@ -548,7 +551,7 @@ async fn refuses_strangers(address: &str, path: &str) -> bool {
 }
 
 /// A server with rules lists every method in its descriptors and every route of its router when it starts.
-#[simulated]
+#[simulated(or_real_time)]
 async fn every_method_and_route_has_a_rule() {
     const OPEN: [&str; 7] = [
         "/grpc.health.v1.Health/Check",
@@ -621,7 +624,7 @@ async fn every_method_and_route_has_a_rule() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_region_takes_traces_by_tls_only_from_a_peer_that_may_send_spans() {
     let dir = TempDir::new().unwrap();
     let authority = Authority::new(dir.path(), "ca");

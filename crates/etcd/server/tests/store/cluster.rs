@@ -2,10 +2,12 @@
 
 use crate::members::{Client, base64, eventually, kill, log, start, url};
 use quorate::testing::simulate;
+use quorate_tests::uses_simulation;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+#[uses_simulation]
 #[test]
 fn a_learner_has_no_vote_until_it_is_promoted_with_its_store() {
     simulate(1, async || {
@@ -69,6 +71,7 @@ fn a_learner_has_no_vote_until_it_is_promoted_with_its_store() {
 }
 
 /// The clock is that of the simulation.
+#[uses_simulation]
 #[test]
 fn an_event_at_a_follower_does_not_wait_for_the_next_heartbeat() {
     simulate(1, async || {
@@ -96,6 +99,7 @@ fn an_event_at_a_follower_does_not_wait_for_the_next_heartbeat() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_token_works_at_every_member_and_after_a_restart_until_its_right_is_revoked() {
     simulate(1, async || {
@@ -185,6 +189,7 @@ fn a_token_works_at_every_member_and_after_a_restart_until_its_right_is_revoked(
     });
 }
 
+#[uses_simulation]
 #[test]
 fn enabling_authentication_lets_watchers_resume_and_is_logged() {
     simulate(1, async || {
@@ -227,6 +232,7 @@ fn enabling_authentication_lets_watchers_resume_and_is_logged() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn an_observer_gets_each_value_of_the_leader_and_the_refusal_of_a_stranger() {
     simulate(1, async || {
@@ -259,6 +265,7 @@ fn an_observer_gets_each_value_of_the_leader_and_the_refusal_of_a_stranger() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_member_that_has_missed_a_replacement_forms_a_majority_with_the_new_member() {
     simulate(1, async || {

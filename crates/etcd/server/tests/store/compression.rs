@@ -11,6 +11,7 @@ async fn call(path: &str, request: Vec<u8>) -> Result<Vec<u8>, Status> {
     grpc::call(&url(1, 2379), path, request).await
 }
 
+#[quorate_tests::uses_simulation]
 #[test]
 fn every_service_accepts_gzip_and_limits_the_decompressed_request() {
     simulate(1, async || {

@@ -4,6 +4,7 @@ use crate::members::{Client, base64, eventually, kill, log, start};
 use quorate::stored::Store;
 use quorate::testing::simulate;
 use quorate_etcd::disk::Disk;
+use quorate_tests::uses_simulation;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::fs;
@@ -41,6 +42,7 @@ fn damage_store(member: &str) {
     assert_eq!(flip(&Path::new(member).join("store")), 1);
 }
 
+#[uses_simulation]
 #[test]
 fn a_member_repairs_its_damaged_log() {
     simulate(1, async || {
@@ -62,6 +64,7 @@ fn a_member_repairs_its_damaged_log() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_member_that_waits_for_its_repair_stops_at_sigterm() {
     simulate(1, async || {
@@ -79,6 +82,7 @@ fn a_member_that_waits_for_its_repair_stops_at_sigterm() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_member_refuses_a_damaged_identity_and_accepts_one_without_a_checksum() {
     simulate(1, async || {
@@ -107,6 +111,7 @@ fn a_member_refuses_a_damaged_identity_and_accepts_one_without_a_checksum() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_damaged_value_that_nobody_reads_is_found_and_repaired() {
     simulate(1, async || {
@@ -128,6 +133,7 @@ fn a_damaged_value_that_nobody_reads_is_found_and_repaired() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_single_member_with_a_damaged_value_raises_the_alarm_and_serves_the_rest() {
     simulate(1, async || {
@@ -170,6 +176,7 @@ fn a_single_member_with_a_damaged_value_raises_the_alarm_and_serves_the_rest() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_foreign_file_in_the_store_is_named_and_is_not_damage() {
     simulate(1, async || {

@@ -7,6 +7,7 @@ use quorate::testing::simulate;
 use quorate_etcd::internals::Tree;
 use quorate_etcd_core::{Table, TableMut};
 use quorate_lockstep::Host;
+use quorate_tests::uses_simulation;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -44,6 +45,7 @@ async fn hash(member: usize) -> Value {
     client.call("maintenance/hashkv", json!({})).await["hash"].take()
 }
 
+#[uses_simulation]
 #[test]
 fn a_stalled_leader_revokes_no_lease_and_a_member_that_is_cut_off_is_alive_but_not_ready() {
     simulate(1, async || {
@@ -81,6 +83,7 @@ fn a_stalled_leader_revokes_no_lease_and_a_member_that_is_cut_off_is_alive_but_n
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_keep_alive_does_not_confirm_a_lease_that_is_being_revoked() {
     simulate(1, async || {
@@ -130,11 +133,13 @@ async fn interrupt_compactions(calls: &[u32]) {
     kill(&mut member);
 }
 
+#[uses_simulation]
 #[test]
 fn an_interrupted_compaction_keeps_the_revision_and_its_deletion() {
     simulate(1, async || interrupt_compactions(&[5]).await);
 }
 
+#[uses_simulation]
 #[test]
 #[ignore = "repeats a test with a power failure at each step"]
 fn matrix_of_interrupted_compactions() {
@@ -148,6 +153,7 @@ fn discard_store(member: &mut Child) {
     fs::remove_file("m2/store/version").unwrap();
 }
 
+#[uses_simulation]
 #[test]
 #[ignore = "restarts a member many times"]
 fn matrix_of_faults_during_the_import_of_an_image() {
@@ -177,6 +183,7 @@ fn matrix_of_faults_during_the_import_of_an_image() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_store_that_differs_raises_the_alarm_and_its_member_is_alive_but_not_ready() {
     simulate(1, async || {
@@ -210,6 +217,7 @@ fn a_store_that_differs_raises_the_alarm_and_its_member_is_alive_but_not_ready()
     });
 }
 
+#[uses_simulation]
 #[test]
 fn members_connect_only_if_their_certificates_have_an_allowed_name() {
     simulate(1, async || {

@@ -5,7 +5,7 @@ use prost::Message;
 use quorate_etcd_core::pb;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 use tonic::{Code, Status};
 
@@ -25,6 +25,9 @@ async fn ask(url: &str, method: &str) -> Result<pb::AuthStatusResponse, Status> 
 
 #[tokio::test]
 async fn a_member_tells_systemd_raises_its_limit_and_says_that_it_has_no_users() {
+    if !quorate_skip::has_file("/proc/self/limits", "a member as a service") {
+        return;
+    }
     // The path of a socket is limited to about 100 bytes, which `TMPDIR` may exceed.
     let dir = tempfile::tempdir_in("/tmp").unwrap();
     let manager = UnixDatagram::bind(dir.path().join("notify")).unwrap();
@@ -33,8 +36,9 @@ async fn a_member_tells_systemd_raises_its_limit_and_says_that_it_has_no_users()
         .unwrap();
     let url = || format!("http://{}", quorate_process::ports::reserve().unwrap());
     let (client, peer) = (url(), url());
-    let mut command = Command::new("prlimit");
-    command.args(["--nofile=200:900", env!("CARGO_BIN_EXE_quorate-etcd")]);
+    let [shell, limits @ ..] = crate::programs::with_open_files("100", "250");
+    let mut command = crate::programs::command(shell);
+    command.args(limits).arg(env!("CARGO_BIN_EXE_quorate-etcd"));
     let socket = format!("unix://{}", dir.path().join("clients").display());
     let clients = format!("{client},{socket}");
     command.args([
@@ -59,7 +63,7 @@ async fn a_member_tells_systemd_raises_its_limit_and_says_that_it_has_no_users()
     let files = limits
         .lines()
         .find_map(|it| it.strip_prefix("Max open files"));
-    assert_eq!(files.unwrap().split_whitespace().next(), Some("900"));
+    assert_eq!(files.unwrap().split_whitespace().next(), Some("250"));
 
     for url in [&client, &socket] {
         let status = ask(url, "AuthStatus").await.unwrap();
@@ -74,13 +78,14 @@ async fn a_member_tells_systemd_raises_its_limit_and_says_that_it_has_no_users()
 }
 
 /// This is not simulated, so that the store has its usual number of threads.
+#[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "fills a file system of 300 MiB"]
 async fn matrix_a_defragmentation_survives_a_full_disk_and_fails_no_request() {
     let dir = tempfile::tempdir().unwrap();
     let on_own_disk = |program: &str| {
         let mount = r#"mount -t tmpfs -o size=300m none "$0" && cd "$0" && exec "$@""#;
-        let mut command = Command::new("unshare");
+        let mut command = crate::programs::command("unshare");
         command.args(["--map-root-user", "--mount", "sh", "-c", mount]);
         command.arg(dir.path()).arg(program).stderr(Stdio::null());
         command

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
 use std::fs::{self, File};
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -26,7 +26,7 @@ pub(crate) fn start(member: usize, size: usize, flags: &[&str]) -> Child {
     std::env::set_current_dir(std::env::temp_dir()).unwrap();
     let name = format!("m{member}");
     let peers = Vec::from_iter((1..=size).map(|it| format!("m{it}={}", url(it, 2380))));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+    let mut command = crate::programs::command(env!("CARGO_BIN_EXE_quorate-etcd"));
     command.env("QUORATE_STORE_THREADS", "1");
     command.args(["--name", &name, "--data-dir", &name, "--bcrypt-cost=4"]);
     command.args(["--listen-client-urls", &url(member, 2379)]);

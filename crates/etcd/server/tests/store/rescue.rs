@@ -5,13 +5,13 @@ use bytes::Buf;
 use quorate::testing::simulate;
 use quorate_etcd_core::bolt;
 use quorate_lockstep::Host;
+use quorate_tests::uses_simulation;
 use serde_json::json;
 use std::fs;
-use std::process::Command;
 
 /// Runs a command that must succeed, and returns its output and its warnings.
 fn run(line: &str) -> (String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+    let mut command = crate::programs::command(env!("CARGO_BIN_EXE_quorate-etcd"));
     command.env("QUORATE_STORE_THREADS", "1");
     let output = command.args(line.split(' ')).output().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
@@ -36,6 +36,7 @@ async fn lose_unsynced_writes() {
     fs::rename(synced, store).unwrap();
 }
 
+#[uses_simulation]
 #[test]
 fn save_includes_the_log_or_warns_that_it_cannot() {
     simulate(1, async || {
@@ -60,6 +61,7 @@ fn save_includes_the_log_or_warns_that_it_cannot() {
 }
 
 /// The restored keys are in no log, so the new member needs an image.
+#[uses_simulation]
 #[test]
 fn a_member_that_joins_a_restored_cluster_gets_its_keys_and_neither_logs_an_error() {
     simulate(1, async || {
@@ -83,6 +85,7 @@ fn a_member_that_joins_a_restored_cluster_gets_its_keys_and_neither_logs_an_erro
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_forced_cluster_forgets_a_learner_that_only_the_log_has() {
     simulate(1, async || {
@@ -95,6 +98,7 @@ fn a_forced_cluster_forgets_a_learner_that_only_the_log_has() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn etcd_cannot_create_its_files_in_a_data_directory() {
     simulate(1, async || {
@@ -121,6 +125,7 @@ fn etcd_cannot_create_its_files_in_a_data_directory() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_file_that_earlier_releases_misread_does_not_leave_their_data_behind() {
     simulate(1, async || {
@@ -150,6 +155,7 @@ fn a_file_that_earlier_releases_misread_does_not_leave_their_data_behind() {
 }
 
 /// The file has the empty record that `etcdutl snapshot restore --bump-revision` writes, and that later snapshots of etcd keep.
+#[uses_simulation]
 #[test]
 fn a_raised_revision_is_saved_and_restored_as_an_empty_record() {
     simulate(1, async || {
@@ -172,6 +178,7 @@ fn a_raised_revision_is_saved_and_restored_as_an_empty_record() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_learner_that_is_forced_names_the_command_that_rescues_its_data() {
     simulate(1, async || {
@@ -190,6 +197,7 @@ fn a_learner_that_is_forced_names_the_command_that_rescues_its_data() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn unusual_values_that_etcd_accepts_do_not_prevent_the_start() {
     simulate(1, async || {

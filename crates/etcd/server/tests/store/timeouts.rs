@@ -5,6 +5,7 @@ use axum::routing::post;
 use quorate::task;
 use quorate::testing::simulate;
 use quorate_lockstep::Host;
+use quorate_tests::uses_simulation;
 use serde_json::{Value, json};
 use std::future::pending;
 use std::time::Duration;
@@ -26,6 +27,7 @@ async fn fails_after(client: Client<'_>, delay: Duration, path: &str, request: V
     began.elapsed()
 }
 
+#[uses_simulation]
 #[test]
 fn a_member_that_cannot_commit_fails_its_requests_in_time_to_keep_a_lease() {
     simulate(1, async || {
@@ -65,6 +67,7 @@ fn a_member_that_cannot_commit_fails_its_requests_in_time_to_keep_a_lease() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn the_gateway_reports_a_timeout_as_an_error() {
     simulate(1, async || {
@@ -125,6 +128,7 @@ async fn pinged(member: usize) -> TcpStream {
     stream
 }
 
+#[uses_simulation]
 #[test]
 fn idle_clients_are_pinged_as_the_flags_say() {
     simulate(1, async || {
@@ -151,6 +155,7 @@ fn idle_clients_are_pinged_as_the_flags_say() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn the_client_port_of_the_library_reports_timeouts_of_plain_http_and_pings_rarely() {
     simulate(1, async || {

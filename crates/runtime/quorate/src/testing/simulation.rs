@@ -45,7 +45,8 @@ use std::time::Duration;
 ///
 /// # Panics
 ///
-/// At the first seed with which the test fails, waits for ever, or takes more than an hour of virtual time.
+/// At the first seed with which the test fails, waits for ever, or takes more than an hour of virtual time. Also if
+/// Linux refuses the simulation, as in a default Docker container: a pass without power failures would mislead.
 #[allow(clippy::test_attr_in_doctest, reason = "the example shows a test")]
 #[track_caller]
 pub fn simulate<R: Termination>(seeds: u64, test: impl AsyncFnOnce() -> R) {

@@ -53,7 +53,7 @@ async fn differences_are_reported<M: Consensus<Sum> + DrivenMachine>() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn an_apply_that_is_not_deterministic_is_reported_with_raft() {
     differences_are_reported::<Raft<Sum>>().await;
 }

@@ -52,7 +52,7 @@ async fn until_state(node: &Node, peer: NodeId, state: PeerState) {
 }
 
 /// Neither peer answers a ping. Only the one that has announced a version with SWIM is declared dead for that.
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_member_of_an_earlier_release_is_alive_while_it_is_connected() {
     let [first, released, silent] = NODES;
     let folder = DataDir::new().unwrap();

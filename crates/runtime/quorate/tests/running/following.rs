@@ -132,7 +132,7 @@ impl Cluster {
 }
 
 /// Both votes are needed to remove one of two members, so the member must stay connected until all groups have done so.
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn the_leader_of_a_following_group_is_removed_from_two_members() {
     let mut cluster = Cluster::found(2).await;
     let removed = eventually("a leader", async || Some(cluster.leader(1)?.id().0)).await;
@@ -148,7 +148,7 @@ async fn the_leader_of_a_following_group_is_removed_from_two_members() {
     assert_eq!(direct, Err(ChangeError::Follows));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn all_members_are_replaced_in_one_change() {
     let mut cluster = Cluster::found(3).await;
     for id in 4..=6 {
@@ -161,7 +161,7 @@ async fn all_members_are_replaced_in_one_change() {
     cluster.assert_members().await;
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_new_member_that_the_followers_cannot_add_can_be_removed_and_its_number_reused() {
     let mut cluster = Cluster::found(3).await;
     // This node runs only the first group, so the change never ends.

@@ -67,7 +67,7 @@ fn has_traces(node: &Node, group: u64) -> bool {
     has_file || node.log().groups().contains(&GroupId(group))
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_is_created_and_removed_through_any_member() {
     let cluster = cluster(3).await;
     create(&cluster, IDS[1], "a", 5).await;
@@ -102,7 +102,7 @@ async fn a_group_is_created_and_removed_through_any_member() {
     assert_eq!(read(&cluster, IDS[0], "a").await, Some(7));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_member_that_was_down_creates_and_removes_what_it_has_missed() {
     let mut cluster = cluster(3).await;
     for name in ["kept", "removed", "replaced"] {
@@ -179,7 +179,7 @@ async fn alone(dir: &Path) -> Node {
     Node::open(options).await.unwrap()
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_set_reports_a_failed_start_a_bad_range_and_its_last_number() {
     let dir = DataDir::new().unwrap();
     let node = alone(dir.path()).await;
@@ -225,7 +225,7 @@ async fn a_set_reports_a_failed_start_a_bad_range_and_its_last_number() {
 }
 
 /// If the records went first, the group would now start without its votes.
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_keeps_its_records_until_its_tombstone_is_durable() {
     let dir = DataDir::new().unwrap();
     let obstacle = dir.path().join("copies/removed-groups.new");
@@ -257,7 +257,7 @@ async fn a_group_keeps_its_records_until_its_tombstone_is_durable() {
     node.shutdown().await.unwrap();
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_start_completes_a_removal_that_a_crash_has_interrupted() {
     let dir = DataDir::new().unwrap();
     let node = alone(dir.path()).await;
@@ -274,7 +274,7 @@ async fn a_start_completes_a_removal_that_a_crash_has_interrupted() {
     node.shutdown().await.unwrap();
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_removed_follower_no_longer_holds_up_membership_changes() {
     let cluster = Cluster::start(1, |node, _| {
         let first = start(node, 1)?;
@@ -321,7 +321,7 @@ async fn a_late_group_takes_no_request_until_it_has_the_present_voters() {
     assert_eq!(others[1].apply(1).await, Ok(1));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_that_does_not_run_holds_back_only_its_own_bytes() {
     const OWN: GroupId = GroupId(9);
     let dir = DataDir::new().unwrap();
@@ -353,7 +353,7 @@ async fn a_group_that_does_not_run_holds_back_only_its_own_bytes() {
 }
 
 /// A restore from a damaged member leaves such a mark for each group that it could not copy whole.
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_that_is_damaged_before_its_first_start_may_use_any_protocol() {
     let cluster = Cluster::start(3, |node, _| {
         let first = start(node, 1)?;

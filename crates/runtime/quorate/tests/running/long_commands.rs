@@ -38,7 +38,7 @@ async fn start(options: NodeOptions) -> Replica<Sum> {
     replica
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_member_that_was_away_gets_more_than_fits_a_message() {
     let temp = DataDir::new().unwrap();
     let peers = crate::peers();

@@ -93,7 +93,7 @@ async fn next(node: &mut Running<Register>) -> Output {
     next.expect("an output soon").expect("a running node")
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_write_survives_its_primary_and_every_process() {
     let folder = DataDir::new().unwrap();
     let peers = peers();
@@ -118,7 +118,7 @@ async fn a_write_survives_its_primary_and_every_process() {
 }
 
 /// Its records are the only ones of what it has promised: with an empty disk it would promise something else.
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_that_cannot_be_restored_does_not_start_on_another_disk() {
     let folder = DataDir::new().unwrap();
     let peers = peers();
@@ -209,7 +209,7 @@ async fn add<A, B>(nodes: &[(Node, A, B, Replica<Sum>)], number: u64) -> u64 {
     unreachable!("the nodes are asked again and again")
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_whose_application_does_not_listen_stops() {
     let folder = DataDir::new().unwrap();
     let peers = peers();
@@ -227,7 +227,7 @@ async fn a_group_whose_application_does_not_listen_stops() {
     node.shutdown().await.unwrap();
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_stranger_and_a_taken_port_are_refused() {
     let folder = DataDir::new().unwrap();
     let mut peers = peers();

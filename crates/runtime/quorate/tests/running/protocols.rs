@@ -104,7 +104,7 @@ async fn add_through_each(members: &[Replica<Sum>], mut total: u64) -> u64 {
     total
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn every_member_serves_while_a_majority_runs() {
     let run = async |size: u32, (name, start): (&str, Start)| {
         let cluster = Cluster::new(size);
@@ -128,7 +128,7 @@ async fn every_member_serves_while_a_majority_runs() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn features_of_raft_fail_with_unsupported() {
     for (name, start) in OTHERS {
         let lacks = |feature| Unsupported::check(name, feature).unwrap_err();
@@ -161,7 +161,7 @@ async fn features_of_raft_fail_with_unsupported() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn the_records_of_a_group_open_only_with_their_protocol() {
     let all = [("raft", RAFT), OTHERS[0], OTHERS[1]];
     for (name, start) in all {

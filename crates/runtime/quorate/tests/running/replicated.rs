@@ -162,7 +162,7 @@ impl Load {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn any_member_takes_commands_and_queries() {
     let members = Cluster::new().serve().await;
     let mut numbers = 1..;
@@ -196,7 +196,7 @@ async fn a_command_is_applied_once_though_its_leader_is_cut_off() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn what_was_answered_before_a_shutdown_is_there_after_it() {
     let cluster = Cluster::new();
     let members = cluster.serve().await;
@@ -211,7 +211,7 @@ async fn what_was_answered_before_a_shutdown_is_there_after_it() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_member_that_is_not_ready_says_why() {
     let mut cluster = Cluster::new();
     // Requests wait five election timeouts for a leader.
@@ -257,7 +257,7 @@ async fn a_member_that_is_not_ready_says_why() {
 }
 
 /// As clients do that find the leader themselves.
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_write_that_is_repeated_is_applied_once() {
     let members = Cluster::new().serve().await;
     let written = async {

@@ -24,15 +24,11 @@ fn batches_that_arrive_during_a_sync_share_the_next_one() {
     assert!(holds(&reopen(temp.path()).unwrap(), &batches));
 }
 
-#[cfg(not(target_os = "linux"))]
-#[test]
-fn tests_that_need_linux_are_skipped() {
-    quorate_skip::skip("the count of write calls", "the test needs Linux");
-}
-
-#[cfg(target_os = "linux")]
 #[test]
 fn a_lone_batch_takes_one_write_and_one_sync() {
+    if !quorate_skip::has_file("/proc/thread-self/io", "the count of write calls") {
+        return;
+    }
     const BATCHES: u64 = 200;
     let temp = tempfile::tempdir().unwrap();
     let probe = Probe::open(temp.path());
@@ -58,6 +54,7 @@ fn a_lone_batch_takes_one_write_and_one_sync() {
     assert_eq!(probe.faults.syncs() - syncs, BATCHES);
 }
 
+#[quorate_test_macros::uses_simulation]
 #[test]
 fn a_log_is_congested_until_the_disk_has_caught_up() {
     quorate_lockstep::simulate(1, || {

@@ -16,6 +16,9 @@ fn make_unreadable(path: &Path) {
 
 #[test]
 fn an_unreadable_hint_is_ignored_and_replaced() {
+    if !quorate_skip::has_file("/proc/self/mem", "an unreadable hint") {
+        return;
+    }
     let temp = tempfile::tempdir().unwrap();
     let (path, batches) = (temp.path().join("log-end"), [batch(1, "record")]);
     Probe::open(temp.path()).append_all(&batches);
@@ -25,6 +28,7 @@ fn an_unreadable_hint_is_ignored_and_replaced() {
     assert!(HintFile::<2>::read(&path).unwrap().is_some());
 }
 
+#[quorate_test_macros::uses_simulation]
 #[test]
 fn the_end_of_a_busy_log_survives_a_power_failure_two_seconds_later() {
     simulate(3, || {

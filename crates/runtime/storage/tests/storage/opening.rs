@@ -47,6 +47,7 @@ fn the_log_goes_on_in_a_new_file_when_one_is_full() {
     assert!(holds(&reopen(temp.path()).unwrap(), &all));
 }
 
+#[quorate_test_macros::uses_simulation]
 #[test]
 fn a_held_lock_of_the_engine_is_awaited_and_is_not_damage() {
     quorate_lockstep::simulate(1, || {
@@ -99,15 +100,11 @@ fn a_file_is_not_a_data_directory() {
     assert!(matches!(error, OpenError::NotADirectory { .. }), "{error}");
 }
 
-#[cfg(not(target_os = "linux"))]
-#[test]
-fn tests_that_need_linux_are_skipped() {
-    quorate_skip::skip("a directory that cannot be written", "the test needs Linux");
-}
-
-#[cfg(target_os = "linux")]
 #[test]
 fn a_directory_that_cannot_be_written_is_an_error_with_its_path() {
+    if !quorate_skip::has_file("/sys/kernel", "a directory that cannot be written") {
+        return;
+    }
     // Not even root may create a file here.
     let error = reopen("/sys/kernel".as_ref()).unwrap_err();
     assert!(matches!(error, OpenError::Io { .. }), "{error}");

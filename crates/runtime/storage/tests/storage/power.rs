@@ -3,10 +3,12 @@
 use crate::support::*;
 use quorate_lockstep::{Host, simulate};
 use quorate_storage::write_journal_anew;
+use quorate_test_macros::uses_simulation;
 use std::fs::{self, File};
 use std::thread;
 use std::time::Duration;
 
+#[uses_simulation]
 #[test]
 fn a_log_opens_after_a_power_failure_during_any_sync_of_its_creation() {
     simulate(4, || {
@@ -32,6 +34,7 @@ fn a_log_opens_after_a_power_failure_during_any_sync_of_its_creation() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_journal_that_was_written_anew_is_durable() {
     for has_failed_sync in [false, true] {

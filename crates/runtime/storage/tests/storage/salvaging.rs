@@ -5,6 +5,7 @@ use crate::support::*;
 use bytes::Bytes;
 use quorate_machine::Piece;
 use quorate_storage::{Disk, Faults, GroupId, Options, RecordLog, Scrub};
+use quorate_test_macros::uses_simulation;
 use std::fs;
 use std::path::Path;
 
@@ -127,6 +128,7 @@ fn a_torn_write_after_damage_is_no_gap() {
     }
 }
 
+#[uses_simulation]
 #[test]
 fn an_unreadable_end_is_damage_and_may_have_held_batches_of_any_group() {
     quorate_lockstep::simulate(1, || {
@@ -305,6 +307,7 @@ fn replace_by_copy(file: &Path) {
     fs::rename(copy, file).unwrap();
 }
 
+#[uses_simulation(or_real_time)]
 #[test]
 fn files_that_are_replaced_by_copies_get_no_further_writes_even_without_scrubbing() {
     quorate_lockstep::simulate(1, || {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorate::NodeId;
 use quorate::testing::{Cluster, simulate};
 use quorate_feed::{BODY_BYTES_MAX, Clock, Feed, From, Options, PublishError, Reader};
+use quorate_test_macros::uses_simulation;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -46,6 +47,7 @@ async fn publish(feed: &Feed, requests: usize) {
     }
 }
 
+#[uses_simulation]
 #[test]
 fn a_late_reader_gets_every_message_after_a_partition_and_a_restart() {
     simulate(1, async || {
@@ -73,6 +75,7 @@ fn a_late_reader_gets_every_message_after_a_partition_and_a_restart() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn unacknowledged_messages_fill_the_window_until_their_clock_is_saved() {
     simulate(1, async || {

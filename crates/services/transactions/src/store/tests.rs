@@ -222,7 +222,7 @@ async fn a_restart_finds_what_was_there_with_and_without_checkpoints() {
     }
 }
 
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[quorate_test_macros::uses_simulation]
 #[test]
 fn a_checkpoint_survives_a_power_failure() {
     let test = async || {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::testing::{Cluster, simulate};
 use quorate::{GroupId, Index, NodeId, Replica, StateMachine, Tuning};
+use quorate_test_macros::uses_simulation;
 use quorate_transactions::{
     Decision, Done, Mode, Options, Outcome, Participant, ParticipantError, ResolveError, RunError,
     Transactions, TxnId, Voter, WORK_BYTES_MAX,
@@ -193,6 +194,7 @@ async fn replace_after_commit(lost: NodeId, work: &'static str, mode: Mode) {
     assert_eq!(bank.finding(successor, "transaction_unresolved"), None);
 }
 
+#[uses_simulation]
 #[test]
 fn the_successor_of_a_participant_commits() {
     simulate(1, async || {
@@ -200,6 +202,7 @@ fn the_successor_of_a_participant_commits() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn the_successor_of_a_coordinator_commits() {
     simulate(1, async || {
@@ -207,6 +210,7 @@ fn the_successor_of_a_coordinator_commits() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn the_successor_of_a_coordinator_commits_what_consensus_has_decided() {
     simulate(1, async || {
@@ -214,6 +218,7 @@ fn the_successor_of_a_coordinator_commits_what_consensus_has_decided() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_transaction_that_a_lost_coordinator_has_aborted_is_reported_and_not_committed() {
     simulate(1, async || {
@@ -238,6 +243,7 @@ fn a_transaction_that_a_lost_coordinator_has_aborted_is_reported_and_not_committ
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_restored_member_starts_so_that_its_transactions_can_be_resolved() {
     simulate(1, async || {
@@ -264,6 +270,7 @@ fn a_restored_member_starts_so_that_its_transactions_can_be_resolved() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_slow_database_commits_within_the_vote_timeout() {
     simulate(1, async || {
@@ -288,6 +295,7 @@ fn a_slow_database_commits_within_the_vote_timeout() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_member_votes_no_until_its_database_lists_its_transactions() {
     simulate(1, async || {
@@ -307,6 +315,7 @@ fn a_member_votes_no_until_its_database_lists_its_transactions() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_new_cluster_reports_the_transactions_of_an_old_one_and_does_not_decide_them() {
     simulate(1, async || {
@@ -334,6 +343,7 @@ fn a_new_cluster_reports_the_transactions_of_an_old_one_and_does_not_decide_them
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_plain_id_of_an_earlier_release_is_not_confused_with_a_new_transaction() {
     simulate(1, async || {
@@ -350,6 +360,7 @@ fn a_plain_id_of_an_earlier_release_is_not_confused_with_a_new_transaction() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn listing_again_ends_transactions_whose_response_or_abort_was_lost() {
     simulate(1, async || {
@@ -376,6 +387,7 @@ fn listing_again_ends_transactions_whose_response_or_abort_was_lost() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_database_that_hangs_is_reported_although_work_waits_for_it() {
     simulate(1, async || {

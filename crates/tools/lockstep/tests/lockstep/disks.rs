@@ -3,6 +3,7 @@
 use crate::{SECOND, timed};
 use nix::libc;
 use quorate_lockstep::{Host, Simulation, intercept_reads, simulate};
+use quorate_test_macros::uses_simulation;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, IoSlice, Read, Write};
@@ -85,11 +86,13 @@ fn write_at(sector: u64, letters: &str) -> File {
     file
 }
 
+#[uses_simulation]
 #[test]
 fn a_synced_write_survives() {
     assert_outcomes(&["f=abb"], || write_at(1, "bb").sync_data().unwrap());
 }
 
+#[uses_simulation]
 #[test]
 fn an_unsynced_write_is_lost_kept_or_torn() {
     assert_outcomes(&["f=aa", "f=ba", "f=ab", "f=bb"], || {
@@ -97,6 +100,7 @@ fn an_unsynced_write_is_lost_kept_or_torn() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn an_append_can_leave_zeros() {
     let states = ["f=aa", "f=aab", "f=aabc", "f=aa0c", "f=aab0", "f=aa00"];
@@ -107,6 +111,7 @@ fn an_append_can_leave_zeros() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_file_that_is_rewritten_in_place_can_be_empty() {
     assert_outcomes(&["f=aa", "f=", "f=0", "f=b"], || {
@@ -114,6 +119,7 @@ fn a_file_that_is_rewritten_in_place_can_be_empty() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_sync_does_not_cover_a_write_that_is_made_while_it_runs() {
     assert_outcomes(&["f=ba", "f=bc"], || {
@@ -126,6 +132,7 @@ fn a_sync_does_not_cover_a_write_that_is_made_while_it_runs() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_rename_needs_a_sync_of_the_directory() {
     assert_outcomes(&["f=aa", "f=aa new=b", "f=b"], || {
@@ -135,6 +142,7 @@ fn a_rename_needs_a_sync_of_the_directory() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_rename_needs_a_sync_of_the_file() {
     assert_outcomes(&["f=", "f=0", "f=b"], || {
@@ -144,6 +152,7 @@ fn a_rename_needs_a_sync_of_the_file() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_removal_and_a_new_directory_can_be_undone() {
     assert_outcomes(&["f=aa", "", "d=[g=b]"], || {
@@ -154,6 +163,7 @@ fn a_removal_and_a_new_directory_can_be_undone() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_failed_sync_loses_its_writes_although_the_next_one_succeeds() {
     assert_outcomes(&["f=aa"], || {
@@ -165,6 +175,7 @@ fn a_failed_sync_loses_its_writes_although_the_next_one_succeeds() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_write_repairs_a_failed_sync_only_when_it_is_durable() {
     assert_outcomes(&["f=aa", "f=ba"], || {
@@ -174,6 +185,7 @@ fn a_write_repairs_a_failed_sync_only_when_it_is_durable() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_synchronous_write_repairs_a_failed_sync() {
     assert_outcomes(&["f=ca"], || {
@@ -187,6 +199,7 @@ fn a_synchronous_write_repairs_a_failed_sync() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_synchronous_write_does_not_sync_other_pages() {
     assert_outcomes(&["f=aa000000c", "f=ba000000c"], || {
@@ -197,6 +210,7 @@ fn a_synchronous_write_does_not_sync_other_pages() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_sync_of_the_file_system_covers_only_its_host() {
     let sync_all = || assert!(Command::new("sync").status().unwrap().success());
@@ -208,6 +222,7 @@ fn a_sync_of_the_file_system_covers_only_its_host() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn corruption_does_not_sync_its_file() {
     assert_outcomes(&["f=ax", "f=bx"], || {
@@ -217,6 +232,7 @@ fn corruption_does_not_sync_its_file() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_failed_sync_of_a_directory_leaves_its_changes_unsynced() {
     assert_outcomes(&["f=aa", "g=aa"], || {
@@ -226,6 +242,7 @@ fn a_failed_sync_of_a_directory_leaves_its_changes_unsynced() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_sync_of_the_standard_output_counts() {
     assert_outcomes(&["f=0"], || {
@@ -247,6 +264,7 @@ fn a_sync_of_the_standard_output_counts() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_truncation_that_fails_changes_nothing() {
     assert_outcomes(&["f=aa"], || {
@@ -259,6 +277,7 @@ fn a_truncation_that_fails_changes_nothing() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn hard_links_lose_the_same_writes() {
     assert_outcomes(&["f=aa g=aa", "f=ba g=ba"], || {
@@ -268,6 +287,7 @@ fn hard_links_lose_the_same_writes() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_removed_directory_can_return_with_its_files() {
     assert_outcomes(&["d=[f=aa]", "d=[]", ""], || {
@@ -278,6 +298,7 @@ fn a_removed_directory_can_return_with_its_files() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_replaced_directory_can_return() {
     assert_outcomes(&["d=[] e=[] f=aa", "e=[] f=aa"], || {
@@ -287,6 +308,7 @@ fn a_replaced_directory_can_return() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_copy_after_a_crash_can_still_lose_unsynced_writes() {
     simulate(1, || {
@@ -306,6 +328,7 @@ fn a_copy_after_a_crash_can_still_lose_unsynced_writes() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn power_fails_at_a_chosen_call() {
     simulate(1, || {
@@ -318,6 +341,7 @@ fn power_fails_at_a_chosen_call() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_disk_can_be_stuck_failing_or_full() {
     simulate(1, || {
@@ -353,6 +377,7 @@ fn host_with_file() -> (Host, std::path::PathBuf) {
     (host, path)
 }
 
+#[uses_simulation]
 #[test]
 fn a_bad_sector_fails_reads_until_it_is_written_again() {
     simulate(1, || {
@@ -372,6 +397,7 @@ fn a_bad_sector_fails_reads_until_it_is_written_again() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn dropping_the_cache_undoes_the_writes_of_a_failed_sync() {
     simulate(1, || {
@@ -380,11 +406,13 @@ fn dropping_the_cache_undoes_the_writes_of_a_failed_sync() {
         host.fail_next_sync(true);
         file.sync_data().unwrap_err();
         assert_eq!(fs::read(&path).unwrap(), sectors("axc"));
+        #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         assert_eq!(fs::read(&path).unwrap(), sectors("abc"));
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_full_disk_shortens_writes_and_refuses_new_entries() {
     simulate(1, || {
@@ -408,6 +436,7 @@ fn a_full_disk_shortens_writes_and_refuses_new_entries() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_stalled_disk_blocks_reads_writes_and_renames() {
     simulate(1, || {
@@ -426,6 +455,7 @@ fn a_stalled_disk_blocks_reads_writes_and_renames() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn syncs_have_names_by_which_they_can_be_ignored() {
     let mut simulation = Simulation::new("/bin/sh", 1);

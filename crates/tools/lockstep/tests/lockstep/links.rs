@@ -2,6 +2,7 @@
 
 use crate::{SECOND, timed};
 use quorate_lockstep::{Host, set_names, simulate};
+use quorate_test_macros::uses_simulation;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::thread;
@@ -25,6 +26,7 @@ fn echo(mut stream: &TcpStream, length: usize) -> Result<(), ErrorKind> {
         .map_err(|error| error.kind())
 }
 
+#[uses_simulation]
 #[test]
 fn a_long_stream_arrives_whole_and_ends() {
     simulate(3, || {
@@ -45,6 +47,7 @@ fn a_long_stream_arrives_whole_and_ends() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn addresses_and_names_behave_as_with_the_kernel() {
     simulate(1, || {
@@ -71,6 +74,7 @@ fn addresses_and_names_behave_as_with_the_kernel() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_cut_holds_bytes_and_new_connections() {
     simulate(3, || {
@@ -93,6 +97,7 @@ fn a_cut_holds_bytes_and_new_connections() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_link_can_be_slow() {
     simulate(3, || {
@@ -105,6 +110,7 @@ fn a_link_can_be_slow() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_large_packet_stops_only_its_connection() {
     simulate(1, || {
@@ -119,6 +125,7 @@ fn a_large_packet_stops_only_its_connection() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_host_without_power_is_silent_until_it_returns() {
     simulate(3, || {

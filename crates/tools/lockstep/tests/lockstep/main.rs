@@ -1,6 +1,5 @@
 //! The simulation, seen from inside: each test runs this program again under the supervisor.
 
-#![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![allow(
     clippy::unwrap_used,
     reason = "a helper that fails should fail its test"
@@ -8,6 +7,7 @@
 
 mod disks;
 mod links;
+mod refused;
 mod runs;
 mod time;
 

@@ -2,6 +2,7 @@
 
 use crate::{SECOND, timed};
 use quorate_lockstep::{Host, Report, Simulation, is_simulated, simulate};
+use quorate_test_macros::uses_simulation;
 use std::collections::{BTreeSet, HashSet};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -70,6 +71,7 @@ fn run_this_test(seed: u64) -> (u64, String) {
     (report.trace, report.output)
 }
 
+#[uses_simulation]
 #[test]
 fn a_seed_gives_the_same_run_and_other_seeds_give_others() {
     if is_simulated() {
@@ -81,6 +83,7 @@ fn a_seed_gives_the_same_run_and_other_seeds_give_others() {
     assert!(BTreeSet::from_iter(runs.iter().map(order)).len() > 15);
 }
 
+#[uses_simulation]
 #[test]
 fn children_of_other_threads_keep_no_simulated_socket_open() {
     if is_simulated() {
@@ -103,6 +106,7 @@ fn children_of_other_threads_keep_no_simulated_socket_open() {
     forks.join().unwrap();
 }
 
+#[uses_simulation]
 #[test]
 fn the_size_of_the_environment_does_not_move_the_stack() {
     let stack = |length| {
@@ -114,6 +118,7 @@ fn the_size_of_the_environment_does_not_move_the_stack() {
     assert_eq!(stack(1), stack(3000));
 }
 
+#[uses_simulation]
 #[test]
 fn a_repetition_names_the_first_step_that_differs() {
     let dir = tempfile::tempdir().unwrap();
@@ -130,6 +135,7 @@ fn a_repetition_names_the_first_step_that_differs() {
     assert_eq!(shell(&script, |it| it.repeats = true).failure, None);
 }
 
+#[uses_simulation]
 #[test]
 fn ordinary_tools_run_inside() {
     let script = "cd $TMPDIR && mkdir a && echo text >a/b && cp -a a c && mv c/b d && rm -r a c
@@ -139,6 +145,7 @@ fn ordinary_tools_run_inside() {
     assert_eq!(report.output, "500000\ntext\n00:01:40\n");
 }
 
+#[uses_simulation]
 #[test]
 fn a_thread_that_keeps_its_turn_ends_the_run() {
     let report = shell("while :; do :; done", |it| it.watchdog = SECOND);
@@ -150,6 +157,7 @@ fn a_thread_that_keeps_its_turn_ends_the_run() {
     );
 }
 
+#[uses_simulation]
 #[test]
 fn an_unsupported_call_ends_the_run_and_is_named() {
     let failure = shell("timeout 1 sleep 2", |_| {}).failure.unwrap();
@@ -159,12 +167,14 @@ fn an_unsupported_call_ends_the_run_and_is_named() {
     );
 }
 
+#[uses_simulation]
 #[test]
 fn a_run_has_a_limit_of_virtual_time() {
     let failure = shell("sleep 3601", |_| {}).failure.unwrap();
     assert_eq!(failure, "the run takes more than 3600s of virtual time");
 }
 
+#[uses_simulation]
 #[test]
 fn a_program_that_is_missing_or_crashes_is_a_failure() {
     let failure = Simulation::new("/no/such/program", 1).run().failure;
@@ -173,6 +183,7 @@ fn a_program_that_is_missing_or_crashes_is_a_failure() {
     assert_eq!(failure.unwrap(), "it ended with SIGABRT");
 }
 
+#[uses_simulation]
 #[test]
 #[should_panic(expected = "all threads wait for ever")]
 fn a_deadlock_fails_at_once() {
@@ -182,12 +193,14 @@ fn a_deadlock_fails_at_once() {
     });
 }
 
+#[uses_simulation]
 #[test]
 #[should_panic(expected = "QUORATE_SEED=3 cargo test -p quorate-lockstep -- --exact")]
 fn a_failure_prints_the_command_that_replays_it() {
     simulate(5, || assert_ne!(quorate_lockstep::seed(), Some(3)));
 }
 
+#[uses_simulation]
 #[test]
 #[should_panic(expected = "Error: \"the second\"")]
 fn a_test_can_simulate_twice_and_can_return_an_error() {
@@ -195,6 +208,7 @@ fn a_test_can_simulate_twice_and_can_return_an_error() {
     simulate(1, || Err::<(), _>("the second"));
 }
 
+#[uses_simulation]
 #[test]
 fn signals_pause_and_end_a_child() {
     simulate(5, || {
@@ -219,6 +233,7 @@ fn signals_pause_and_end_a_child() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_power_failure_kills_the_processes_of_its_host_only() {
     simulate(1, || {
@@ -232,6 +247,7 @@ fn a_power_failure_kills_the_processes_of_its_host_only() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn exec_replaces_a_process_with_several_threads() {
     if is_simulated() {
@@ -255,6 +271,7 @@ fn exec_replaces_a_process_with_several_threads() {
     assert!(report.output.ends_with("5000000\n"), "{}", report.output);
 }
 
+#[uses_simulation]
 #[test]
 fn a_fork_can_follow_a_signal_handler_at_once() {
     let body = "signal(SIGUSR1, handler);
@@ -266,19 +283,21 @@ fn a_fork_can_follow_a_signal_handler_at_once() {
     assert_eq!(c_program(body).failure, None);
 }
 
+#[uses_simulation]
 #[test]
-#[should_panic(expected = "`signalfd`")]
 fn signalfd_is_refused() {
-    use nix::sys::signalfd::{SigSet, SignalFd};
-    simulate(1, || SignalFd::new(&SigSet::empty()).map(drop));
+    let report = c_program("long none = 0; syscall(SYS_signalfd4, -1, &none, 8, 0);");
+    assert!(report.failure.unwrap().contains("`signalfd`"));
 }
 
+#[uses_simulation]
 #[test]
 fn a_process_ends_with_its_only_thread() {
     let failure = c_program("syscall(SYS_exit, 7);").failure;
     assert_eq!(failure.unwrap(), "the exit status is 7");
 }
 
+#[uses_simulation]
 #[test]
 fn a_signal_interrupts_epoll_wait_without_a_timeout() {
     let body = "struct epoll_event event;
@@ -288,6 +307,7 @@ fn a_signal_interrupts_epoll_wait_without_a_timeout() {
     assert_eq!(c_program(body).failure, None);
 }
 
+#[uses_simulation]
 #[test]
 fn the_kernels_random_uuids_are_hidden() {
     let report = shell("! cat /proc/sys/kernel/random/uuid", |_| {});

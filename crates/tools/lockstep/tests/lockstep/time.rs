@@ -2,6 +2,7 @@
 
 use crate::{SECOND, timed};
 use quorate_lockstep::{Host, simulate};
+use quorate_test_macros::uses_simulation;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -22,6 +23,7 @@ fn sleep_with(fault: impl FnOnce(Host)) -> u64 {
     10 + timed(|| sleeper.join().unwrap()).1
 }
 
+#[uses_simulation]
 #[test]
 fn timeouts_and_loops_that_watch_the_clock_end() {
     simulate(1, || {
@@ -32,6 +34,7 @@ fn timeouts_and_loops_that_watch_the_clock_end() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_sleep_follows_the_monotonic_clock_of_its_host() {
     simulate(3, || {
@@ -44,6 +47,7 @@ fn a_sleep_follows_the_monotonic_clock_of_its_host() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_jump_moves_the_wall_clock_of_one_host() {
     simulate(1, || {
@@ -53,6 +57,7 @@ fn a_jump_moves_the_wall_clock_of_one_host() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn one_thread_is_held_back() {
     simulate(3, || {

@@ -16,3 +16,9 @@ mod reported;
 mod sampled;
 mod support;
 mod tenants;
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+#[test]
+fn tests_that_need_glibc_are_skipped() {
+    quorate_skip::skip("the counts of calls", "the tests need Linux with glibc");
+}

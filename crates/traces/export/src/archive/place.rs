@@ -94,7 +94,7 @@ fn bucket(url: &Url, environment: &Environment) -> Result<Place, String> {
 mod tests {
     use super::*;
 
-    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    #[quorate_test_macros::uses_simulation]
     #[test]
     fn a_file_in_a_directory_survives_a_power_failure() {
         use object_store::ObjectStoreExt;

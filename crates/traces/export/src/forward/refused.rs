@@ -76,7 +76,7 @@ impl Refused {
 mod tests {
     use super::*;
 
-    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    #[quorate_test_macros::uses_simulation]
     #[test]
     fn a_message_survives_a_power_failure() {
         quorate_lockstep::simulate(10, || {

@@ -13,6 +13,10 @@ pub(crate) fn on_a_bad_disk() -> Option<PathBuf> {
     if let Some(outage) = std::env::var_os(OUTAGE) {
         return Some(outage.into());
     }
+    if !cfg!(all(target_os = "linux", target_env = "gnu")) {
+        quorate_skip::skip("bad sectors", "the test needs Linux with glibc");
+        return None;
+    }
     let temp = tempfile::tempdir().unwrap();
     let [source, library, outage] = ["disk.c", "disk.so", "outage"].map(|it| temp.path().join(it));
     fs::write(&source, include_str!("sectors.c")).unwrap();

@@ -65,6 +65,9 @@ fn bytes_for_a_lookup(database: &Database) -> u64 {
 
 #[test]
 fn a_lookup_reads_one_small_block_also_after_a_restart() {
+    if !quorate_skip::has_file("/proc/thread-self/io", "the bytes that a lookup reads") {
+        return;
+    }
     let temp = tempfile::tempdir().unwrap();
     let database = open(temp.path());
     fill(&database, keyspace_options);
@@ -75,6 +78,9 @@ fn a_lookup_reads_one_small_block_also_after_a_restart() {
 
 #[test]
 fn the_tables_of_an_earlier_release_are_pinned_until_they_are_compacted() {
+    if !quorate_skip::has_file("/proc/thread-self/io", "the bytes that a lookup reads") {
+        return;
+    }
     let temp = tempfile::tempdir().unwrap();
     let plain = || Database::builder(temp.path()).cache_size(CACHE_BYTES);
     let earlier = plain().open().unwrap();

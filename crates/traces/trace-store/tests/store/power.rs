@@ -3,6 +3,7 @@
 use crate::support::{Trace, trace_id};
 use quorate_lockstep::{Host, simulate};
 use quorate_storage::lsm::formats::read_journal;
+use quorate_test_macros::uses_simulation;
 use quorate_trace_store::{EmbeddedStore, Lost, Retention, StoreError, TraceStore};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -17,6 +18,7 @@ fn filled(dir: &Path) -> EmbeddedStore {
     store
 }
 
+#[uses_simulation]
 #[test]
 fn the_names_of_lost_traces_survive_a_power_failure() {
     simulate(4, || {
@@ -32,6 +34,7 @@ fn the_names_of_lost_traces_survive_a_power_failure() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn damage_to_the_last_put_is_noticed_after_a_power_failure() {
     simulate(4, || {
@@ -54,6 +57,7 @@ fn damage_to_the_last_put_is_noticed_after_a_power_failure() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_power_failure_during_any_sync_of_a_rebuild_loses_no_trace() {
     simulate(1, || {

@@ -5,7 +5,7 @@ use crate::faults::Kind;
 use crate::plan::time;
 use crate::real_time::Site;
 use quorate_tests::process::Process;
-use std::process::Command;
+use quorate_tests::programs;
 
 impl Injection<'_> {
     pub(super) fn impair_in_real_time(&mut self, site: &Site) {
@@ -49,7 +49,7 @@ impl Injection<'_> {
         let delay = time(&mut self.rng, 20..=1500);
         self.announce_here(&format!("syncs take {delay:?}"));
         let inject = format!("--inject=fdatasync:delay_enter={}", delay.as_micros());
-        let mut strace = Command::new("strace");
+        let mut strace = programs::command("strace");
         strace.args(["--follow-forks", "--trace=fdatasync", &inject]);
         strace.arg(format!("--attach={pid}"));
         let strace = Process::start(&mut strace, &self.world.directory().join("strace.log"));

@@ -4,7 +4,7 @@ use super::*;
 use quorate_coordination::saga;
 use quorate_transactions::proto as transactions;
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn the_next_leader_knows_the_owners_of_sessions_and_leases() {
     // Equal rights, so that only the ownership tells the two apart.
     let rules = ["shop", "other"].map(|name| listed(name, "write = ['shop/']"));
@@ -81,7 +81,7 @@ async fn a_session_from_before_owners_were_stored_is_replaced_without_a_denial()
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn only_its_client_gets_the_outcome_of_a_transaction() {
     let rules = ["shop", "other"].map(|name| listed(name, &format!("write = ['{name}/']")));
     let mut cluster = cluster_with(&rules.concat(), "");
@@ -121,7 +121,7 @@ async fn only_its_client_gets_the_outcome_of_a_transaction() {
     }
 }
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn a_lock_whose_right_is_revoked_is_reported_as_denied() {
     let mut cluster = cluster_with(&listed("shop", "write = ['shop/']"), "");
     start(&mut cluster);

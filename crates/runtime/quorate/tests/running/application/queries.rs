@@ -23,7 +23,7 @@ fn evaluators(id: u64) -> Vec<String> {
     same.map(|(_, member)| member.clone()).collect()
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_query_is_evaluated_once_by_the_member_that_was_asked() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).start().await;

@@ -82,7 +82,7 @@ async fn a_backlog_of_slow_queries_is_answered_between_heartbeats() {
     .await;
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn steps_that_postponed_commands_replay() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).with_event_logs().start().await;

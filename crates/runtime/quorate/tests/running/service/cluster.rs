@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::time::Duration;
 
-on_each_protocol!(writes_survive_crashes_and_a_lost_disk);
+on_each_protocol!(writes_survive_crashes_and_a_lost_disk, or_real_time);
 async fn writes_survive_crashes_and_a_lost_disk(protocol: Protocol) {
     let mut cluster = cluster(protocol).await;
     let first = cluster.leader().await.unwrap();
@@ -38,7 +38,7 @@ async fn writes_survive_crashes_and_a_lost_disk(protocol: Protocol) {
     assert_eq!(apples(&cluster, &cluster[second]).await, 7);
 }
 
-on_any_protocol!(isolated_leader_is_replaced_and_catches_up);
+on_any_protocol!(isolated_leader_is_replaced_and_catches_up, or_real_time);
 async fn isolated_leader_is_replaced_and_catches_up(protocol: Protocol) {
     let cluster = cluster(protocol).await;
     let first = cluster.leader().await.unwrap();

@@ -21,6 +21,8 @@ fn guides_quote_the_current_code() {
         ("testing", "testing"),
     ] {
         let code = words(&read(format!("tests/running/service/guides/{module}.rs")));
+        // Only this workspace's tests may skip where the simulation cannot start.
+        let code = code.replace("#[quorate_test_macros::uses_simulation]", "");
         let page = read(format!("../../../docs/library/{guide}.md"));
         let blocks = page.split("```rust\n").skip(1);
         let mut blocks = blocks.filter_map(|block| block.split("```").next());

@@ -9,7 +9,10 @@ use quorate::{LeadershipEvent, NodeId, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-on_each_protocol!(deposed_leader_reports_the_loss_and_its_successor);
+on_each_protocol!(
+    deposed_leader_reports_the_loss_and_its_successor,
+    or_real_time
+);
 async fn deposed_leader_reports_the_loss_and_its_successor(protocol: Protocol) {
     let mut cluster = cluster(protocol).await;
     let (first, term, mut events) = loop {
@@ -52,7 +55,10 @@ impl Drop for Registered {
     }
 }
 
-on_any_protocol!(job_moves_with_the_leadership_and_sees_earlier_commands);
+on_any_protocol!(
+    job_moves_with_the_leadership_and_sees_earlier_commands,
+    or_real_time
+);
 async fn job_moves_with_the_leadership_and_sees_earlier_commands(protocol: Protocol) {
     let jobs = Jobs::default();
     let registry = jobs.clone();

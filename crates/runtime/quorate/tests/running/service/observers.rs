@@ -55,7 +55,10 @@ async fn assert_fails(observer: &Observer<Inventory>, expected: &str) {
     assert!(failed.is_ok(), "{:?}", observer.status());
 }
 
-on_any_protocol!(reads_and_writes_continue_when_the_source_fails);
+on_any_protocol!(
+    reads_and_writes_continue_when_the_source_fails,
+    or_real_time
+);
 async fn reads_and_writes_continue_when_the_source_fails(protocol: Protocol) {
     let mut cluster = observable(protocol, 3, ObserverAccess::read_write()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -87,7 +90,7 @@ async fn reads_and_writes_continue_when_the_source_fails(protocol: Protocol) {
     );
 }
 
-on_any_protocol!(late_observer_loads_a_snapshot);
+on_any_protocol!(late_observer_loads_a_snapshot, or_real_time);
 async fn late_observer_loads_a_snapshot(protocol: Protocol) {
     let cluster = observable(protocol, 1, ObserverAccess::read_only()).await;
     let shop = &cluster[cluster.leader().await.unwrap()];
@@ -109,7 +112,7 @@ async fn late_observer_loads_a_snapshot(protocol: Protocol) {
     assert!(observer.state().unwrap().0 == shop.state().await.unwrap().0);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn concurrent_commands_are_applied_once_although_their_leader_crashes() {
     const WRITERS: i64 = 8;
     const EACH: i64 = 25;
@@ -139,7 +142,7 @@ async fn concurrent_commands_are_applied_once_although_their_leader_crashes() {
     assert_eq!(totals, Vec::from_iter(1..=WRITERS * EACH));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn observer_is_no_member_and_does_not_replace_a_majority() {
     let mut cluster = observable(RAFT, 2, ObserverAccess::read_write()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -162,7 +165,7 @@ async fn observer_is_no_member_and_does_not_replace_a_majority() {
     assert_eq!(observed_apples(&observer).await, 5);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn observer_follows_a_member_that_it_was_not_configured_with() {
     let mut cluster = observable(RAFT, 1, ObserverAccess::read_write()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -176,7 +179,7 @@ async fn observer_follows_a_member_that_it_was_not_configured_with() {
     assert_eq!(observer.status().source, new);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn refused_commands_have_no_effect() {
     let cluster = observable(RAFT, 1, ObserverAccess::read_only()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -188,7 +191,7 @@ async fn refused_commands_have_no_effect() {
     assert_eq!(observed_apples(&observer).await, 0);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn refusals_name_their_reason() {
     let cluster = cluster(RAFT).await;
     let mut options = cluster.observer_options(GROUP);
@@ -205,7 +208,7 @@ async fn refusals_name_their_reason() {
     assert_fails(&observer, "its release has no observers").await;
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn invalid_options_are_refused() {
     let start = |options| Observer::start(options, Inventory::default()).err();
     let mut options = ObserverOptions::new("test", GROUP, [(NodeId(7), "no port")]);
@@ -218,7 +221,7 @@ async fn invalid_options_are_refused() {
     assert_eq!(start(options), Some(ObserverStartError::NoMembers));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn log_of_a_stored_replica_refuses_observers() {
     let cluster = Cluster::start(1, |node, _| {
         let genesis = quorate::stored::Ordered::default();
@@ -244,7 +247,7 @@ async fn found(address: &str, network: Network, access: ObserverAccess) -> Shop 
     shop
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn log_of_a_rebuilt_cluster_is_not_mixed_in() {
     let address = quorate_process::ports::reserve().unwrap().to_string();
     let old = found(&address, Network::new(), ObserverAccess::read_write()).await;
@@ -261,7 +264,7 @@ async fn log_of_a_rebuilt_cluster_is_not_mixed_in() {
     new.node().clone().shutdown().await.unwrap();
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn with_tls_only_the_listed_names_are_admitted() {
     let dir = DataDir::new().unwrap();
     let authority = Authority::new(dir.path(), "ca");

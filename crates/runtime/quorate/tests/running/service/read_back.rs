@@ -176,7 +176,7 @@ async fn pad(cluster: &Cluster<Replica<Jobs>>, is_done: impl AsyncFn(&Replica<Jo
     cluster.wait_until("the log is long", pads).await.unwrap();
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn an_unreadable_command_is_refused_without_effect() {
     let cluster = cluster(3).await;
     let leader = &cluster[cluster.leader().await.unwrap()];
@@ -204,7 +204,7 @@ async fn an_unreadable_command_is_refused_without_effect() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn an_unreadable_snapshot_never_replaces_the_log() {
     let mut cluster = cluster(1).await;
     let id = cluster.leader().await.unwrap();
@@ -230,7 +230,7 @@ async fn an_unreadable_snapshot_never_replaces_the_log() {
     assert_eq!(snapshot_finding(&cluster[id]), None);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_field_that_is_skipped_on_purpose_does_not_stop_snapshots() {
     let cluster = cluster(1).await;
     let jobs = &cluster[cluster.leader().await.unwrap()];
@@ -239,7 +239,7 @@ async fn a_field_that_is_skipped_on_purpose_does_not_stop_snapshots() {
     assert_eq!(snapshot_finding(jobs), None);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn ready_gives_the_reason_why_a_snapshot_cannot_be_loaded() {
     let mut cluster = cluster(1).await;
     let id = cluster.leader().await.unwrap();
@@ -288,7 +288,7 @@ impl Machine for Journal {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn an_unreadable_record_of_a_protocol_is_not_written() {
     let id = NodeId(1);
     let start = |node: &quorate::Node, _: &_| {

@@ -4,6 +4,7 @@ use crate::inventory::{Command, Goods, Inventory};
 use quorate::task::SpawnBoxed;
 use quorate::testing::{Cluster, simulate};
 use quorate::{GroupId, NodeId, Replica, Tuning};
+use quorate_test_macros::uses_simulation;
 use std::fs::{self, File};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::net::{TcpListener, TcpStream};
@@ -47,24 +48,28 @@ fn write_and_lose_power(synced: &'static [&str], stops_first: bool) {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_synced_file_of_a_service_survives() {
     write_and_lose_power(&["file", "."], false);
     write_and_lose_power(&["file", "."], true);
 }
 
+#[uses_simulation]
 #[test]
 #[should_panic(expected = "left: Some(")]
 fn a_missing_sync_of_a_file_is_found() {
     write_and_lose_power(&["."], false);
 }
 
+#[uses_simulation]
 #[test]
 #[should_panic(expected = "left: None")]
 fn a_missing_sync_of_a_directory_is_found() {
     write_and_lose_power(&["file"], false);
 }
 
+#[uses_simulation]
 #[test]
 fn slow_disks_and_links_delay_a_write() {
     simulate(2, async || {
@@ -84,6 +89,7 @@ fn slow_disks_and_links_delay_a_write() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_jump_moves_the_clock_of_one_member() {
     simulate(1, async || {
@@ -96,6 +102,7 @@ fn a_jump_moves_the_clock_of_one_member() {
     });
 }
 
+#[uses_simulation]
 #[test]
 fn a_cut_holds_up_the_connections_of_a_service() {
     simulate(1, async || {
@@ -119,12 +126,14 @@ fn a_cut_holds_up_the_connections_of_a_service() {
     });
 }
 
+#[uses_simulation]
 #[test]
 #[should_panic(expected = "left: Some(")]
 fn a_stop_does_not_hide_a_missing_sync() {
     write_and_lose_power(&["."], true);
 }
 
+#[uses_simulation]
 #[test]
 fn members_with_stuck_disks_can_lose_power_and_be_dropped() {
     simulate(2, async || {
@@ -145,7 +154,8 @@ fn members_with_stuck_disks_can_lose_power_and_be_dropped() {
 }
 
 #[tokio::test]
-#[should_panic(expected = "call it from a `#[test]`")]
+#[should_panic(expected = "call it from a `#[uses_simulation(or_real_time)]
+#[test]`")]
 async fn a_simulation_is_refused_inside_a_runtime() {
     simulate(1, async || {});
 }

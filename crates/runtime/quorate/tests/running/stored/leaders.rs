@@ -47,7 +47,7 @@ async fn resting() -> (
     (cluster, leader, controls)
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_resting_leader_with_a_stuck_store_is_replaced() {
     let (cluster, leader, controls) = resting().await;
     let other = NodeId(leader.0 % 3 + 1);

@@ -6,6 +6,7 @@ use quorate::testing::{Cluster, ClusterOptions, simulate};
 use quorate::{GroupId, Replica, RequestError, Tuning};
 use std::error::Error;
 
+#[quorate_test_macros::uses_simulation]
 #[test]
 fn new_command_needs_all_members() {
     simulate(1, async || upgrade().await);

@@ -156,7 +156,7 @@ async fn new_command_and_new_field_are_refused_while_all_members_serve() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn each_program_loads_the_snapshot_of_the_other_before_the_change() {
     let mut cluster = cluster(RAFT, Kind::InMemory).await;
     upgrade(&mut cluster, &[ONE]).await;

@@ -39,7 +39,7 @@ async fn duckdb_reads_counts_maps_lists_and_times() {
     assert!(asked.status.success(), "{out}{err}");
 }
 
-/// The Python of a virtual environment that has the package, and `pytz` for DuckDB; `None` if Python is not installed.
+/// The Python of a virtual environment that has the package, and `pytz` for DuckDB; `None` if that cannot be installed.
 pub(crate) fn python(package: &str) -> Option<PathBuf> {
     // Tests share the environment, which the first one creates.
     static INSTALLING: Mutex<()> = Mutex::new(());
@@ -51,18 +51,19 @@ pub(crate) fn python(package: &str) -> Option<PathBuf> {
     if imported.is_ok_and(|run| run.status.success()) {
         return Some(python);
     }
-    let Ok(made) = Command::new("python3")
-        .args(["-m", "venv"])
-        .arg(environment)
-        .status()
-    else {
-        let what = format!("reading the archive with {package}");
-        quorate_skip::skip(&what, "python3 is not installed");
-        return None;
-    };
-    assert!(made.success(), "python3 -m venv");
+    let succeeds = |command: &mut Command| command.status().is_ok_and(|it| it.success());
     let install = ["-m", "pip", "install", "--quiet", package, "pytz"];
-    let installed = Command::new(&python).args(install).status().unwrap();
-    assert!(installed.success(), "pip install {package}");
-    Some(python)
+    let is_installed = succeeds(
+        Command::new("python3")
+            .args(["-m", "venv"])
+            .arg(environment),
+    ) && succeeds(Command::new(&python).args(install));
+    if !is_installed {
+        let what = format!("reading the archive with {package}");
+        quorate_skip::skip(
+            &what,
+            "its installation needs python3 with pip, and the network",
+        );
+    }
+    is_installed.then_some(python)
 }

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use crate::forward::backend::{Backend, until};
 use crate::forward::support::{config, offer, open, spans_of, trace};
 
-#[simulated]
+#[simulated(or_real_time)]
 async fn requests_become_as_short_as_the_backend_needs_them() {
     for protocol in [Protocol::Grpc, Protocol::Http] {
         let (backend, dir) = (Backend::start(protocol), tempfile::tempdir().unwrap());

@@ -5,6 +5,7 @@ use quorate::testing::{Cluster, simulate};
 use quorate::{GroupId, Replica, Tuning};
 use std::error::Error;
 
+#[quorate_test_macros::uses_simulation]
 #[test]
 fn delivery_survives_power_failures() {
     simulate(10, async || -> Result<(), Box<dyn Error>> {

@@ -43,7 +43,7 @@ fn a_command_is_refused_only_if_it_loses_an_option() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_snapshot_that_loses_an_option_does_not_replace_the_log() {
     let cluster = cluster(1).await;
     let jobs = &cluster[cluster.leader().await.unwrap()];

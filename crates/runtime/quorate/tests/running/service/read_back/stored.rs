@@ -58,7 +58,7 @@ impl Store for Counter {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn unreadable_commands_and_responses_stop_no_store() {
     let cluster = Cluster::start(3, |node, _| {
         Ok(StoredReplica::start(
