@@ -1,13 +1,16 @@
-//! Checks the lists of public and internal crates in `Cargo.toml` against the workspace and the manual.
+//! Checks the lists of public and internal crates in `Cargo.toml` against the workspace and the manual, and checks that
+//! each crate has what a registry shows.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use crate::children;
+use crate::dist::LICENSES;
 
 const PAGE: &str = "docs/library/embedding.md";
 const TABLE: &str = "[workspace.metadata.crates]";
+const DOCS_RS: &str = "\n[package.metadata.docs.rs]\nall-features = true";
 
 /// The key of each list, and the heading of its section in [`PAGE`].
 const LISTS: [(&str, &str); 3] = [
@@ -26,6 +29,41 @@ pub(crate) fn check(root: &Path, complaints: &mut Vec<String>) {
         find_crates(root, &root.join(folder), &mut crates);
     }
     complaints.extend(compare(&crates, &read("Cargo.toml"), &read(PAGE)));
+    for (name, directory) in &crates {
+        complaints.extend(package(name, directory, &read));
+    }
+}
+
+/// Every crate has the licence texts, a public one documents all its features, and a main one has a README and keywords.
+/// `read` returns a file of the workspace, or an empty text.
+fn package(name: &str, directory: &str, read: &dyn Fn(&str) -> String) -> Vec<String> {
+    let mut complaints = Vec::new();
+    let own = |file: &str| read(&format!("{directory}/{file}"));
+    for file in LICENSES {
+        // `cargo package` follows the link. In a checkout without symbolic links, the file contains the link's target.
+        let target = "../".repeat(Path::new(directory).iter().count()) + file;
+        if own(file) != read(file) && own(file) != target {
+            complaints.push(format!(
+                "{directory}/{file}: must be a symbolic link to {target}"
+            ));
+        }
+    }
+    let (workspace, manifest) = (read("Cargo.toml"), own("Cargo.toml"));
+    let is = |kind| list(&workspace, kind).contains(&name);
+    if !is("internal") && manifest.contains("\n[features]") && !manifest.contains(DOCS_RS) {
+        complaints.push(format!(
+            "{directory}/Cargo.toml: a public crate with features needs{DOCS_RS}"
+        ));
+    }
+    if is("main") && own("README.md").is_empty() {
+        complaints.push(format!("{directory}: a main crate needs a README.md"));
+    }
+    if is("main") && !manifest.contains("\nkeywords = [\"") {
+        complaints.push(format!(
+            "{directory}/Cargo.toml: a main crate needs keywords"
+        ));
+    }
+    complaints
 }
 
 fn find_crates(root: &Path, folder: &Path, crates: &mut Crates) {
@@ -134,6 +172,32 @@ mod tests {
         assert!(complaints(&["a"], MANIFEST, MANUAL).contains("lists b, which is not"));
         let twice = MANIFEST.replace("[]", "[\"b\"]");
         assert!(complaints(&["a", "b"], &twice, MANUAL).contains("b must be in exactly one"));
+    }
+
+    #[test]
+    fn a_package_needs_its_texts_and_settings() {
+        let complete = format!("\nkeywords = [\"raft\"]{DOCS_RS}\n[features]");
+        let with = |name, changed: &str, text: &str| {
+            let read = |file: &str| match file {
+                _ if file == changed => text.to_owned(),
+                "Cargo.toml" => MANIFEST.to_owned(),
+                "x/y/Cargo.toml" => complete.clone(),
+                _ => "text".to_owned(),
+            };
+            package(name, "x/y", &read).join("\n")
+        };
+        assert_eq!(with("a", "x/y/LICENSE-MIT", "../../LICENSE-MIT"), "");
+        for text in ["", "another text"] {
+            assert!(with("b", "x/y/LICENSE-MIT", text).contains("link to ../../LICENSE-MIT"));
+        }
+        for (file, text, wanted) in [
+            ("x/y/README.md", "", "README"),
+            ("x/y/Cargo.toml", "", "keywords"),
+            ("x/y/Cargo.toml", "\n[features]", "all-features"),
+        ] {
+            assert!(with("a", file, text).contains(wanted), "{wanted}");
+            assert_eq!(with("b", file, text), "");
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ const MAINTAINER_ADDRESS: &str = "maintainers@quorate.example";
 /// The project's public URL; empty as long as it has none.
 const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
-const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+pub(crate) const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 
 /// The manual refers to it for the steps of an upgrade.
 const CHANGELOG: &str = "CHANGELOG.md";
