@@ -12,7 +12,7 @@
 use crate::{Node, NodeId};
 use parking_lot::Mutex;
 use quorate_process::memory;
-use std::sync::{Arc, Once, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::time::interval;
 
@@ -63,7 +63,7 @@ pub(super) struct Memory {
     set_bytes: Mutex<Option<u64>>,
     latest: Mutex<Option<MemoryUse>>,
     /// The warning that memory cannot be measured.
-    unenforced: Once,
+    unenforced: OnceLock<()>,
 }
 
 impl Memory {
@@ -88,7 +88,7 @@ impl Memory {
         if let (Some(used), Some(limit)) = (used, limit) {
             self.update(used, limit);
         } else if limit != Some(u64::MAX) && self.latest.lock().is_none() {
-            self.unenforced.call_once(|| {
+            self.unenforced.get_or_init(|| {
                 tracing::warn!(
                     "the memory limit is not enforced, because that needs Linux's /proc: writes are accepted until memory runs out"
                 );
@@ -192,7 +192,7 @@ mod tests {
         let warns = |used, limit| {
             let memory = Memory::default();
             memory.look(used, limit);
-            memory.unenforced.is_completed()
+            memory.unenforced.get().is_some()
         };
         assert!(warns(None, None) && warns(None, Some(1024)));
         assert!(!warns(Some(1), Some(1024)) && !warns(None, Some(u64::MAX)));
