@@ -139,12 +139,19 @@ class Checkers(unittest.TestCase):
             with self.subTest(name), self.assertRaisesRegex(Failure, "c has .*6.*, and a has 5 distinct states of 9 generated"):
                 trials["c"]()
 
-    def test_the_headline_has_the_checker(self) -> None:
+    def test_the_headline_has_the_checker_and_the_lost_comparison(self) -> None:
         puts = {system: rates(100) for system in ("Raft", "Raft, a call for each put", "etcd")}
         checkers: dict[str, list[Sample]] = {name: [{"cpu": cpu, "states": 1234, **CALM}] for name, cpu in (("Quorate", 2), ("TLC", 50))}
         samples = {"puts": {"1": puts, "64": puts}, "collector": {"closed loop": {"Quorate": rates(1)}}, "tlc": {"two-phase commit": checkers}}
-        lines = tables.headline(Results(False, False, {"`etcd`": "3", "`tlc`": "2"}, samples=samples)).splitlines()
-        self.assertEqual(lines[-4:-2], ["", "| CPU seconds (range of the rounds) | Quorate | TLC 2 | ratio |"])
+        samples["openraft-disk"] = {clients: {"Quorate": rates(60), "openraft": rates(peer)} for clients, peer in (("1", 50), ("4096", 80))}
+        samples["symmetry"] = {"Raft": {"with symmetry": [{"rate": 40, "foreign": 0, "stolen": 0.2}], "without symmetry": rates(180)}}
+        text = tables.headline(Results(False, False, {"`etcd`": "3", "`openraft`": "1", "`tlc`": "2"}, samples=samples))
+        _, embedded, times, sentence, note = text.strip().split("\n\n")
+        self.assertEqual(embedded.splitlines()[-1], "| from 4096 clients | 60 (0 %) | 80 (0 %) | 0.75 |")
+        self.assertIn("180 states a second, or 40 ‡ with symmetry", sentence)
+        self.assertEqual(note, tables.DISTURBED_NOTE)
+        lines = times.splitlines()
+        self.assertEqual(lines[0], "| CPU seconds (range of the rounds) | Quorate | TLC 2 | ratio |")
         self.assertRegex(lines[-1], r"^\| checking 1 234 states .* \| 2.0 \(0 %\) \| 50 \(0 %\) \| 0.040 \|$")
 
 

@@ -154,6 +154,7 @@ TABLES = {
 def headline(results: Results) -> str:
     """The README's figures. Each is also in another table."""
     puts, checkers = results.samples["puts"], results.samples["tlc"]["two-phase commit"]
+    replicas, raft = results.samples["openraft-disk"], results.samples["symmetry"]["Raft"]
 
     def cell(systems: Systems, system: str, name: str = "rate") -> str:
         return f"{Median(name, '').cell(systems, system)} ({Figure.of(systems[system], name).spread * 100:.0f} %)"
@@ -170,13 +171,24 @@ def headline(results: Results) -> str:
         ["spans that one collector logs, assembles, analyses and stores", spans, "", ""],
     ]
     rates = markdown(["per second (range of the rounds)", "Quorate", f"etcd {results.facts['`etcd`']}", "ratio"], 1, rows)
+    writes = [
+        [label, cell(systems, "Quorate"), cell(systems, "openraft"), ratio("rate", "openraft").cell(systems, "Quorate")]
+        for label, systems in (("from 1 client", replicas["1"]), ("from 4096 clients", replicas["4096"]))
+    ]
+    embedded = markdown(["durable writes per second to an embedded replica", "Quorate", f"openraft {results.facts['`openraft`']}", "ratio"], 1, writes)
     search = [
         f"checking {Highest('states', '').cell(checkers, 'Quorate')} states of two-phase commit, as a stateright model and in TLA+",
         *(cell(checkers, checker, "cpu") for checker in ("Quorate", "TLC")),
         ratio("cpu", "TLC").cell(checkers, "Quorate"),
     ]
     times = markdown(["CPU seconds (range of the rounds)", "Quorate", f"TLC {results.facts['`tlc`']}", "ratio"], 1, [search])
-    return f"{rates}\n{times}"
+    plain, reduced = (Median("rate", "").cell(raft, search) for search in ("without symmetry", "with symmetry"))
+    machine = (
+        "That model is not a `Machine`, whose network and disks cost more for each state. On Raft's `Machine`, one thread checks\n"
+        f"{plain} states a second, or {reduced} with symmetry reduction.\n"
+    )
+    text = "\n".join([rates, embedded, times, machine]).replace(f"\n{DISTURBED_NOTE}\n", "")
+    return f"{text}\n{DISTURBED_NOTE}\n" if DISTURBED in text else text
 
 
 def render(results: Results, name: str) -> str:

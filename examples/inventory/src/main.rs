@@ -7,6 +7,8 @@
 //! curl localhost:8003/stock/apples
 //! ```
 
+mod failover;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post, put};
@@ -25,8 +27,6 @@ type Answer = Result<Json<Response>, (StatusCode, String)>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    // Where members cannot reach each other, the log says why.
-    tracing_subscriber::fmt().init();
     match serve().await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -38,6 +38,11 @@ async fn main() -> ExitCode {
 
 async fn serve() -> Result<(), Box<dyn Error>> {
     let number = std::env::args().nth(1).ok_or("which member: 1, 2 or 3?")?;
+    if number == "failover" {
+        return failover::run().await;
+    }
+    // Where members cannot reach each other, the log says why.
+    tracing_subscriber::fmt().init();
     let me = NodeId(number.parse()?);
     let members = [1, 2, 3].map(|id| (NodeId(id), format!("127.0.0.1:{}", 7000 + id)));
     let data = format!("shop-data/{me}");

@@ -21,6 +21,12 @@ fn embedding_guide_quotes_the_current_examples() {
     let by_path = r#"path = "../../crates/runtime/quorate", version = "0.7.0""#;
     let by_clone = r#"path = "../quorate/crates/runtime/quorate""#;
     let manifest = read("examples/inventory/Cargo.toml");
+    // The guide omits the command `failover`.
+    let (manifest, _) = manifest.split_once("\n# Only for the command").unwrap();
+    let failover = r#"    if number == "failover" {
+        return failover::run().await;
+    }
+"#;
     // The example must keep the encoding of its data directories. The guide has the one for new programs.
     let with_cbor = r#"default-features = false, features = ["cbor"] }
 axum"#;
@@ -31,11 +37,21 @@ axum"#;
         "examples/inventory/src/main.rs",
         "examples/inventory/tests/replicated.rs",
     ] {
-        assert_quoted(
-            page,
-            "rust",
-            &read(file).replace("wire_by_serde", "wire_by_cbor"),
-        );
+        let code = read(file).replace("wire_by_serde", "wire_by_cbor");
+        let code = code.replace("mod failover;\n\n", "").replace(failover, "");
+        assert_quoted(page, "rust", &code);
+    }
+}
+
+/// The example's own tests run the quoted code.
+#[test]
+fn readme_quotes_the_replica_of_the_failover_command() {
+    let source = read("examples/inventory/src/failover.rs").replace("\n    ", "\n");
+    let readme = read("README.md");
+    let mut blocks = readme.split("```").filter_map(|it| it.strip_prefix("rust"));
+    let block = blocks.find(|it| it.contains("Replica::start")).unwrap();
+    for part in block.split("// ...") {
+        assert!(source.contains(part), "not in the example:{part}");
     }
 }
 
