@@ -44,3 +44,27 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/${{ matrix.level }}
+  # The README's commands as a user runs them, without root or extra tools. Tests that need the simulation skip here.
+  unix:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-latest, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      # Installs the version in rust-toolchain.toml.
+      - run: rustup toolchain install
+      - run: cargo run --locked --release -p four-protocols
+      - run: cargo test --locked --workspace --no-fail-fast
+  # Only the checker supports Windows.
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo run --locked --release -p four-protocols
+      - run: cargo run --locked -p quorate-checker -- new ../my-protocol --quorate .
+      - run: cargo test --manifest-path ../my-protocol/Cargo.toml
