@@ -175,7 +175,8 @@ def headline(results: Results) -> str:
         [label, cell(systems, "Quorate"), cell(systems, "openraft"), ratio("rate", "openraft").cell(systems, "Quorate")]
         for label, systems in (("from 1 client", replicas["1"]), ("from 4096 clients", replicas["4096"]))
     ]
-    embedded = markdown(["durable writes per second to an embedded replica", "Quorate", f"openraft {results.facts['`openraft`']}", "ratio"], 1, writes)
+    titles = ["durable writes per second to an embedded replica", "Quorate", f"openraft {results.facts['`openraft`']}", "ratio"]
+    embedded = markdown(titles, 1, writes)
     search = [
         f"checking {Highest('states', '').cell(checkers, 'Quorate')} states of two-phase commit, as a stateright model and in TLA+",
         *(cell(checkers, checker, "cpu") for checker in ("Quorate", "TLC")),
@@ -187,7 +188,7 @@ def headline(results: Results) -> str:
         "That model is not a `Machine`, whose network and disks cost more for each state. On Raft's `Machine`, one thread checks\n"
         f"{plain} states a second, or {reduced} with symmetry reduction.\n"
     )
-    text = "\n".join([rates, embedded, times, machine]).replace(f"\n{DISTURBED_NOTE}\n", "")
+    text = f"{rates}\n{embedded}\n{times}\n{machine}".replace(f"\n{DISTURBED_NOTE}\n", "")
     return f"{text}\n{DISTURBED_NOTE}\n" if DISTURBED in text else text
 
 
