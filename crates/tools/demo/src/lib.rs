@@ -17,6 +17,7 @@ mod network;
 mod partition;
 mod paxos;
 mod process;
+mod shell;
 mod txn;
 
 use std::fmt::Display;

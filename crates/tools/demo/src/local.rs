@@ -16,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
 use crate::process::{Process, last_lines};
+use crate::shell;
 
 const MEMBERS: u32 = 3;
 const BASE_PORT: u16 = 7100;
@@ -208,7 +209,7 @@ impl LocalCluster {
             while let Some((id, status)) = self.take_ended() {
                 print(&format!(
                     "member {id} has ended ({status}). Unless it was removed, you can run it in another terminal: quorate node --config {}",
-                    config_path(&self.dir, id).display()
+                    shell::word(&config_path(&self.dir, id))
                 ))?;
             }
             sleep(POLL).await;

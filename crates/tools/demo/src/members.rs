@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::process::{Process, last_lines};
+use crate::shell;
 
 const MEMBERS: u32 = 3;
 
@@ -280,16 +281,14 @@ impl Members {
         }
         let pids = pids.join(" ");
         self.dir.disable_cleanup(true);
-        let dir = self.dir.path().display();
-        // Whoever runs it by `cargo run` does not have it on the path.
-        let program = std::env::current_exe().unwrap_or_else(|_| "quorate".into());
+        let dir = shell::word(self.dir.path());
         format!(
-            "alias quorate={}\n\
+            "{}\n\
              export QUORATE_ENDPOINTS={endpoints}\n\
              {talk}\n\
              quorate replay {dir}\n\
              kill {pids}; rm -r {dir}    # ends it",
-            program.display()
+            shell::alias()
         )
     }
 

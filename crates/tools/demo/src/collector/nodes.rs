@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use crate::STEP_TIMEOUT;
 use crate::members::reserve_addresses;
 use crate::process::{Process, last_lines};
+use crate::shell;
 
 pub(super) const COUNT: usize = 3;
 
@@ -188,19 +189,18 @@ impl Nodes {
             std::mem::forget(process);
         }
         self.dir.disable_cleanup(true);
-        let program = std::env::current_exe().unwrap_or_else(|_| "quorate".into());
         format!(
-            "alias quorate={}\n\
+            "{}\n\
              export QUORATE_COLLECTOR={}    # open it in a browser, too\n\
              export OTEL_EXPORTER_OTLP_ENDPOINT={}\n\
              quorate collector status\n\
              quorate trace search --service quorate-collector    # the hand-overs\n\
              kill {}; rm -r {}    # ends it",
-            program.display(),
+            shell::alias(),
             self.nodes[0].query,
             self.nodes[0].http,
             pids.join(" "),
-            self.dir().display()
+            shell::word(self.dir())
         )
     }
 }
