@@ -20,7 +20,9 @@ fn files() -> Vec<PathBuf> {
                 entry.path(),
                 entry.file_name().to_string_lossy().into_owned(),
             );
-            let is_generated = ["target", "node_modules", "report"].contains(&name.as_str())
+            let is_generated = ["target", "node_modules", "report", "vendor"]
+                .contains(&name.as_str())
+                || path.join("CACHEDIR.TAG").exists()
                 || path.ends_with("released/data")
                 || path == root().join("data");
             let is_hidden = name.starts_with('.') && ![".ci", ".cargo"].contains(&name.as_str());

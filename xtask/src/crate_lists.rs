@@ -76,7 +76,11 @@ fn find_crates(root: &Path, folder: &Path, crates: &mut Crates) {
         crates.insert(name.trim_matches('"').to_owned(), directory.to_string());
     }
     for child in children(folder) {
-        if child.is_dir() && !child.ends_with("target") && !child.ends_with("node_modules") {
+        if child.is_dir()
+            && !["target", "node_modules", "vendor"]
+                .iter()
+                .any(|name| child.ends_with(name))
+        {
             find_crates(root, &child, crates);
         }
     }

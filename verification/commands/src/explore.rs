@@ -84,7 +84,10 @@ impl ExploreArgs {
             protocol += &format!(", configuration `{}`", configurations[0].title());
         }
         let tell = |address| announce(&protocol, address);
-        let attempt = format!("serving the explorer at {}", self.address);
+        let attempt = format!(
+            "serving the explorer at {} (--address sets another)",
+            self.address
+        );
         let served = if self.stateright {
             let network = self.network.unwrap_or_default().into();
             explore_in_stateright_as(&name, &configurations[0], network, self.address, tell)

@@ -25,7 +25,8 @@ impl Search {
         Search {
             program: env!("CARGO_BIN_EXE_quorate-checker").into(),
             selection,
-            folder: tempfile::tempdir().unwrap(),
+            // The system's temporary directory may forbid programs.
+            folder: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(),
         }
     }
 

@@ -92,7 +92,7 @@ async fn an_interactive_program_keeps_its_terminal() {
     }
     let scene = Scene::start().await;
     let mut shell = Shell::start(&scene).await;
-    let line = "$Q lock it --ttl 600 -- sh echo";
+    let line = "\"$Q\" lock it --ttl 600 -- sh echo";
     shell.exchange(&format!("{line}\n"), "started").await;
     shell.suspend_and_continue().await;
     shell.exchange(CTRL_C, "").await;
@@ -118,7 +118,7 @@ async fn an_interactive_program_keeps_its_terminal() {
     let file = "[[step]]\ndo = ['sh', 'echo']\nundo = []";
     fs::write(scene.0.dir().join("saga.toml"), file).unwrap();
     shell
-        .exchange("$Q saga run s saga.toml --ttl 600\n", "started")
+        .exchange("\"$Q\" saga run s saga.toml --ttl 600\n", "started")
         .await;
     shell.suspend_and_continue().await;
     shell.exchange(CTRL_C, "").await;
@@ -132,7 +132,8 @@ async fn a_pipeline_keeps_the_terminal_and_its_keys_reach_the_program() {
     }
     let scene = Scene::start().await;
     let mut shell = Shell::start(&scene).await;
-    let line = "$Q lock it --ttl 600 -- sh -c 'echo $$ >pid; : >ready; exec sleep 600' | sh echo\n";
+    let line =
+        "\"$Q\" lock it --ttl 600 -- sh -c 'echo $$ >pid; : >ready; exec sleep 600' | sh echo\n";
     shell.exchange(line, "started").await;
     scene.appears("ready").await;
     let pid = fs::read_to_string(scene.0.dir().join("pid")).unwrap();

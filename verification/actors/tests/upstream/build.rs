@@ -36,7 +36,7 @@ fn main() {
     }
 }
 
-/// The directory in Cargo's registry cache with the locked version of stateright.
+/// The directory in Cargo's registry cache, or of `cargo vendor`, with the locked version of stateright.
 fn stateright_source() -> PathBuf {
     let lock = fs::read_to_string(LOCK_FILE).expect("the workspace has a lock file");
     let (_, rest) = (lock.split_once("name = \"stateright\"\nversion = \""))
@@ -46,11 +46,13 @@ fn stateright_source() -> PathBuf {
     let home = home.or_else(|| Some(env::home_dir()?.join(".cargo")));
     let sources = Path::join(&home.expect("Cargo has a home directory"), "registry/src");
     let registries = fs::read_dir(&sources).into_iter().flatten().flatten();
-    let mut candidates = registries.map(|registry| registry.path().join(&package));
+    let cached = registries.map(|registry| registry.path().join(&package));
+    let vendor = Path::new(LOCK_FILE).with_file_name("vendor");
+    let mut candidates = cached.chain([vendor.join(&package), vendor.join("stateright")]);
     let found = candidates.find(|candidate| candidate.is_dir());
     found.unwrap_or_else(|| {
         panic!(
-            "{package} is not in {}: run `cargo fetch`",
+            "{package} is neither in {} nor in vendor/: run `cargo fetch`",
             sources.display()
         )
     })

@@ -32,7 +32,8 @@ fn of_a_user() {
 
 /// Runs the tests above whose names begin with `prefix`, while `call` fails. Returns their output and their list of skips.
 fn run_without(call: &str, prefix: &str, strict: &str) -> (String, String) {
-    let dir = tempfile::tempdir().unwrap();
+    // The system's temporary directory may forbid programs.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     fs::write(dir.path().join("refuse.c"), include_str!("refuse.c")).unwrap();
     let mut cc = Command::new("cc");
     cc.args([&format!("-DCALL=SYS_{call}"), "refuse.c"]);

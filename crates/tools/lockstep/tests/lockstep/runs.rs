@@ -21,7 +21,8 @@ fn shell(script: &str, change: impl FnOnce(&mut Simulation)) -> Report {
 
 /// Runs the body of a C function `main`, for calls that safe Rust cannot make.
 fn c_program(body: &str) -> Report {
-    let dir = tempfile::tempdir().unwrap();
+    // The system's temporary directory may forbid programs.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let headers = ["errno", "signal", "sys/epoll", "sys/syscall", "unistd"];
     let headers = headers
         .map(|name| format!("#include <{name}.h>\n"))

@@ -17,7 +17,8 @@ pub(crate) fn on_a_bad_disk() -> Option<PathBuf> {
         quorate_skip::skip("bad sectors", "the test needs Linux with glibc");
         return None;
     }
-    let temp = tempfile::tempdir().unwrap();
+    // The system's temporary directory may forbid programs.
+    let temp = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let [source, library, outage] = ["disk.c", "disk.so", "outage"].map(|it| temp.path().join(it));
     fs::write(&source, include_str!("sectors.c")).unwrap();
     let mut cc = Command::new("cc");
@@ -26,7 +27,12 @@ pub(crate) fn on_a_bad_disk() -> Option<PathBuf> {
     assert!(cc.arg("-ldl").status().unwrap().success());
     let mut test = Command::new(std::env::current_exe().unwrap());
     test.args(["--exact", std::thread::current().name().unwrap()]);
-    let output = test.env("LD_PRELOAD", library).env(OUTAGE, outage).output();
+    // `LD_PRELOAD` cannot have a path with a space.
+    test.env("LD_LIBRARY_PATH", temp.path());
+    let output = test
+        .env("LD_PRELOAD", "disk.so")
+        .env(OUTAGE, outage)
+        .output();
     let said = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(said.contains("ok. 1 passed"), "{said}");
     None

@@ -41,7 +41,8 @@ impl Meter {
             let file = File::options().read(true).write(true).open(path);
             return Some(Meter(file.unwrap()));
         }
-        let dir = tempfile::tempdir().unwrap();
+        // The system's temporary directory may forbid programs.
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let [source, library, shared] =
             ["meter.c", "meter.so", "meter"].map(|it| dir.path().join(it));
         std::fs::write(&source, include_str!("meter.c")).unwrap();
@@ -57,7 +58,9 @@ impl Meter {
             "--nocapture",
             std::thread::current().name().unwrap(),
         ]);
-        command.env("LD_PRELOAD", library).env(VARIABLE, &shared);
+        // `LD_PRELOAD` cannot have a path with a space.
+        command.env("LD_LIBRARY_PATH", dir.path());
+        command.env("LD_PRELOAD", "meter.so").env(VARIABLE, &shared);
         let mut child = command.env("TMPDIR", dir.path()).spawn().unwrap();
         let begun = Instant::now();
         while child.try_wait().unwrap().is_none() && begun.elapsed() < DEADLINE {
