@@ -4,6 +4,7 @@ use super::{Choice, Explorable, Group, Heading, Judged, Kind, Look, NodeLook, Ro
 use super::{Searched, Searching, Subject, View, impossible};
 use crate::Expectation;
 use crate::present::counterexample::line;
+use crate::system::sorting::sort_cold;
 
 /// A run after whose last step an invariant is false.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +89,7 @@ impl RecordedRun {
 /// One row for each relation of `all`, with those of its facts that are among `facts`.
 fn rows<'a>(all: impl Iterator<Item = &'a String>, facts: &[String], mark: &str) -> Vec<NodeLook> {
     let mut names = Vec::from_iter(all.map(|fact| relation(fact)));
-    names.sort_unstable();
+    sort_cold(&mut names, Ord::cmp);
     names.dedup();
     let row = |name: &str| {
         let own = facts.iter().filter(|fact| relation(fact) == name);

@@ -2,6 +2,7 @@
 
 use crate::system::cached::fixed_hash;
 use crate::system::recent::Played;
+use crate::system::sorting::sort_cold;
 use crate::{Action, Protocol};
 use quorate_machine::{Machine, NodeId};
 use serde::{Deserialize, Serialize};
@@ -182,7 +183,7 @@ impl Outline<'_> {
     pub(super) fn shape(&self) -> Shape {
         let sent = self.sent.iter();
         let mut sent: Vec<_> = sent.map(|(to, message)| (name(*message), *to)).collect();
-        sent.sort();
+        sort_cold(&mut sent, Ord::cmp);
         sent.dedup();
         let kinds = sent.chunk_by(|one, other| one.0 == other.0);
         Shape {
