@@ -30,8 +30,7 @@ pub fn node<P: Payload>(config: &Config, member: &Broadcast<P>) -> Result<(), &'
 
 /// Whether one clock is nowhere behind another.
 fn covers(more: &Clock, less: &Clock) -> bool {
-    less.iter()
-        .all(|(member, number)| more.get(member) >= number)
+    less <= more
 }
 
 /// Checks a step of one member: no receipt, delivery or consumption of a message is undone.

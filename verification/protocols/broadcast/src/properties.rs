@@ -60,9 +60,10 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         Property::always_because(
             "a message reported stable is on every member's disk",
             |state: &Found, _| {
-                disks(state).try_for_each(|(sender, _)| {
+                let disks = Vec::from_iter(disks(state));
+                disks.iter().try_for_each(|&(sender, _)| {
                     let stable = state.clients().told_stable(sender.0 as usize - 1);
-                    invariants::member_without(sender, stable, disks(state)).map_or(Ok(()), |id| {
+                    invariants::member_without(sender, stable, disks.iter().copied()).map_or(Ok(()), |id| {
                         Err(format!(
                             "message {stable} of {sender} is reported stable, and the disk of {id} lacks it"
                         ))
@@ -76,11 +77,12 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                 let running = model.nodes().iter().zip(state.nodes());
                 let running =
                     running.filter_map(|(id, node)| Some((*id, node.machine()?.ledger())));
-                let mut ledgers = running.chain(disks(state));
+                let disks = Vec::from_iter(disks(state));
+                let mut ledgers = running.chain(disks.iter().copied());
                 ledgers.try_for_each(|(id, ledger)| {
                     let dropped = ledger.stable();
                     ensure(
-                        invariants::stable_is_durable(id, dropped, disks(state)),
+                        invariants::stable_is_durable(id, dropped, disks.iter().copied()),
                         || format!("{id} has dropped {dropped:?}, {}", received(state)),
                     )
                 })
@@ -89,10 +91,12 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         Property::always_because(
             "a member keeps a message until every member has it",
             |state: &Found, _| {
-                disks(state).try_for_each(|(id, disk)| {
-                    let mut others = disks(state);
-                    let keeps = others
-                        .all(|(_, other)| invariants::dropped_too_early(disk, other).is_none());
+                let disks = Vec::from_iter(disks(state));
+                disks.iter().try_for_each(|(id, disk)| {
+                    let keeps = disks.iter().all(|(_, other)| {
+                        disk.received() <= other.received()
+                            || invariants::dropped_too_early(disk, other).is_none()
+                    });
                     ensure(keeps, || {
                         let dropped = disk.stable();
                         format!("{id} has dropped {dropped:?}, {}", received(state))
@@ -101,11 +105,15 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             },
         ),
         Property::always_because("members hold the same messages", |state: &Found, model| {
+            let disks = Vec::from_iter(disks(state));
             model.nodes().iter().try_for_each(|sender| {
-                let pairs =
-                    disks(state).flat_map(|one| disks(state).map(move |other| (one, other)));
-                // The comparison is symmetric.
-                let mut pairs = pairs.filter(|((one, _), (other, _))| one < other);
+                // Only stored batches can differ, and the comparison is symmetric.
+                let mut holders = disks.clone();
+                holders.retain(|(_, disk)| disk.kept_after(*sender, 0).next().is_some());
+                let mut pairs = holders
+                    .iter()
+                    .enumerate()
+                    .flat_map(|(at, one)| holders[at + 1..].iter().map(move |other| (one, other)));
                 pairs.try_for_each(|((one, a), (other, b))| {
                     ensure(invariants::same_messages(*sender, a, b), || {
                         let [a, b] = [a, b].map(|disk| Vec::from_iter(disk.kept_after(*sender, 0)));
