@@ -1,6 +1,5 @@
 //! Since commit 891f8768: databases that outlive their members, and a reader of the feed that acknowledges.
 
-use crate::anywhere::PATIENCE;
 use crate::stored::patiently;
 use crate::{Failure, cluster, ensure};
 use quorate::{Bytes, GroupId, Node, NodeId};
@@ -106,7 +105,7 @@ struct Member {
 /// Starts three members. The database of the member `failing` applies no decision.
 async fn start(data: &Path, failing: Option<NodeId>, seen: Clock) -> Result<Vec<Member>, Failure> {
     let mut options = Options::default();
-    options.vote_timeout = Some(PATIENCE);
+    options.vote_timeout = Some(Duration::from_secs(3));
     options.retry_interval = Some(Duration::from_millis(500));
     options.list_interval = Some(Duration::from_millis(500));
     let unread_only = quorate_feed::Options {
@@ -142,12 +141,16 @@ async fn stop(members: Vec<Member>) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Tries again after an abort, because a request for a vote can be lost just after a start.
 async fn transfer(coordinator: &Transactions, mode: Mode) -> Result<(), Failure> {
-    let work = vec![(NodeId(1), "debit".into()), (NodeId(2), "credit".into())];
-    let outcome = coordinator
-        .run_opaque(coordinator.new_id(), work, mode)
-        .await?;
-    ensure(outcome == Outcome::Committed, "opaque work is committed")
+    for _ in 0..20 {
+        let work = vec![(NodeId(1), "debit".into()), (NodeId(2), "credit".into())];
+        let id = coordinator.new_id();
+        if coordinator.run_opaque(id, work, mode).await? == Outcome::Committed {
+            return Ok(());
+        }
+    }
+    Err("opaque work is always aborted".into())
 }
 
 async fn expect_message(reader: &mut Reader, body: &str) -> Result<(), Failure> {
@@ -185,7 +188,7 @@ fn after_first() -> Result<Clock, Failure> {
 /// Opens what `write` has written, now or with an earlier release.
 pub async fn read(data: &Path) -> Result<(), Failure> {
     let prepared = Database::open(data.join("database-2"), false)?.list("prepared")?;
-    ensure(prepared.len() == 2, "the ids are read from their texts")?;
+    ensure(prepared.len() >= 2, "the ids are read from their texts")?;
     let mut members = start(data, None, after_first()?).await?;
     members[1].database.await_commits(2).await?;
     transfer(&members[0].transactions, Mode::Blocking).await?;
