@@ -3,7 +3,6 @@
 use super::envelopes;
 use super::model::ActorsState;
 use crate::system::cached::fixed_hash;
-use crate::system::sorting::sort_few;
 use crate::{Cached, Envelope, Node, Protocol, State, Up};
 use quorate_actors::{NodeMessage, NodeState, Role};
 use quorate_machine::{Machine, NodeId};
@@ -84,7 +83,7 @@ fn node<P: Protocol>(actors: &ActorsState<P>, index: usize) -> Cached<Node<P::Ma
     Cached::new(match actors.actor_states[index].node() {
         Some(NodeState::Up(running)) => {
             let mut timers = running.timers.clone();
-            sort_few(&mut timers, fixed_hash);
+            timers.sort_by_key(fixed_hash);
             Node::Up(Up {
                 host: running.host.clone(),
                 unsynced: running.unsynced.clone(),

@@ -3,7 +3,6 @@
 use super::fields;
 use crate::present::counterexample::line;
 use crate::present::trace::describe;
-use crate::system::sorting::sort_cold;
 use crate::system::state::{Node, State};
 use crate::system::step::{Action, node_index};
 use crate::{Expectation, Protocol, System};
@@ -169,7 +168,7 @@ impl<P: Protocol> System<P> {
             Action::Duplicate(_) | Action::Lose(_) | Action::Crash(_) | Action::LoseDisk(_) => None,
         };
         actions.retain(|action| order(action).is_some());
-        sort_cold(&mut actions, |one, other| order(one).cmp(&order(other)));
+        actions.sort_by_key(order);
         // On an ordered link, a message waits for the one before it, even if the two are equal.
         let mut link = None;
         let choices = actions.into_iter().map(|action| {

@@ -4,7 +4,6 @@ use super::{Choice, Explorable, Group, Heading, Judged, Kind, Look, NodeLook, Ro
 use super::{Searched, Searching, Subject, View, impossible};
 use crate::Expectation;
 use crate::present::counterexample::line;
-use crate::system::sorting::sort_cold;
 
 /// A run after whose last step an invariant is false.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +88,7 @@ impl RecordedRun {
 /// One row for each relation of `all`, with those of its facts that are among `facts`.
 fn rows<'a>(all: impl Iterator<Item = &'a String>, facts: &[String], mark: &str) -> Vec<NodeLook> {
     let mut names = Vec::from_iter(all.map(|fact| relation(fact)));
-    sort_cold(&mut names, Ord::cmp);
+    names.sort_unstable();
     names.dedup();
     let row = |name: &str| {
         let own = facts.iter().filter(|fact| relation(fact) == name);

@@ -3,7 +3,6 @@
 use super::nodes::{Walk, text};
 use super::{AnyAction, AnySystem};
 use crate::present::counterexample::line;
-use crate::system::sorting::sort_cold;
 use crate::{Action, Effect, Expectation, Protocol, Trace};
 use stateright::Model;
 
@@ -62,11 +61,9 @@ fn next(system: &AnySystem, walk: &Walk, goal: Settle, queue: &Queue) -> Option<
         _ => false,
     });
     // A sync is not in the queue, and `None` sorts first.
-    let placed = |action| (queue.position(&text(system, &action)), action);
-    let mut actions = Vec::from_iter(actions.into_iter().map(placed));
-    sort_cold(&mut actions, |one, other| one.0.cmp(&other.0));
+    actions.sort_by_cached_key(|action| queue.position(&text(system, action)));
     let changes = |action: &AnyAction| system.next_state(&walk.at, action.clone()).is_some();
-    actions.into_iter().map(|(_, action)| action).find(changes)
+    actions.into_iter().find(changes)
 }
 
 fn false_invariants(system: &AnySystem, walk: &Walk) -> Vec<&'static str> {

@@ -2,7 +2,6 @@
 
 use crate::system::cached::fixed_hash;
 use crate::system::recent::Played;
-use crate::system::sorting::sort_cold;
 use crate::{Action, Protocol};
 use quorate_machine::{Machine, NodeId};
 use serde::{Deserialize, Serialize};
@@ -183,7 +182,7 @@ impl Outline<'_> {
     pub(super) fn shape(&self) -> Shape {
         let sent = self.sent.iter();
         let mut sent: Vec<_> = sent.map(|(to, message)| (name(*message), *to)).collect();
-        sort_cold(&mut sent, Ord::cmp);
+        sent.sort();
         sent.dedup();
         let kinds = sent.chunk_by(|one, other| one.0 == other.0);
         Shape {

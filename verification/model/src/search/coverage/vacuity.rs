@@ -14,7 +14,6 @@ use super::tally::TIMER_RULE;
 use super::{Category, Coverage, Shape, Tally};
 use crate::Bounds;
 use crate::describe::protocol::{IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
-use crate::system::sorting::sort_cold;
 
 const IDLE: &str = "nothing happens in this model: no request, message or timer changes a state; does it have a client?";
 
@@ -71,7 +70,7 @@ impl Observed {
         if impossible.is_empty() && !taken.iter().any(is_event) {
             impossible.push(IDLE.to_owned());
         }
-        sort_cold(&mut impossible, Ord::cmp);
+        impossible.sort();
         impossible.dedup();
         let coverage = tally.coverage();
         let cutting = coverage.of(Category::CutOff);

@@ -13,7 +13,6 @@
 
 use super::Fingerprint;
 use super::queue::ActionIndex;
-use crate::system::sorting::sort_cold;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -60,7 +59,7 @@ impl Probes {
     pub(super) fn paths(&self) -> Vec<&[ActionIndex]> {
         let paths = self.uniform.values().chain([&self.latest]);
         let mut paths = Vec::from_iter(paths.map(Vec::as_slice));
-        sort_cold(&mut paths, Ord::cmp);
+        paths.sort_unstable();
         paths
     }
 }

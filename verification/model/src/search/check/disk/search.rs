@@ -12,7 +12,6 @@ use super::{Build, Error, in_parallel};
 use crate::search::check::found::Found;
 use crate::search::check::{PROGRESS_INTERVAL, Plan};
 use crate::search::memory::rss_bytes;
-use crate::system::sorting::sort_cold;
 use crate::{
     Bound, CHECKPOINT, Checkpoint, EARLIER_RESULT, NO_SYMMETRY, Options, Progress, Search, Stop,
     Tuning, Watchdog,
@@ -336,7 +335,7 @@ impl Searching<'_> {
             results
         });
         let mut results = Vec::from_iter(results.into_iter().flatten());
-        sort_cold(&mut results, |one, other| one.0.cmp(&other.0));
+        results.sort_unstable_by_key(|(number, _)| *number);
         for (_, result) in results {
             let (expansion, chunk) = result?;
             self.add(&chunk, expansion);
