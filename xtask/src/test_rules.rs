@@ -54,7 +54,10 @@ fn independence(file: &Path, source: &str, complaints: &mut Vec<String>) {
     };
     // The checker has a function with the same name. A call in a helper, or after an empty line, is not found.
     let is_checker = file.starts_with("verification") || file.starts_with("crates/checker");
-    for test in source.split("\n\n").filter(|it| it.contains("#[test]\n")) {
+    for test in source
+        .split("\n\n")
+        .filter(|it| it.lines().any(|line| line.trim() == "#[test]"))
+    {
         let is_marked = test.contains("uses_simulation") || test.contains(CHILD_PROCESS);
         if !is_checker && !is_marked && test.lines().any(is_call) {
             complain(

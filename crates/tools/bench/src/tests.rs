@@ -1,6 +1,6 @@
 //! Tests of argument parsing and its error messages.
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 
 use super::*;
 
@@ -11,7 +11,11 @@ struct Line {
 }
 
 fn parse(words: &str) -> Result<KvArgs, String> {
-    Line::try_parse_from(["kv"].into_iter().chain(words.split_whitespace()))
+    // The user's own variables must not set options.
+    Line::command()
+        .mut_args(|arg| arg.env(None))
+        .try_get_matches_from(["kv"].into_iter().chain(words.split_whitespace()))
+        .and_then(|matches| Line::from_arg_matches(&matches))
         .map(|line| line.args)
         .map_err(|error| error.to_string())
 }

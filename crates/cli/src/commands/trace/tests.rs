@@ -12,7 +12,7 @@ use axum::Router;
 use axum::extract::RawQuery;
 use axum::routing::{get, post};
 use bytes::Bytes;
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use quorate_analysis::{History, Patterns};
 use quorate_http_client::HttpClient;
 use quorate_tool_support::Outcome;
@@ -106,7 +106,11 @@ fn parsed(arguments: &[&str]) -> Trace {
         trace: Trace,
     }
     let line = ["trace"].iter().chain(arguments);
-    Line::try_parse_from(line)
+    // The user's own variables must not set options.
+    Line::command()
+        .mut_subcommands(|command| command.mut_args(|arg| arg.env(None)))
+        .try_get_matches_from(line)
+        .and_then(|matches| Line::from_arg_matches(&matches))
         .unwrap_or_else(|error| panic!("{error}"))
         .trace
 }
