@@ -64,7 +64,7 @@ pub struct FeedArgs {
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=86_400))]
     warmup_seconds: u64,
 
-    /// Process ids of all members on this machine, to count the CPU time that they use.
+    /// Process ids of all members on this machine, to count the CPU time that they use. Needs Linux.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     pids: Vec<u32>,
 
