@@ -20,7 +20,7 @@ jobs:
         # Changes get `.ci/run`. Tags, the weekly run and manual runs also get `.ci/release`.
         level: ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch') && '["run"]' || '["run", "release"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ matrix.level == 'release' && 300 || 120 }}
+    timeout-minutes: ${{ matrix.level == 'release' && 360 || 120 }}
     # The scripts install Debian packages with apt-get, so they run as root in a Debian container.
     container:
       image: rust:1.95-bookworm
