@@ -1,8 +1,12 @@
-//! Temporary data directories for tests that run nodes in their own process.
+//! Temporary data directories and descriptors for tests that run nodes in their own process.
 //!
 //! A node runs until it is shut down or its runtime ends, and it ends the whole process if it cannot write to its
 //! directory. A `TempDir` in the body of an async test is removed before the runtime ends, so a node that is just writing
 //! would end all tests of the program.
+
+mod descriptors;
+
+pub use descriptors::reserve_descriptors;
 
 use std::cell::RefCell;
 use std::io;
@@ -18,12 +22,13 @@ thread_local! {
 pub struct DataDir(PathBuf);
 
 impl DataDir {
-    /// Creates an empty directory.
+    /// Creates an empty directory, after [`reserve_descriptors`].
     ///
     /// # Errors
     ///
     /// If it cannot be created.
     pub fn new() -> io::Result<Self> {
+        reserve_descriptors();
         let directory = TempDir::new()?;
         let path = directory.path().to_owned();
         DIRECTORIES.with_borrow_mut(|all| all.push(directory));

@@ -52,7 +52,9 @@ pub fn skip_simulation(why: &str, runs_in_real_time: bool) {
     static NOTICE: Once = Once::new();
     NOTICE.call_once(|| {
         let what = "this program's simulated tests, except those that can run in real time";
-        print(&format!("SKIPPED: {what}, as {why}\n"));
+        print(&format!(
+            "SKIPPED: {what}, as {why} Skipped tests are listed as ok.\n"
+        ));
     });
     let what = match runs_in_real_time {
         true => "virtual time (the test runs in real time)",

@@ -78,7 +78,10 @@ impl StatefulSet {
             .is_ok_and(|status| status.success())
         {
             let what = format!("the pods of {file}");
-            quorate_skip::skip(&what, "no mount namespace can be created");
+            quorate_skip::skip(
+                &what,
+                "a mount namespace needs user namespaces or CAP_SYS_ADMIN",
+            );
             return None;
         }
         Some(set)

@@ -28,6 +28,7 @@ fn start(node: &Node, group: u64) -> Result<Replica<Sum>, StartError> {
 }
 
 async fn cluster(members: u32) -> Cluster<Service> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(members, |node, _| {
         let first = start(node, 1)?;
         let tables = GroupSet::start(&first, 100..200, |group| {
@@ -276,6 +277,7 @@ async fn a_start_completes_a_removal_that_a_crash_has_interrupted() {
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn a_removed_follower_no_longer_holds_up_membership_changes() {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(1, |node, _| {
         let first = start(node, 1)?;
         if node.id() == IDS[0] {
@@ -355,6 +357,7 @@ async fn a_group_that_does_not_run_holds_back_only_its_own_bytes() {
 /// A restore from a damaged member leaves such a mark for each group that it could not copy whole.
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn a_group_that_is_damaged_before_its_first_start_may_use_any_protocol() {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, |node, _| {
         let first = start(node, 1)?;
         let tables = GroupSet::start(&first, 100..200, |group| {

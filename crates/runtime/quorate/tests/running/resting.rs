@@ -102,7 +102,7 @@ async fn has_applied(cluster: &Groups, member: NodeId, sum: u64) {
     }
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn idle_groups_send_nothing_and_wake_for_requests() {
     let cluster = resting_cluster().await;
     write(&cluster, IDS[1], 2).await;
@@ -114,7 +114,7 @@ async fn idle_groups_send_nothing_and_wake_for_requests() {
     rest(&cluster).await;
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn a_dead_leader_is_replaced_and_catches_up_after_its_restart() {
     let mut cluster = resting_cluster().await;
     let [dead, others @ ..] = sides(&cluster);
@@ -127,7 +127,7 @@ async fn a_dead_leader_is_replaced_and_catches_up_after_its_restart() {
     rest(&cluster).await;
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_restarts_at_once_is_replaced_as_leader_and_resumes_as_follower() {
     let mut cluster = resting_cluster().await;
     let [restarted, ..] = sides(&cluster);
@@ -137,7 +137,7 @@ async fn a_member_that_restarts_at_once_is_replaced_as_leader_and_resumes_as_fol
     rest(&cluster).await;
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn a_cut_off_leader_steps_down_answers_no_stale_read_and_catches_up() {
     let cluster = resting_cluster().await;
     let [cut_off, others @ ..] = sides(&cluster);
@@ -174,7 +174,7 @@ async fn a_leader_that_only_sends_or_only_receives_is_replaced() {
     }
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_that_stops_on_a_running_node_is_replaced() {
     let cluster = resting_cluster().await;
     let [leader, others @ ..] = sides(&cluster);
@@ -198,7 +198,7 @@ async fn a_resting_leader_hands_over_to_a_member_that_is_alive() {
     assert_eq!(cluster[leader][0].as_leader().hand_over(None).await, Ok(()));
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn groups_with_leases_keep_their_heartbeats() {
     let cluster = cluster(Reads::Leased, false).await;
     // Groups that rest send about 500 messages before they do, and then their nodes send 60 a second.

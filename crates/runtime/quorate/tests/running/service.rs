@@ -42,6 +42,7 @@ where
 }
 
 async fn cluster(protocol: Protocol) -> Cluster<Shop> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, move |node, _| protocol(node));
     cluster.await.unwrap()
 }

@@ -65,6 +65,7 @@ async fn cluster_with(
     protocol: Protocol,
     options: StoreOptions,
 ) -> (Cluster<Replica>, Arc<Controls>) {
+    quorate_test_dir::reserve_descriptors();
     let controls = Arc::new(controls);
     let shared = controls.clone();
     let cluster = Cluster::start(members, move |node, dir| {

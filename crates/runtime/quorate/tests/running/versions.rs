@@ -153,6 +153,7 @@ const MULTI_PAXOS: Protocol = protocol!(MultiPaxos);
 const ZAB: Protocol = protocol!(Zab);
 
 async fn cluster((old, new): Protocol, kind: Kind) -> Cluster {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start_two_versions(
         ClusterOptions::new(3),
         move |node, dir| old(node, dir, kind),

@@ -16,6 +16,7 @@ type Members = Cluster<(Feed, tokio::sync::Mutex<Reader>)>;
 
 /// Starts members that retain ten messages for other readers. Each reader begins after `saved`.
 async fn start(members: u32, saved: Arc<Mutex<Clock>>) -> Members {
+    quorate_test_dir::reserve_descriptors();
     let options = Options {
         kept_messages: 10,
         ..Options::default()

@@ -100,6 +100,7 @@ impl Bank {
     }
 
     async fn start_on(databases: Arc<Mutex<BTreeMap<NodeId, Database>>>, options: Options) -> Self {
+        quorate_test_dir::reserve_descriptors();
         let shared = databases.clone();
         let cluster = Cluster::start(3, move |node, _| {
             let members = Replica::start(node, GroupId(10), Tuning::default(), Nothing(0))?;

@@ -80,6 +80,7 @@ async fn one_way_cut_leaves_the_other_direction_open() {
 
 #[tokio::test]
 async fn crash_loses_buffered_writes_and_does_not_hand_over() {
+    quorate_test_dir::reserve_descriptors();
     let mut cluster = Cluster::start(3, |node, dir| {
         fs::write(dir.join("written"), "kept")?;
         let mut buffer = BufWriter::new(File::create(dir.join("buffered"))?);
@@ -106,6 +107,7 @@ async fn crash_loses_buffered_writes_and_does_not_hand_over() {
 
 #[tokio::test]
 async fn stopped_member_restarts_with_its_state() {
+    quorate_test_dir::reserve_descriptors();
     let mut cluster = Cluster::start(1, |node, _| RAFT(node)).await.unwrap();
     let only = cluster.leader().await.unwrap();
     cluster[only].apply(receive(4)).await.unwrap();
@@ -122,6 +124,7 @@ struct Shops {
 
 #[tokio::test]
 async fn member_is_replaced_in_two_groups() {
+    quorate_test_dir::reserve_descriptors();
     let mut cluster = Cluster::start(3, |node, _| {
         let north = RAFT(node)?;
         let south = Replica::start(node, GroupId(2), Tuning::default(), Inventory::default())?;
@@ -155,6 +158,7 @@ async fn protocol_with_fixed_members_refuses_a_removal() {
 
 #[tokio::test]
 async fn start_errors_name_their_cause() {
+    quorate_test_dir::reserve_descriptors();
     let empty = Cluster::start(0, |_, _| Ok(())).await;
     assert!(matches!(empty, Err(ClusterError::NoMembers)));
     let failed = Cluster::<()>::start(2, |_, _| Err("no licence".into())).await;
@@ -166,6 +170,7 @@ async fn start_errors_name_their_cause() {
 
 #[tokio::test]
 async fn timeout_names_the_faults_and_drop_deletes_the_files() {
+    quorate_test_dir::reserve_descriptors();
     let parent = tempfile::tempdir().unwrap();
     let mut options = ClusterOptions::new(1);
     options.parent_dir = parent.path().to_owned();

@@ -21,7 +21,8 @@ fn guides_quote_the_current_code() {
         ("testing", "testing"),
     ] {
         let code = words(&read(format!("tests/running/service/guides/{module}.rs")));
-        // Only this workspace's tests may skip where the simulation cannot start.
+        // These adapt the workspace's tests to the machine, and are not for users.
+        let code = code.replace("quorate_test_dir::reserve_descriptors();", "");
         let code = code.replace("#[quorate_test_macros::uses_simulation]", "");
         let page = read(format!("../../../docs/library/{guide}.md"));
         let blocks = page.split("```rust\n").skip(1);

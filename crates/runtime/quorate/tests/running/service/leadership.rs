@@ -60,6 +60,7 @@ on_any_protocol!(
     or_real_time
 );
 async fn job_moves_with_the_leadership_and_sees_earlier_commands(protocol: Protocol) {
+    quorate_test_dir::reserve_descriptors();
     let jobs = Jobs::default();
     let registry = jobs.clone();
     let mut cluster = Cluster::start(3, move |node, _| {

@@ -24,6 +24,7 @@ use tonic::service::Routes;
 const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn observable(protocol: Protocol, members: u32, access: ObserverAccess) -> Cluster<Shop> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(members, move |node, _| {
         let shop = protocol(node)?;
         shop.allow_observers(access.clone())?;
@@ -223,6 +224,7 @@ async fn invalid_options_are_refused() {
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn log_of_a_stored_replica_refuses_observers() {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(1, |node, _| {
         let genesis = quorate::stored::Ordered::default();
         let log = quorate::Replica::start(node, GROUP, Default::default(), genesis)?;

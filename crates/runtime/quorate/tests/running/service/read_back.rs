@@ -143,6 +143,7 @@ impl StateMachine for Jobs {
 }
 
 async fn cluster(members: u32) -> Cluster<Replica<Jobs>> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(members, |node, _| {
         let jobs = Replica::start(node, GROUP, Tuning::default(), Jobs::default())?;
         let mut access = ObserverAccess::read_only();
@@ -290,6 +291,7 @@ impl Machine for Journal {
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn an_unreadable_record_of_a_protocol_is_not_written() {
+    quorate_test_dir::reserve_descriptors();
     let id = NodeId(1);
     let start = |node: &quorate::Node, _: &_| {
         Ok(tokio::sync::Mutex::new(node.run::<Journal>(

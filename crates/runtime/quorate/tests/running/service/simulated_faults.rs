@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 const ONE: NodeId = NodeId(1);
 
 async fn shops() -> Cluster<Replica<Inventory>> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, |node, _| {
         let shop = Replica::start(node, GroupId(1), Tuning::default(), Inventory::default())?;
         Ok(shop)
@@ -29,6 +30,7 @@ async fn write_time(shop: &Replica<Inventory>) -> u128 {
 
 /// A service writes a file at its first start, and syncs the `synced` paths. The file must survive a power failure.
 fn write_and_lose_power(synced: &'static [&str], stops_first: bool) {
+    quorate_test_dir::reserve_descriptors();
     simulate(10, async || {
         let cluster = Cluster::start(1, move |_, dir| {
             let old = fs::read_to_string(dir.join("file")).ok();
@@ -154,8 +156,7 @@ fn members_with_stuck_disks_can_lose_power_and_be_dropped() {
 }
 
 #[tokio::test]
-#[should_panic(expected = "call it from a `#[uses_simulation(or_real_time)]
-#[test]`")]
+#[should_panic(expected = "call it from a `#[test]`")]
 async fn a_simulation_is_refused_inside_a_runtime() {
     simulate(1, async || {});
 }

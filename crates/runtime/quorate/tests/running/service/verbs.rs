@@ -8,6 +8,7 @@ use quorate::testing::Cluster;
 
 on_any_protocol!(a_session_is_valid_at_every_member_and_observer);
 async fn a_session_is_valid_at_every_member_and_observer(protocol: Protocol) {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, move |node, _| {
         let shop = protocol(node)?;
         shop.allow_observers(ObserverAccess::read_write())?;

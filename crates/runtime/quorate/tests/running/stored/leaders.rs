@@ -24,6 +24,7 @@ async fn resting() -> (
     NodeId,
     BTreeMap<NodeId, Arc<Controls>>,
 ) {
+    quorate_test_dir::reserve_descriptors();
     let controls = BTreeMap::from(crate::NODES.map(|id| (id, Arc::<Controls>::default())));
     let shared = controls.clone();
     let cluster = Cluster::start(3, move |node, dir| {
@@ -47,7 +48,7 @@ async fn resting() -> (
     (cluster, leader, controls)
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn a_resting_leader_with_a_stuck_store_is_replaced() {
     let (cluster, leader, controls) = resting().await;
     let other = NodeId(leader.0 % 3 + 1);

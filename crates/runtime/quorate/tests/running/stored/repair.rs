@@ -161,6 +161,7 @@ async fn the_last_copies_are_never_overwritten() {
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn a_failed_group_starts_again_on_its_running_node() {
+    quorate_test_dir::reserve_descriptors();
     let controls = Arc::new(Controls::default());
     let shared = controls.clone();
     let cluster = Cluster::start(3, move |node, dir| {

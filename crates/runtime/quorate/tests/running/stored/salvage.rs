@@ -29,6 +29,7 @@ fn salvage(cluster: &Cluster<Replica>, id: NodeId) -> Salvage {
 
 /// Starts three members, each with the backup that `backups` has for it at that time.
 async fn begin_with(backups: Arc<Mutex<[Option<PathBuf>; 3]>>) -> Cluster<Replica> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, move |node, dir| {
         let mut options = StoreOptions::default();
         options.from_backup = true;

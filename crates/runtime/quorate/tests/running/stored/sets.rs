@@ -22,6 +22,7 @@ struct Faults {
 type Member = (quorate::Replica<Ordered>, GroupSet<Replica>);
 
 async fn tenants() -> (Cluster<Member>, Arc<Faults>) {
+    quorate_test_dir::reserve_descriptors();
     let faults = Arc::new(Faults::default());
     let shared = faults.clone();
     let start_list = Arc::new(move |group: &NewGroup| {

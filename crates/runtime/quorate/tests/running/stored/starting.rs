@@ -17,6 +17,7 @@ async fn from(
     backup: Option<PathBuf>,
     options: StoreOptions,
 ) -> Result<Cluster<Replica>, ClusterError> {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(1, move |node, dir| {
         let mut store = List::open(dir, node.id(), Default::default())?;
         if let Some(backup) = backup.as_ref().filter(|_| node.id() == FIRST)
@@ -56,6 +57,7 @@ async fn a_backup_seeds_a_new_cluster_only_on_request_and_reaches_its_new_member
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn first_members_never_begin_with_different_data() {
+    quorate_test_dir::reserve_descriptors();
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
     let dir = tempfile::tempdir().unwrap();
     for (name, number) in [("a", 0), ("b", 1)] {
@@ -97,6 +99,7 @@ async fn first_members_never_begin_with_different_data() {
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn a_backup_may_be_imported_until_the_group_has_data() {
+    quorate_test_dir::reserve_descriptors();
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
     append(&old, FIRST, 7..8).await;
     let backup = old.dir(FIRST).join("backup");

@@ -13,6 +13,7 @@ fn new_command_needs_all_members() {
 }
 
 async fn upgrade() -> Result<(), Box<dyn Error>> {
+    quorate_test_dir::reserve_descriptors();
     let (group, tuning) = (GroupId(1), Tuning::default);
     let mut cluster = Cluster::start_two_versions(
         ClusterOptions::new(3),

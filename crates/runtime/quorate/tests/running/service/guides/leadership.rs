@@ -43,6 +43,7 @@ async fn tick(clock: Replica<Clock>, term: Term) {
 
 #[tokio::test]
 async fn clock_keeps_ticking_when_its_leader_crashes() -> Result<(), Box<dyn Error>> {
+    quorate_test_dir::reserve_descriptors();
     let mut cluster = Cluster::start(3, |node, _dir| {
         let clock = Replica::start(node, GroupId(1), Tuning::default(), Clock::default())?;
         let for_job = clock.clone();

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 #[tokio::test]
 async fn observer_reads_and_forwards_commands() -> Result<(), Box<dyn Error>> {
+    quorate_test_dir::reserve_descriptors();
     // On every member:
     let cluster = Cluster::start(3, |node, _dir| {
         let shop = Replica::start(node, GroupId(1), Tuning::default(), Inventory::default())?;

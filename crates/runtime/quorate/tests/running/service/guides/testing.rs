@@ -12,6 +12,7 @@ fn apples(pieces: u32) -> Goods {
 
 #[tokio::test]
 async fn order_survives_a_partition_and_a_crash() -> Result<(), Box<dyn Error>> {
+    quorate_test_dir::reserve_descriptors();
     let mut cluster = Cluster::start(3, |node, _dir| {
         let shop = Replica::start(node, GroupId(1), Tuning::default(), Inventory::default())?;
         Ok(shop)

@@ -60,6 +60,7 @@ impl Store for Counter {
 
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn unreadable_commands_and_responses_stop_no_store() {
+    quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, |node, _| {
         Ok(StoredReplica::start(
             node,
