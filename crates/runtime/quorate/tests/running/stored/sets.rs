@@ -117,7 +117,7 @@ async fn a_change_of_members_names_the_group_that_has_failed_at_the_leader() {
     }
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
     let (cluster, faults) = tenants().await;
     let (lists, controls) = (&cluster[NodeId(1)].1, faults.stores.clone());
@@ -141,7 +141,7 @@ async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
         .unwrap();
 }
 
-#[simulated(flavor = "current_thread", or_real_time)]
+#[simulated(flavor = "current_thread")]
 async fn a_failed_group_is_restarted_and_then_follows_a_change_of_members() {
     let (mut cluster, faults) = tenants().await;
     let id = cluster.leader_of(|it| &it.0).await.unwrap();
