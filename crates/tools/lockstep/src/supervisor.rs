@@ -131,7 +131,8 @@ fn queued_seconds(thread: i32) -> u64 {
 
 fn supervise(simulation: &Simulation, progress: &Arc<Progress>) -> Result<Report> {
     // Addresses seed some hash tables.
-    personality::set(personality::get()? | Persona::ADDR_NO_RANDOMIZE).map_err(|error| {
+    let fixed = personality::get().map(|persona| persona | Persona::ADDR_NO_RANDOMIZE);
+    fixed.and_then(personality::set).map_err(|error| {
         format!("address randomisation cannot be switched off ({error}). {IN_CONTAINERS}")
     })?;
     separate_descriptors().map_err(|error| {
