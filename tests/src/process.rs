@@ -18,7 +18,7 @@ const LINES_SHOWN: usize = 20;
 /// The virtual time within which a server has installed its signal handlers.
 const START_TIME: Duration = Duration::from_millis(300);
 
-/// The same in real time, on a system that does not show the handlers.
+/// The real time that a server gets to install its signal handlers, on a system without `/proc`.
 const REAL_START_TIME: Duration = Duration::from_secs(10);
 
 /// The hosts that [`host_of`] has returned. A simulated test has a process of its own, so these are all its hosts.
