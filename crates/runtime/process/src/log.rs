@@ -19,7 +19,15 @@ pub fn line(text: impl Display) {
 }
 
 /// Writes the reason why the process exits. The queue is emptied first, so that the line is not dropped for lack of room.
+///
+/// Other threads may still run. Their events are no longer logged, so that the reason stays at the end of the log.
 pub fn last_line(text: impl Display) {
+    #[cfg(feature = "log")]
+    queue::end_events();
+    urgent_line(text);
+}
+
+fn urgent_line(text: impl Display) {
     flush();
     line(text);
     flush();

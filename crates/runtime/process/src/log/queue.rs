@@ -4,6 +4,7 @@ use std::backtrace::{Backtrace, BacktraceStatus};
 use std::error::Error;
 use std::io::{self, IsTerminal, Write};
 use std::panic::PanicHookInfo;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ const LINE_BYTES_MAX: usize = 4096;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 static QUEUE: OnceLock<NonBlocking> = OnceLock::new();
+
+static HAVE_EVENTS_ENDED: AtomicBool = AtomicBool::new(false);
 
 static COUNTS: Mutex<Counts> = Mutex::new(Counts {
     offered: 0,
@@ -78,7 +81,7 @@ fn report_panic(panic: &PanicHookInfo<'_>) {
     let name = thread.name().unwrap_or("<unnamed>");
     let backtrace = Backtrace::capture();
     // The panic may end the process.
-    super::last_line(match backtrace.status() {
+    super::urgent_line(match backtrace.status() {
         BacktraceStatus::Captured => format!("thread '{name}' {panic}\n{backtrace}"),
         _ => format!("thread '{name}' {panic}"),
     });
@@ -97,6 +100,10 @@ pub(super) fn push(bytes: &[u8]) -> bool {
         let _ = queue.write_all(part);
     }
     true
+}
+
+pub(super) fn end_events() {
+    HAVE_EVENTS_ENDED.store(true, Ordering::SeqCst);
 }
 
 pub(super) fn flush() {
@@ -127,7 +134,9 @@ struct Events;
 
 impl Write for Events {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        super::write(event);
+        if !HAVE_EVENTS_ENDED.load(Ordering::SeqCst) {
+            super::write(event);
+        }
         Ok(event.len())
     }
 
@@ -163,5 +172,20 @@ impl Write for Sink {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_event_follows_the_reason_for_an_exit() {
+        let (queue, _guard) = NonBlockingBuilder::default().finish(Sink { reported: 0 });
+        QUEUE.set(queue).unwrap();
+        Events.write_all(b"an event\n").unwrap();
+        super::super::last_line("the reason");
+        Events.write_all(b"a later event\n").unwrap();
+        assert_eq!(counts().offered, 2);
     }
 }
