@@ -65,8 +65,9 @@ struct Slice {
 }
 
 impl Slice {
+    #[inline]
     fn grants(&mut self, now: Duration, length: Duration) -> bool {
-        if now >= *self.end.get_or_insert(now + length) {
+        if now >= *self.end.get_or_insert_with(|| now + length) {
             match std::mem::replace(&mut self.has_overrun, true) {
                 true => self.is_used_up = true,
                 false => self.end = Some(now + length),
@@ -133,6 +134,7 @@ impl Allowance {
     }
 
     /// Numbers the questions from 0 again.
+    #[inline]
     pub(crate) fn end_step(&mut self) {
         self.asked = 0;
         self.denied.clear();
@@ -152,6 +154,7 @@ impl Allowance {
         }
     }
 
+    #[inline]
     pub(crate) fn grants(&mut self, work: Work) -> bool {
         let is_granted = match &mut self.source {
             Source::Clock {

@@ -36,7 +36,7 @@ pub struct Effects<M: Machine> {
     /// The indices of the records that were [persisted separately](Effects::persist_separately), ascending.
     pub(crate) batch_starts: Vec<usize>,
     /// Each promise with the number of this step's records that precede it.
-    pub(crate) promises: VecDeque<(usize, Promise<M>)>,
+    pub(crate) promises: VecDeque<(u64, Promise<M>)>,
     pub(crate) immediate: Vec<Promise<M>>,
     pub(crate) timers: Vec<TimerEffect<M::Timer>>,
     allowance: Attached,
@@ -91,7 +91,7 @@ impl<M: Machine> Effects<M> {
     /// Promises `message` to `to`: it leaves after every record persisted so far is durable.
     pub fn send(&mut self, to: NodeId, message: M::Message) {
         self.promises
-            .push_back((self.records.len(), Promise::Send { to, message }));
+            .push_back((self.records.len() as u64, Promise::Send { to, message }));
     }
 
     /// Sends `message` at once, ahead of records and promises that still wait.
@@ -102,9 +102,10 @@ impl<M: Machine> Effects<M> {
     }
 
     /// Promises `output` to the application, under the same condition as [`Effects::send`].
+    #[inline]
     pub fn output(&mut self, output: M::Output) {
         self.promises
-            .push_back((self.records.len(), Promise::Output(output)));
+            .push_back((self.records.len() as u64, Promise::Output(output)));
     }
 
     /// Hands `output` to the application at once, ahead of records and promises that still wait.
@@ -193,7 +194,7 @@ impl<M: Machine> Effects<M> {
             self.records[at] = first;
             self.records.insert(at + 1, second);
             for (records_before, _) in &mut self.promises {
-                *records_before += usize::from(*records_before > at);
+                *records_before += u64::from(*records_before > at as u64);
             }
             for start in &mut self.batch_starts {
                 *start += usize::from(*start > at);
@@ -227,7 +228,7 @@ impl<M: Machine> Effects<M> {
     pub fn promises_after_records(&self) -> impl Iterator<Item = (usize, &Promise<M>)> {
         self.promises
             .iter()
-            .map(|(records, promise)| (*records, promise))
+            .map(|(records, promise)| (*records as usize, promise))
     }
 
     /// The messages and outputs that do not wait for the disk, in order.
@@ -299,7 +300,8 @@ impl<M: Machine> Effects<M> {
         let before = self.records.len();
         for (records_before, promise) in part.promises.drain(..) {
             if let Some(promise) = translated(promise) {
-                self.promises.push_back((before + records_before, promise));
+                self.promises
+                    .push_back((before as u64 + records_before, promise));
             }
         }
         for start in part.batch_starts.drain(..) {

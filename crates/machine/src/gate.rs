@@ -98,17 +98,13 @@ impl<M: Machine> Gate<M> {
         effects: &'a mut Effects<M>,
     ) -> impl ExactSizeIterator<Item = M::Record> + use<'a, M> {
         let before = self.absorbed;
-        for (records_before, promise) in effects.promises.drain(..) {
+        self.absorbed += effects.records.len() as u64;
+        for (records, _) in &mut effects.promises {
             // A step's records are one atomic write, so a promise after the first waits for all of
             // them; one before the first waits only for earlier steps.
-            let needs = if records_before == 0 {
-                before
-            } else {
-                before + effects.records.len() as u64
-            };
-            self.waiting.push_back((needs, promise));
+            *records = if *records == 0 { before } else { self.absorbed };
         }
-        self.absorbed += effects.records.len() as u64;
+        self.waiting.append(&mut effects.promises);
         effects.batch_starts.clear();
         effects.records.drain(..)
     }
@@ -119,7 +115,7 @@ impl<M: Machine> Gate<M> {
         let ends = Vec::from_iter(effects.batch_ends());
         for (records_before, promise) in effects.promises.drain(..) {
             let mut boundaries = [0].iter().chain(&ends);
-            let needs = boundaries.find(|end| **end >= records_before);
+            let needs = boundaries.find(|end| **end as u64 >= records_before);
             let needs = needs.expect("the last batch ends after all records");
             self.waiting.push_back((before + *needs as u64, promise));
         }
@@ -165,6 +161,15 @@ impl<M: Machine> Gate<M> {
                 self.waiting.pop_front().map(|(_, promise)| promise)
             }
             _ => None,
+        }
+    }
+
+    /// Takes all promises that are due, like as many calls of [`Gate::release`].
+    #[inline]
+    pub(crate) fn release_all(&mut self, mut each: impl FnMut(Promise<M>)) {
+        let due = (self.waiting).partition_point(|(needs, _)| *needs <= self.durable);
+        if due > 0 {
+            (self.waiting.drain(..due)).for_each(|(_, promise)| each(promise));
         }
     }
 

@@ -72,17 +72,19 @@ impl<M: Machine> EffectQueue<M> {
         fx.split_records(|record| env.prepare(record));
         env.effects(fx);
         fx.end_step();
+        for effect in &fx.timers {
+            match effect {
+                TimerEffect::Arm(timer, ticks) => env.arm(*timer, ticks.clone()),
+                TimerEffect::Disarm(timer) => env.disarm(*timer),
+            }
+        }
+        fx.timers.clear();
+        // Most commands only arm the timer that ends their batch. No promise can have become due.
         if fx.is_empty() {
             return;
         }
-        for effect in fx.drain_timers() {
-            match effect {
-                TimerEffect::Arm(timer, ticks) => env.arm(timer, ticks),
-                TimerEffect::Disarm(timer) => env.disarm(timer),
-            }
-        }
         for immediate in fx.drain_immediate() {
-            self.leave(immediate, env);
+            Self::leave(self.id, &mut self.own, immediate, env);
         }
         if env.separates_writes() && fx.has_batches() {
             for batch in self.gate.absorb_batches(fx) {
@@ -125,14 +127,19 @@ impl<M: Machine> EffectQueue<M> {
     }
 
     fn release(&mut self, env: &mut impl Environment<M>) {
-        while let Some(promise) = self.gate.release() {
-            self.leave(promise, env);
-        }
+        let EffectQueue { id, gate, own } = self;
+        gate.release_all(|promise| Self::leave(*id, own, promise, env));
     }
 
-    fn leave(&mut self, promise: Promise<M>, env: &mut impl Environment<M>) {
+    #[inline]
+    fn leave(
+        id: NodeId,
+        own: &mut VecDeque<M::Message>,
+        promise: Promise<M>,
+        env: &mut impl Environment<M>,
+    ) {
         match promise {
-            Promise::Send { to, message } if to == self.id => self.own.push_back(message),
+            Promise::Send { to, message } if to == id => own.push_back(message),
             Promise::Send { to, message } => env.send(to, message),
             Promise::Output(output) => env.output(output),
         }

@@ -42,6 +42,15 @@ impl<T: Copy + Eq, I: Copy + Ord> Timers<T, I> {
         self.armed.iter().any(|(armed, _)| *armed == timer)
     }
 
+    /// Whether `timer` is armed with zero ticks.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_zero(&self, timer: T) -> bool {
+        // Such a timer has usually been added last.
+        let mut armed = self.armed.iter().rev();
+        armed.any(|(armed, due)| *armed == timer && due.is_none())
+    }
+
     /// The armed timers.
     pub fn armed(&self) -> impl Iterator<Item = T> {
         self.armed.iter().map(|(timer, _)| *timer)

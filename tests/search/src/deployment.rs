@@ -17,6 +17,12 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The callers that write at the same moment in a burst, so that their commands form a batch.
+pub(crate) const BURST_CALLERS: usize = 8;
+
+/// One in so many operations of a client is such a burst.
+pub(crate) const BURST_INTERVAL: u32 = 24;
+
 /// Draws the settings of a deployment, writes its configurations, and adds its first nodes with their commands. The
 /// framework starts them when the first round begins.
 pub(crate) type Create = fn(&'static World, &mut Rng) -> Box<dyn Deployment>;

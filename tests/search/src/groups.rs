@@ -9,7 +9,7 @@ pub(crate) mod member;
 mod protocol;
 mod store;
 
-use crate::deployment::{Check, Deployment, Reaction};
+use crate::deployment::{BURST_CALLERS, BURST_INTERVAL, Check, Deployment, Reaction};
 use crate::faults::Kind;
 use crate::world::{Exit, Node, World};
 use fastrand::Rng;
@@ -143,21 +143,38 @@ impl Groups {
     }
 
     fn append(&self, node: Node, group: &str, padding_bytes: usize) -> Result<(), String> {
-        let (length, command) = (self.length(group), self.new_command(padding_bytes));
-        let number = command.number;
-        let reply = protocol::ask(
-            node,
-            &Request::Group(group.to_owned(), Call::Apply(command)),
-        );
-        match reply {
-            Ok(Response::Appended(position)) => {
-                self.record(node, group, |it| it.appended(length, number, position));
-                return Ok(());
+        self.append_at_once(node, group, 1, padding_bytes)
+    }
+
+    /// Makes `count` appends at the same time, and fails if any does.
+    fn append_at_once(
+        &self,
+        node: Node,
+        group: &str,
+        count: usize,
+        padding_bytes: usize,
+    ) -> Result<(), String> {
+        let length = self.length(group);
+        let commands = Vec::from_iter((0..count).map(|_| self.new_command(padding_bytes)));
+        let request = Request::Group(group.to_owned(), Call::Apply(commands.clone()));
+        let results = match protocol::ask(node, &request) {
+            Ok(Response::Applied(results)) => results,
+            Ok(other) => unreachable!("an append is answered with {other:?}"),
+            Err(failure) => vec![Err(failure); count],
+        };
+        for (Append { number, .. }, result) in commands.into_iter().zip(&results) {
+            match result {
+                Ok(position) => {
+                    self.record(node, group, |it| it.appended(length, number, *position))
+                }
+                Err(Failure::Refused(_)) => self.record(node, group, |it| it.refused(number)),
+                Err(Failure::Unknown(_)) => {}
             }
-            Err(Failure::Refused(_)) => self.record(node, group, |it| it.refused(number)),
-            _ => {}
         }
-        Err(self.explain(node, &format!("an append to {group}"), &reply))
+        let failure = results.into_iter().find_map(Result::err);
+        failure.map_or(Ok(()), |it| {
+            Err(self.explain(node, &format!("an append to {group}"), &Err(it)))
+        })
     }
 
     /// Sends one command of a session to two members. Both must give the first answer.
@@ -306,6 +323,10 @@ impl Deployment for Groups {
         let (node, other) = (rng.usize(0..MEMBERS), rng.usize(0..MEMBERS));
         let padding_bytes = [0, 300, 3000][rng.usize(0..3)];
         let (name, result) = match rng.u32(0..6) {
+            _ if rng.u32(0..BURST_INTERVAL) == 0 => (
+                "burst",
+                self.append_at_once(node, group, BURST_CALLERS, padding_bytes),
+            ),
             0..3 => ("append", self.append(node, group, padding_bytes)),
             3 => (
                 "repeated write",

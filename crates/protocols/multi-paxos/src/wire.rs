@@ -3,7 +3,8 @@
 use crate::{Accept, Accepted, Ballot, Message, Promise, Record, Run, Timer};
 use bytes::{BufMut, Bytes, BytesMut};
 use format::{Mark, MessageKind, RecordKind};
-use quorate_replicated::wire::{decode_entry, decode_part, encode_part, encode_payloads};
+use quorate_replicated::wire::batches::{read_with_entries, write_entries};
+use quorate_replicated::wire::{decode_part, encode_part};
 use quorate_replicated::{Index, Term};
 use quorate_wire::protobuf::{missing, read, write};
 use quorate_wire::{Malformed, Wire};
@@ -15,18 +16,21 @@ fn mark(ballot: Ballot, slot: Index) -> Mark {
     Mark { ballot, slot }
 }
 
-fn encode_run<C: Clone + Wire>(run: &Run<C>) -> format::Run {
-    format::Run {
+fn encode_run<C: Clone + Wire>(run: &Run<C>) -> Bytes {
+    let head = format::Run {
         ballot: run.ballot.0,
         after: run.after.0,
-        values: encode_payloads(run.values.iter().map(|value| (Term(0), value))),
-    }
+        values: Vec::new(),
+    };
+    let mut out = BytesMut::new();
+    write(&head, &mut out);
+    write_entries(3, run.values.iter().map(|value| (Term(0), value)), &mut out);
+    out.freeze()
 }
 
-fn decode_run<C: Wire>(run: format::Run) -> Result<Run<C>, Malformed> {
-    let values = run.values.into_iter();
-    let values = values.map(|entry| Ok(decode_entry(entry)?.payload));
-    let values = values.collect::<Result<_, Malformed>>()?;
+fn decode_run<C: Wire>(run: Bytes) -> Result<Run<C>, Malformed> {
+    let (run, entries): (format::Run, _) = read_with_entries(3, &run)?;
+    let values = entries.into_iter().map(|entry| entry.payload).collect();
     Ok(Run::new(Ballot(run.ballot), Index(run.after), values))
 }
 

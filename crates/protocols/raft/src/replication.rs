@@ -403,11 +403,10 @@ impl<S: StateMachine> Raft<S> {
     /// Applies committed entries in log order, a bounded number per call; later calls apply the rest.
     fn commit_to(&mut self, commit: Index, fx: &mut Effects<Self>) {
         let commit = commit.min(self.commit.plus(APPLIED_MAX));
-        while self.commit < commit {
+        let count = commit.0.saturating_sub(self.commit.0) as usize;
+        // If the log ends earlier, a later call applies the rest.
+        for entry in self.log.after(self.commit).take(count) {
             let index = self.commit.next();
-            let Some(entry) = self.log.get(index) else {
-                return; // the log ends here: a later call applies the rest
-            };
             if !fx.has_time_for(Work::Command) {
                 self.postponed = self.postponed.max(Some(commit));
                 return fx.arm(Timer::Replicate, 0..=0);

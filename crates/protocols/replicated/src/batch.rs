@@ -155,7 +155,8 @@ impl<S: StateMachine> Proposals<S> {
         let is_full = self.payloads.len() >= config.max_waiting
             || (bytes > config.max_waiting_bytes.min(STEP_BYTES_MAX) && !self.payloads.is_empty());
         if !is_full {
-            self.push(payload);
+            self.bytes = bytes;
+            self.payloads.push(payload);
         }
         !is_full
     }

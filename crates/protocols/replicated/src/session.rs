@@ -304,6 +304,7 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     /// Applies a session's command unless it was applied before.
+    #[inline]
     pub fn write(
         &mut self,
         index: Index,

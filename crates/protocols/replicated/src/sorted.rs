@@ -11,6 +11,8 @@ pub(crate) struct SortedMap<K, V> {
     /// The value of each key; `None` after its removal. At most half of the values are `None`.
     values: Vec<Option<V>>,
     len: usize,
+    /// The position after the one that [`SortedMap::get_mut`] has found last. It is only a hint.
+    next: usize,
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
@@ -19,6 +21,7 @@ impl<K: Ord, V> SortedMap<K, V> {
             keys: Vec::new(),
             values: Vec::new(),
             len: 0,
+            next: 0,
         }
     }
 
@@ -35,8 +38,15 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.values[self.keys.binary_search(key).ok()?].as_ref()
     }
 
+    /// Needs no search if the keys are used in ascending order, as by callers that are answered together and write again.
+    #[inline]
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.values[self.keys.binary_search(key).ok()?].as_mut()
+        let at = match self.keys.get(self.next) == Some(key) {
+            true => self.next,
+            false => self.keys.binary_search(key).ok()?,
+        };
+        self.next = at + 1;
+        self.values[at].as_mut()
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) {

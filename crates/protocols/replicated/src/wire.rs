@@ -1,20 +1,18 @@
 //! The bytes of entries, snapshot parts and commands, for the messages and records of every protocol.
 
 use crate::{Entry, Index, Members, Part, Payload, Position, SessionId, StateMachine, Term};
-use bytes::{Buf, Bytes, BytesMut};
-use prost::encoding::{WireType, decode_varint};
+use bytes::{Bytes, BytesMut};
 use quorate_machine::NodeId;
-use quorate_wire::protobuf::{Fields, encode, missing, read, write};
+use quorate_wire::protobuf::{encode, missing, read, write};
 use quorate_wire::{Malformed, Wire};
 use std::sync::Arc;
 
+#[doc(hidden)]
+pub mod batches;
 pub mod format;
 
 /// The room that a buffer has for a command before it must grow.
 const COMMAND_BYTES: usize = 512;
-
-/// The most bytes that are reserved for entries before their lengths are known.
-const RESERVED_BYTES_MAX: usize = 1 << 20;
 
 impl From<Position> for format::Position {
     fn from(position: Position) -> Self {
@@ -143,57 +141,9 @@ pub fn decode_entry<C: Wire>(entry: format::Entry) -> Result<Entry<C>, Malformed
 
 /// Encodes a list of entries.
 pub fn encode_entries<C: Wire>(entries: &[Entry<C>]) -> Vec<format::Entry> {
-    encode_payloads(entries.iter().map(|entry| (entry.term, &entry.payload)))
-}
-
-/// Like [`encode_entries`], for payloads that are kept apart from their terms. The commands share their buffers.
-#[doc(hidden)]
-pub fn encode_payloads<'a, C: Wire + 'a>(
-    entries: impl ExactSizeIterator<Item = (Term, &'a Payload<C>)>,
-) -> Vec<format::Entry> {
     let mut buffer = BytesMut::with_capacity(entries.len().min(64) * COMMAND_BYTES);
-    let encode = |(term, payload)| encode_payload(term, payload, &mut buffer);
-    entries.map(encode).collect()
-}
-
-/// Appends `entries` as the repeated field `tag`, with the bytes of [`encode_entries`] but without building its values.
-#[doc(hidden)]
-pub fn write_entries<C: Wire>(tag: u8, entries: &[Entry<C>], out: &mut BytesMut) {
-    // An application's `encode` may rely on getting an empty buffer.
-    let mut encoded = BytesMut::with_capacity(entries.len().min(1) * COMMAND_BYTES);
-    for (number, entry) in entries.iter().enumerate() {
-        let Payload::Write {
-            session: SessionId(session),
-            sequence,
-            ref command,
-        } = entry.payload
-        else {
-            prost::encoding::message::encode(tag.into(), &encode_entry(entry), out);
-            continue;
-        };
-        encoded.clear();
-        command.encode(&mut encoded);
-        let write = Fields::number_bytes(session)
-            + Fields::number_bytes(sequence)
-            + Fields::opaque_bytes(encoded.len());
-        let whole =
-            Fields::number_bytes(entry.term.0) + 1 + prost::length_delimiter_len(write) + write;
-        if number == 0 {
-            // The other entries are probably like this one.
-            out.reserve(
-                (whole + 8)
-                    .saturating_mul(entries.len())
-                    .min(RESERVED_BYTES_MAX),
-            );
-        }
-        let mut fields = Fields::default();
-        fields.nested(tag, whole).number(1, entry.term.0);
-        fields
-            .nested(4, write)
-            .number(1, session)
-            .number(2, sequence);
-        fields.write_with(3, &encoded, out);
-    }
+    let encode = |entry: &Entry<C>| encode_payload(entry.term, &entry.payload, &mut buffer);
+    entries.iter().map(encode).collect()
 }
 
 /// Decodes a list of entries; one malformed entry makes the list malformed.
@@ -203,54 +153,6 @@ pub fn decode_entries<C: Wire>(entries: Vec<format::Entry>) -> Result<Vec<Entry<
         decoded.push(decode_entry(entry)?);
     }
     Ok(decoded)
-}
-
-/// Like [`decode_entries`], for entries that are still encoded. Their commands are slices of these bytes.
-#[doc(hidden)]
-pub fn read_entries<C: Wire>(entries: Vec<Bytes>) -> Result<Vec<Entry<C>>, Malformed> {
-    let mut decoded = Vec::with_capacity(entries.len());
-    for mut bytes in entries {
-        let Some(([term, session, sequence], command_at)) = usual_write(&bytes) else {
-            decoded.push(decode_entry(read(bytes)?)?);
-            continue;
-        };
-        bytes.advance(command_at);
-        let payload = Payload::Write {
-            session: SessionId(session),
-            sequence,
-            command: C::decode(bytes)?,
-        };
-        let term = Term(term);
-        decoded.push(Entry { term, payload });
-    }
-    Ok(decoded)
-}
-
-/// The term, session and sequence of an entry with a command, and the offset of that command, which ends with the entry.
-/// `None` unless the fields are in the order of [`write_entries`]; prost reads everything else.
-#[inline]
-fn usual_write(entry: &[u8]) -> Option<([u64; 3], usize)> {
-    let rest = &mut &*entry;
-    let term = field(1, WireType::Varint, rest)?;
-    let write_bytes = field(4, WireType::LengthDelimited, rest)?;
-    if write_bytes == 0 || write_bytes != rest.len() as u64 {
-        return None;
-    }
-    let session = field(1, WireType::Varint, rest)?;
-    let sequence = field(2, WireType::Varint, rest)?;
-    let command_bytes = field(3, WireType::LengthDelimited, rest)?;
-    let command_at = entry.len() - rest.len();
-    (command_bytes == rest.len() as u64).then_some(([term, session, sequence], command_at))
-}
-
-/// Takes the number or the length of the field `tag` from the start of `rest`. Protobuf omits a field if that is 0.
-#[inline]
-fn field(tag: u8, kind: WireType, rest: &mut &[u8]) -> Option<u64> {
-    let Some(after) = rest.strip_prefix(&[tag << 3 | kind as u8]) else {
-        return Some(0);
-    };
-    *rest = after;
-    decode_varint(rest).ok()
 }
 
 /// For event logs only: commands travel inside entries.

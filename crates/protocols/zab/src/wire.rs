@@ -5,11 +5,10 @@ mod format;
 use crate::{Credentials, Epochs, Message, Record, Report, Timer};
 use format::{packet, record};
 use quorate_machine::NodeId;
-use quorate_replicated::wire::{
-    decode_entries, decode_part, decode_position, encode_entries, encode_part,
-};
+use quorate_replicated::wire::batches::read_with_entries;
+use quorate_replicated::wire::{decode_part, decode_position, encode_entries, encode_part};
 use quorate_replicated::{Index, Term};
-use quorate_wire::protobuf::{missing, read, write};
+use quorate_wire::protobuf::{missing, write};
 use quorate_wire::{Bytes, BytesMut, Malformed, Wire};
 
 impl<C: Wire> Wire for Message<C> {
@@ -92,7 +91,7 @@ impl<C: Wire> Wire for Message<C> {
     }
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
-        let packet: format::Packet = read(bytes)?;
+        let (packet, entries): (format::Packet, _) = read_with_entries(4, &bytes)?;
         let epoch = Term(packet.epoch);
         let last = || decode_position(packet.last);
         let credentials = || last().map(|last| Credentials::new(Term(packet.current), last));
@@ -126,7 +125,7 @@ impl<C: Wire> Wire for Message<C> {
             packet::DIFF => Message::Diff {
                 epoch,
                 prev: last()?,
-                entries: decode_entries(packet.entries)?,
+                entries,
             },
             packet::SNAP => Message::Snap {
                 epoch,
@@ -139,7 +138,7 @@ impl<C: Wire> Wire for Message<C> {
             packet::PROPOSE => Message::Propose {
                 epoch,
                 prev: last()?,
-                entries: decode_entries(packet.entries)?,
+                entries,
                 commit: Index(packet.index),
                 round: packet.round,
             },
@@ -180,7 +179,7 @@ impl<C: Wire> Wire for Record<C> {
     }
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
-        let record: format::Record = read(bytes)?;
+        let (record, entries): (format::Record, _) = read_with_entries(3, &bytes)?;
         Ok(match record.kind {
             record::EPOCHS => Record::Epochs(Epochs {
                 accepted: Term(record.accepted),
@@ -189,7 +188,7 @@ impl<C: Wire> Wire for Record<C> {
             }),
             record::APPEND => Record::Append {
                 after: Index(record.after),
-                entries: decode_entries(record.entries)?,
+                entries,
             },
             record::SNAPSHOT_BEGUN => Record::SnapshotBegun {
                 at: decode_position(record.at)?,

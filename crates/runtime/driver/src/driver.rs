@@ -94,6 +94,7 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     /// Events of the current turn, and effects of the current step: buffers that are reused, so that a turn allocates
     /// little.
     events: Vec<Waiting<M>>,
+    commands: Vec<M::Command>,
     fx: Effects<M>,
     turn: Collected<M>,
 }
@@ -107,6 +108,8 @@ struct Collected<M: DrivenMachine> {
     timers: Timers<M::Timer, Instant>,
     armings: Armings<M::Timer>,
     recorder: Option<Recorder>,
+    /// The bytes of the peer's message that is being stepped, from which its records may copy.
+    received: Bytes,
     records: Vec<Bytes>,
     record_bytes: u64,
     /// Where in `records` the step begins that begins a checkpoint, and whether one is completed before and after it.
@@ -123,7 +126,7 @@ struct Collected<M: DrivenMachine> {
 
 impl<M: DrivenMachine> Environment<M> for Collected<M> {
     fn prepare(&mut self, record: &M::Record) -> Option<[M::Record; 2]> {
-        let encoded = encode_or_split::<M>(record, &mut self.block).map(|bytes| {
+        let encoded = encode_or_split::<M>(record, &self.received, &mut self.block).map(|bytes| {
             self.record_bytes += bytes.len() as u64 + RECORD_OVERHEAD_BYTES;
             self.records.push(bytes);
         });
@@ -137,6 +140,10 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
     }
 
     fn arm(&mut self, timer: M::Timer, ticks: Ticks) {
+        // A leader arms the same timer of zero ticks for each command.
+        if *ticks.end() == 0 && *ticks.start() == 0 && self.timers.is_zero(timer) {
+            return;
+        }
         let drawn = draw(&mut self.random, &ticks);
         let due = (drawn > 0).then(|| self.now + self.tick * drawn);
         self.timers.arm(timer, due);
@@ -180,7 +187,10 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
         {
             return self.messages.push((to, payload.clone(), *key));
         }
-        message.encode(&mut self.block);
+        match self.records.last() {
+            Some(record) => message.encode_from(record, &mut self.block),
+            None => message.encode(&mut self.block),
+        }
         if self.block.len() > self.message_bytes_max
             && let Some(parts) = M::split(&message)
         {
@@ -192,6 +202,7 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
         self.last_message = Some(message);
     }
 
+    #[inline]
     fn output(&mut self, output: M::Output) {
         self.told.push(output);
     }
@@ -228,6 +239,7 @@ where
             timers: Timers::default(),
             armings: Armings::new(),
             recorder,
+            received: Bytes::new(),
             records: Vec::new(),
             record_bytes: 0,
             begins: None,
@@ -272,6 +284,7 @@ where
             signals,
             counters,
             events: Vec::new(),
+            commands: Vec::new(),
             // The clock is read before every command. Its resolution is not longer than `LONG_TURN`.
             fx: Effects::with_allowance(Allowance::timed(
                 quorate_process::clock::coarse,
@@ -433,7 +446,12 @@ where
         for waiting in events.drain(..) {
             match waiting {
                 Waiting::Event { event, .. } if !self.admits(&event) => {}
-                Waiting::Event { event, .. } => self.step(event),
+                Waiting::Event { event, encoded } => {
+                    self.turn.received = encoded;
+                    self.step(event);
+                    self.turn.received = Bytes::new();
+                }
+                Waiting::Commands => self.step_commands(),
                 Waiting::Rest(policy) => self.resting.policy = Some(policy),
                 Waiting::Filter(filter) => self.filters = vec![filter],
                 Waiting::AddFilter(filter) => self.filters.push(filter),
@@ -584,9 +602,23 @@ where
         filters.all(|filter| filter(&self.host.machine, *from, message))
     }
 
+    /// Steps the commands of the inbox's batch.
+    fn step_commands(&mut self) {
+        let mut commands = std::mem::take(&mut self.commands);
+        self.inbox.commands.take(&mut commands);
+        for command in commands.drain(..) {
+            self.step(Event::Command(command));
+        }
+        // A burst must not keep its memory for ever.
+        commands.shrink_to(self.config.turn);
+        self.commands = commands;
+    }
+
     /// Steps the machine. Nothing leaves the node here.
     fn step(&mut self, event: Event<M>) {
-        self.counters.steps.fetch_add(1, Ordering::Relaxed);
+        // Only this task changes the counter, so it needs no atomic addition.
+        let steps = &self.counters.steps;
+        steps.store(steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         if let Some(recorder) = &mut self.turn.recorder {
             recorder.event(&event);
         }

@@ -3,7 +3,7 @@
 use crate::driver::Counters;
 use crate::rest::Rest;
 use bytes::Bytes;
-use quorate_handoff::Budget;
+use quorate_handoff::{Batch, Budget};
 use quorate_machine::{Event, GroupId, Machine, NodeId, Outline};
 use quorate_storage::{RecordLog, Room};
 use quorate_transport::{Inbound, Malformed, Transport, Wire};
@@ -236,9 +236,11 @@ impl Network for Transport {
 pub(crate) enum Waiting<M: Machine> {
     Event {
         event: Event<M>,
-        /// The length of a message; commands are limited by number only.
-        bytes: u64,
+        /// The bytes of a message. Empty for a command, because those are limited by number only.
+        encoded: Bytes,
     },
+    /// The inbox's [batch](Inbox::commands) has commands.
+    Commands,
     /// A request to inspect the machine.
     Look(Box<dyn FnOnce(&M) + Send>),
     /// A caller that waits for a state of the machine.
@@ -270,7 +272,7 @@ pub(crate) type Choice<M> = Box<dyn FnOnce(&M) -> Option<<M as Machine>::Timer> 
 impl<M: Machine> Waiting<M> {
     fn bytes(&self) -> u64 {
         match self {
-            Waiting::Event { bytes, .. } => *bytes,
+            Waiting::Event { encoded, .. } => encoded.len() as u64,
             _ => 0,
         }
     }
@@ -281,6 +283,14 @@ pub(crate) struct Inbox<M: Machine> {
     pub(crate) events: Receiver<Waiting<M>>,
     /// The bytes of messages that may wait.
     pub(crate) budget: Arc<Budget>,
+    /// Commands that together are one item of `events`.
+    pub(crate) commands: Arc<Batch<M::Command>>,
+}
+
+impl<M: Machine> Drop for Inbox<M> {
+    fn drop(&mut self) {
+        self.commands.close();
+    }
 }
 
 impl<M: Machine> Inbox<M> {
@@ -306,6 +316,7 @@ impl<M: Machine> Inbox<M> {
     /// Accepts no more events, and wakes senders that wait for room.
     pub(crate) fn close(&mut self) {
         self.events.close();
+        self.commands.close();
     }
 
     fn took(&self, events: &[Waiting<M>]) {
@@ -324,11 +335,15 @@ pub(crate) struct Edge<M: Machine> {
 }
 
 impl<M: DrivenMachine> Inbound for Edge<M> {
-    fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
-        let bytes = payload.len() as u64;
-        let message = M::Message::decode(payload)?;
+    fn receive(&self, from: NodeId, encoded: Bytes) -> Result<(), Malformed> {
+        let bytes = encoded.len() as u64;
+        let message = M::Message::decode(encoded.clone())?;
         let event = Event::Receive { from, message };
-        let queue = || self.inbox.try_send(Waiting::Event { event, bytes }).is_ok();
+        let queue = || {
+            self.inbox
+                .try_send(Waiting::Event { event, encoded })
+                .is_ok()
+        };
         if !self.budget.admit(bytes, queue) {
             self.counters.dropped_full.fetch_add(1, Ordering::Relaxed);
         }

@@ -6,7 +6,8 @@ use crate::edge::{
 };
 use crate::event_log::{Fingerprint, Recorder};
 use crate::rest::Rest;
-use quorate_handoff::{Budget, Signals};
+use bytes::Bytes;
+use quorate_handoff::{Batch, Budget, NotQueued, Signals};
 use quorate_machine::{Event, GroupId, Machine, NodeId};
 use quorate_process::task;
 use quorate_transport::Wire;
@@ -153,13 +154,16 @@ pub fn spawn_filtered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
     };
     let (sender, events) = mpsc::channel(config.inbox.max(1));
     let budget = Arc::new(Budget::new(config.inbox_bytes));
+    let commands = Arc::new(Batch::new(config.inbox.max(1)));
     let inbox = Inbox {
         events,
+        commands: commands.clone(),
         budget: budget.clone(),
     };
     let (running, stopped) = watch::channel(());
     let handle = Handle {
         inbox: sender.clone(),
+        commands,
         signals: Arc::new(Signals::default()),
         counters: Arc::new(Counters::default()),
         stopped,
@@ -223,6 +227,7 @@ fn recover<M: DrivenMachine>(
 /// A handle to a running driver, for local clients. Cheap to clone.
 pub struct Handle<M: Machine> {
     inbox: mpsc::Sender<Waiting<M>>,
+    commands: Arc<Batch<M::Command>>,
     signals: Arc<Signals>,
     counters: Arc<Counters>,
     stopped: watch::Receiver<()>,
@@ -232,6 +237,7 @@ impl<M: Machine> Clone for Handle<M> {
     fn clone(&self) -> Self {
         Handle {
             inbox: self.inbox.clone(),
+            commands: self.commands.clone(),
             signals: self.signals.clone(),
             counters: self.counters.clone(),
             stopped: self.stopped.clone(),
@@ -251,6 +257,24 @@ impl<M: Machine> Handle<M> {
     /// Submits a command if the inbox has room.
     pub fn try_submit(&self, command: M::Command) -> Result<(), TrySubmitError> {
         self.offer(waiting(command))
+    }
+
+    /// Like [`Handle::try_submit`], for many commands a second. Those that wait are stepped together, in their order, and count as
+    /// one event of the inbox. So a command may overtake the requests that other methods have queued since the first of its batch.
+    #[doc(hidden)]
+    #[inline]
+    pub fn try_submit_in_batch(&self, command: M::Command) -> Result<(), TrySubmitError> {
+        let announce = || {
+            self.offer(Waiting::Commands).map_err(|error| match error {
+                TrySubmitError::Full => NotQueued::Full,
+                TrySubmitError::Closed(_) => NotQueued::Closed,
+            })
+        };
+        let queued = self.commands.push(command, announce);
+        queued.map_err(|error| match error {
+            NotQueued::Full => TrySubmitError::Full,
+            _ => TrySubmitError::Closed(Closed),
+        })
     }
 
     /// Calls `look` on the machine after all earlier events are stepped, and returns its result. The state includes
@@ -398,6 +422,6 @@ impl<M: Machine> Handle<M> {
 fn waiting<M: Machine>(command: M::Command) -> Waiting<M> {
     Waiting::Event {
         event: Event::Command(command),
-        bytes: 0,
+        encoded: Bytes::new(),
     }
 }

@@ -15,12 +15,14 @@ use quorate_transport::Wire;
 /// does not depend on the log's configuration.
 const RECORD_BYTES_MAX: usize = 16 << 20;
 
-/// Returns the bytes of `record` as a slice of the empty `block`, or its halves if it is too long and has any.
+/// Returns the bytes of `record` as a slice of the empty `block`, or its halves if it is too long and has any. `cause` is
+/// the message that is being stepped, or empty.
 pub(crate) fn encode_or_split<M: DrivenMachine>(
     record: &M::Record,
+    cause: &Bytes,
     block: &mut BytesMut,
 ) -> Result<Bytes, [M::Record; 2]> {
-    record.encode(block);
+    record.encode_from(cause, block);
     if block.len() > RECORD_BYTES_MAX
         && let Some(halves) = M::split_record(record)
     {
@@ -33,7 +35,7 @@ pub(crate) fn encode_or_split<M: DrivenMachine>(
 /// Encodes `record` as one or more records that each fit into the log.
 #[doc(hidden)]
 pub fn encode_record<M: DrivenMachine>(record: &M::Record) -> Vec<Bytes> {
-    match encode_or_split::<M>(record, &mut BytesMut::new()) {
+    match encode_or_split::<M>(record, &Bytes::new(), &mut BytesMut::new()) {
         Ok(bytes) => vec![bytes],
         Err(halves) => halves.iter().flat_map(encode_record::<M>).collect(),
     }

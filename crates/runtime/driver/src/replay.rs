@@ -12,7 +12,7 @@ use crate::event_log::{
 use crate::long_records::encode_or_split;
 use crate::names::Names;
 use crate::recorded::{self, Recorded};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_machine::{Allowance, Checkpoint, Effects, Event, NodeId};
 use quorate_transport::Malformed;
 use std::collections::VecDeque;
@@ -525,8 +525,9 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
         }
         let compacted = compacts.then(|| self.fx.records().last().cloned());
         self.block.clear();
-        self.fx
-            .split_records(|record| encode_or_split::<M>(record, &mut self.block).err());
+        self.fx.split_records(|record| {
+            encode_or_split::<M>(record, &Bytes::new(), &mut self.block).err()
+        });
         let text = recorded::text(&self.fx, &mut self.block);
         let other = self.other_effects(&step.effects, &text);
         if let Some(expected) = other.map_err(|error| place.invalid(error))? {

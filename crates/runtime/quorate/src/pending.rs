@@ -7,6 +7,8 @@
 use parking_lot::Mutex;
 use std::collections::hash_map::{Entry, HashMap};
 use std::hash::Hash;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::Waker;
 use tokio::sync::{Notify, oneshot};
 
 /// Pending requests, each identified by an `R` and answered by an `A`.
@@ -17,17 +19,33 @@ pub struct Pending<R, A> {
     waiting: Mutex<Waiting<R, A>>,
     /// Notified when nothing waits any more.
     finished: Notify,
+    /// False only if nothing waits. Most members have no callers, and then need no lock for each output.
+    is_used: AtomicBool,
+    /// Notified when the [reminders](Pending::remind) must begin, and at the stop.
+    needs_reminders: Notify,
 }
 
 #[derive(Debug)]
 struct Waiting<R, A> {
-    requests: HashMap<R, (oneshot::Sender<A>, usize), ahash::RandomState>,
+    requests: HashMap<R, Caller<A>, ahash::RandomState>,
     bytes: usize,
     stopped: bool,
     /// See [`Pending::set_congested`].
     is_congested: bool,
     /// See [`Pending::set_paused`].
     is_paused: bool,
+    /// Whether [`Pending::remind`] will be called again.
+    has_reminders: bool,
+}
+
+#[derive(Debug)]
+struct Caller<A> {
+    answer: oneshot::Sender<A>,
+    bytes: usize,
+    /// The task to wake if the answer takes long.
+    reminder: Option<Waker>,
+    /// Whether it has already waited at the previous call of [`Pending::remind`].
+    is_old: bool,
 }
 
 /// A request that was registered as pending.
@@ -63,8 +81,11 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 stopped: false,
                 is_congested: false,
                 is_paused: false,
+                has_reminders: false,
             }),
             finished: Notify::new(),
+            is_used: AtomicBool::new(false),
+            needs_reminders: Notify::new(),
         }
     }
 
@@ -76,6 +97,17 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     ///
     /// See [`Rejected`].
     pub fn enter(&self, request: R, bytes: usize) -> Result<Entered<A>, Rejected> {
+        self.enter_with(request, bytes, None)
+    }
+
+    /// Like [`Pending::enter`]. `reminder` is woken once if the request is still pending at the second call of [`Pending::remind`].
+    #[inline]
+    pub(crate) fn enter_with(
+        &self,
+        request: R,
+        bytes: usize,
+        reminder: Option<Waker>,
+    ) -> Result<Entered<A>, Rejected> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         if waiting.stopped {
@@ -88,18 +120,58 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
         let is_full =
             too_long || (waiting.is_congested && bytes > 0) || waiting.requests.len() >= self.limit;
+        if reminder.is_some() && !std::mem::replace(&mut waiting.has_reminders, true) {
+            self.needs_reminders.notify_one();
+        }
+        self.is_used.store(true, Relaxed);
         match waiting.requests.entry(request) {
             Entry::Occupied(mut earlier) => {
-                earlier.get_mut().0 = sender;
+                let earlier = earlier.get_mut();
+                (earlier.answer, earlier.reminder) = (sender, reminder);
                 Ok(Entered { answer, new: false })
             }
             Entry::Vacant(_) if is_full => Err(Rejected::Busy),
             Entry::Vacant(place) => {
-                place.insert((sender, bytes));
+                place.insert(Caller {
+                    answer: sender,
+                    bytes,
+                    reminder,
+                    is_old: false,
+                });
                 waiting.bytes = waiting.bytes.saturating_add(bytes);
                 Ok(Entered { answer, new: true })
             }
         }
+    }
+
+    /// Waits until a request with a reminder has entered. Returns false after the stop.
+    pub(crate) async fn needs_reminders(&self) -> bool {
+        loop {
+            match &*self.waiting.lock() {
+                Waiting {
+                    has_reminders: true,
+                    ..
+                } => return true,
+                Waiting { stopped: true, .. } => return false,
+                _ => {}
+            }
+            self.needs_reminders.notified().await;
+        }
+    }
+
+    /// Wakes the reminders of the requests that have waited since the previous call.
+    pub(crate) fn remind(&self) {
+        let (mut due, mut waiting) = (Vec::new(), self.waiting.lock());
+        let mut has_reminders = false;
+        for caller in waiting.requests.values_mut() {
+            if std::mem::replace(&mut caller.is_old, true) {
+                due.extend(caller.reminder.take());
+            }
+            has_reminders |= caller.reminder.is_some();
+        }
+        waiting.has_reminders = has_reminders;
+        drop(waiting);
+        due.into_iter().for_each(Waker::wake);
     }
 
     /// While `is_congested`, rejects new requests that have contents as busy.
@@ -125,9 +197,19 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     }
 
     /// Removes a request, and returns the way to its caller.
+    #[inline]
     pub(crate) fn take(&self, request: &R) -> Option<oneshot::Sender<A>> {
+        // A request enters before its command is submitted, so the output for that command sees the flag.
+        match self.is_used.load(Relaxed) {
+            true => self.remove(request),
+            false => None,
+        }
+    }
+
+    fn remove(&self, request: &R) -> Option<oneshot::Sender<A>> {
         let mut waiting = self.waiting.lock();
         let sender = waiting.take(request);
+        self.is_used.store(!waiting.requests.is_empty(), Relaxed);
         if waiting.stopped && waiting.requests.is_empty() {
             self.finished.notify_one();
         }
@@ -155,6 +237,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     pub fn stop(&self) {
         self.waiting.lock().stopped = true;
         self.abandon();
+        self.needs_reminders.notify_one();
     }
 
     /// The number of pending requests.
@@ -170,9 +253,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
 
 impl<R: Eq + Hash, A> Waiting<R, A> {
     fn take(&mut self, request: &R) -> Option<oneshot::Sender<A>> {
-        let (sender, bytes) = self.requests.remove(request)?;
-        self.bytes = self.bytes.saturating_sub(bytes);
-        Some(sender)
+        let caller = self.requests.remove(request)?;
+        self.bytes = self.bytes.saturating_sub(caller.bytes);
+        Some(caller.answer)
     }
 }
 
@@ -223,6 +306,35 @@ mod tests {
         pending.stop();
         assert_eq!(again.try_recv(), Err(TryRecvError::Closed));
         assert_eq!(pending.enter(1, 0).unwrap_err(), Rejected::Stopped);
+    }
+
+    #[tokio::test]
+    async fn only_a_request_that_waits_long_is_reminded_and_only_once() {
+        struct Wakes(Mutex<u32>);
+
+        impl std::task::Wake for Wakes {
+            fn wake(self: std::sync::Arc<Self>) {
+                *self.0.lock() += 1;
+            }
+        }
+
+        let (pending, wakes) = (
+            Pending::new(8, 100),
+            std::sync::Arc::new(Wakes(Mutex::new(0))),
+        );
+        let _answers =
+            [1, 2].map(|request: u8| pending.enter_with(request, 0, Some(wakes.clone().into())));
+        assert!(pending.needs_reminders().await);
+        pending.remind();
+        pending.answer(&1, 'a');
+        assert!(pending.needs_reminders().await && *wakes.0.lock() == 0);
+        pending.remind();
+        pending.remind();
+        assert_eq!(*wakes.0.lock(), 1);
+        // The task sleeps until the stop.
+        let (is_needed, ()) =
+            tokio::join!(biased; pending.needs_reminders(), async { pending.stop() });
+        assert!(!is_needed);
     }
 
     #[tokio::test]

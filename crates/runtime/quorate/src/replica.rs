@@ -371,7 +371,7 @@ impl<S: StateMachine> Replica<S> {
     /// each.
     #[doc(hidden)]
     pub fn subscribe_in_batches(&self) -> ChangeBatches<S> {
-        self.0.shared.batches.subscribe()
+        self.0.shared.subscribe_in_batches()
     }
 
     /// The node that this replica runs on.

@@ -91,11 +91,13 @@ pub struct Room {
 
 impl Room {
     /// The size of the room.
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.estimate.bytes.load(Relaxed)
     }
 
     /// Sets the size. It takes effect at the next measurement of the free space.
+    #[inline]
     pub fn set(&self, bytes: u64) {
         self.estimate.bytes.store(bytes, Relaxed);
     }
@@ -107,6 +109,7 @@ impl Room {
 
     /// Whether a rewrite that frees up to `garbage_bytes` should begin early. That is so once the garbage exceeds the space that
     /// clients may still use, which leaves them some space while the rewrite runs.
+    #[inline]
     pub fn is_crowded(&self, garbage_bytes: u64) -> bool {
         let Some(rooms) = self.space.as_ref().map(|space| &space.rooms) else {
             return false;

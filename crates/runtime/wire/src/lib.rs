@@ -58,6 +58,13 @@ pub trait Wire: Sized {
         false
     }
 
+    /// Like [`Wire::encode`], and may copy parts of `source` instead of encoding them again. For a record, `source` is the
+    /// message that has caused it. For a message, it is the latest record of the same machine.
+    #[doc(hidden)]
+    fn encode_from(&self, _source: &Bytes, out: &mut BytesMut) {
+        self.encode(out);
+    }
+
     /// Fails if the encoding of this value is ambiguous, so that it might decode to another value without an error.
     #[doc(hidden)]
     fn check_encodable(&self) -> Result<(), Malformed> {

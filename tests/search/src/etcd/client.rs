@@ -1,6 +1,7 @@
 //! A blocking client for etcd's gRPC API.
 
 use crate::world::Node;
+use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_etcd_core::pb;
@@ -119,6 +120,26 @@ impl Client {
         let result =
             result.unwrap_or_else(|_| Err(Error::Failed(Status::deadline_exceeded("no answer"))));
         result.inspect_err(|_| drop(self.channels.lock().remove(&node)))
+    }
+
+    /// Makes the transactions at the same time. If one fails, the outcomes of all are unknown.
+    pub(super) fn transact_at_once(
+        &self,
+        node: Node,
+        requests: Vec<pb::TxnRequest>,
+    ) -> Result<Vec<pb::TxnResponse>, Error> {
+        self.run(node, async |grpc| {
+            let call = async |request| {
+                let mut grpc = grpc.clone();
+                grpc.ready()
+                    .await
+                    .map_err(|it| Status::unknown(it.to_string()))?;
+                let response =
+                    grpc.unary(Request::new(request), path("KV/Txn"), ProstCodec::default());
+                Ok(response.await?.into_inner())
+            };
+            try_join_all(requests.into_iter().map(call)).await
+        })
     }
 
     /// Calls a method such as `KV/Range`.

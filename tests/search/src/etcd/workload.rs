@@ -2,7 +2,7 @@
 
 use super::client::Error;
 use super::{Etcd, OPERATOR};
-use crate::deployment::Check;
+use crate::deployment::{BURST_CALLERS, BURST_INTERVAL, Check};
 use crate::world::Node;
 use fastrand::Rng;
 use quorate_etcd_core::pb::{self, compare, request_op, response_op};
@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const KEYS: usize = 4;
+
+/// More than the numbers of all clients.
+const SESSIONS_APART: usize = 100;
 
 /// The revision of the first write to an empty store.
 const FIRST_REVISION: i64 = 2;
@@ -187,30 +190,42 @@ impl Etcd {
         key: usize,
         operation: Operation,
     ) -> Result<(), String> {
-        let floor = self.record.lock().revision;
-        let mut recorded = Recorded {
-            client,
-            key,
-            operation,
-            called: self.world.now(),
-            returned: None,
-        };
-        let result =
-            self.client
-                .call::<_, pb::TxnResponse>(node, "KV/Txn", transaction(key, operation));
-        if let Ok(response) = &result {
-            let answer = self.interpret(node, operation, response);
-            recorded.returned = Some((self.world.now(), answer));
-            let revision = response.header.map_or(0, |header| header.revision);
-            self.require(
-                node,
-                self.record
-                    .lock()
-                    .answer(&recorded, answer, revision, floor),
-            );
-        }
-        if !matches!(result, Err(Error::NotSent(_))) {
-            self.record.lock().operations.push(recorded);
+        self.execute_at_once(client, node, &[(key, operation)])
+    }
+
+    /// Performs operations, each with its key, at the same time.
+    fn execute_at_once(
+        &self,
+        client: usize,
+        node: Node,
+        operations: &[(usize, Operation)],
+    ) -> Result<(), String> {
+        let (floor, called) = (self.record.lock().revision, self.world.now());
+        let requests = operations.iter().map(|(key, it)| transaction(*key, *it));
+        let result = self.client.transact_at_once(node, requests.collect());
+        for (at, &(key, operation)) in operations.iter().enumerate() {
+            let mut recorded = Recorded {
+                // A session has one operation at a time.
+                client: client + at * SESSIONS_APART,
+                key,
+                operation,
+                called,
+                returned: None,
+            };
+            if let Ok(responses) = &result {
+                let answer = self.interpret(node, operation, &responses[at]);
+                recorded.returned = Some((self.world.now(), answer));
+                let revision = responses[at].header.map_or(0, |header| header.revision);
+                self.require(
+                    node,
+                    self.record
+                        .lock()
+                        .answer(&recorded, answer, revision, floor),
+                );
+            }
+            if !matches!(result, Err(Error::NotSent(_))) {
+                self.record.lock().operations.push(recorded);
+            }
         }
         Ok(result.map(drop)?)
     }
@@ -234,6 +249,11 @@ impl Etcd {
     ) -> (&'static str, Result<(), String>) {
         let key = rng.usize(0..KEYS);
         match rng.u32(0..3) {
+            _ if rng.u32(0..BURST_INTERVAL) == 0 => {
+                let put = |caller| (caller % KEYS, Operation::Put(self.new_number()));
+                let puts = Vec::from_iter((0..BURST_CALLERS).map(put));
+                ("burst", self.execute_at_once(client, node, &puts))
+            }
             0 => ("get", self.execute(client, node, key, Operation::Get)),
             1 => ("put", self.put(client, node, key)),
             _ => {

@@ -2,6 +2,7 @@
 
 use super::protocol::{self, Call, Failure, GroupStatus, Reply, Request, Response};
 use super::store::{List, Position, Switches};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::task;
@@ -270,10 +271,11 @@ async fn status(replica: Option<Replica>, is_spared: bool) -> GroupStatus {
 
 async fn call_group(replica: &Replica, call: Call) -> Reply {
     Ok(match call {
-        Call::Apply(append) => {
+        Call::Apply(appends) => {
             let space = replica.node().check_space();
             space.map_err(|error| Failure::Refused(error.to_string()))?;
-            Response::Appended(replica.apply(append).await?.0)
+            let apply = async |append| Ok(replica.apply(append).await?.0);
+            Response::Applied(join_all(appends.into_iter().map(apply)).await)
         }
         Call::OpenSession => Response::Session(replica.new_session().await?.0),
         Call::Write(session, append) => {

@@ -34,7 +34,8 @@ pub(super) enum Request {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Call {
-    Apply(Append),
+    /// Each command has a caller of its own, and all begin at the same time.
+    Apply(Vec<Append>),
     OpenSession,
     /// The first command of a session.
     Write(u64, Append),
@@ -49,6 +50,8 @@ pub(super) enum Response {
     Names(Vec<String>),
     Session(u64),
     Appended(usize),
+    /// The position of each command of [`Call::Apply`].
+    Applied(Vec<Result<usize, Failure>>),
     Numbers(Vec<u64>),
 }
 
@@ -63,7 +66,7 @@ pub(super) struct GroupStatus {
     pub(super) is_spared: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Failure {
     /// The request has had no effect, and will have none.
     Refused(String),

@@ -19,7 +19,7 @@ pub(super) use ledger::{Data, Ledger};
 
 use super::security::OPERATOR_TOKEN;
 use super::{CLIENT_PORT, Settings, id};
-use crate::deployment::{Check, Hit};
+use crate::deployment::{BURST_CALLERS, BURST_INTERVAL, Check, Hit};
 use crate::world::{Node, World};
 use fastrand::Rng;
 use ledger::Progress;
@@ -271,6 +271,9 @@ impl Workload {
         let key = rng.usize(0..SHARED_KEYS);
         // The records have every outcome, and a failed request is no fault.
         let _ = match rng.u32(0..16) {
+            _ if rng.u32(0..BURST_INTERVAL) == 0 => {
+                self.add_at_once(Data::Keys, client, BURST_CALLERS)
+            }
             0..2 if self.settings.registers => self.use_register(client, rng),
             2..4 if self.settings.transactions => self.transact(rng),
             4..6 => self.add(Data::Keys, client),

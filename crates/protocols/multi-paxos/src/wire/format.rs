@@ -1,5 +1,6 @@
 //! The protobuf (proto3) form of messages and records. A tag never changes its meaning, and a new field gets a new one.
 
+use bytes::Bytes;
 use quorate_replicated::wire::format::{Entry, Part};
 
 /// The entries have no terms of their own.
@@ -28,8 +29,9 @@ pub(crate) struct Promise {
     pub(crate) ballot: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) after: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub(crate) votes: Vec<Run>,
+    /// Each is an encoded [`Run`].
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(crate) votes: Vec<Bytes>,
     #[prost(bool, tag = "4")]
     pub(crate) has_more: bool,
 }
@@ -37,8 +39,9 @@ pub(crate) struct Promise {
 /// Also the record of the votes, without a round.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Accept {
-    #[prost(message, optional, tag = "1")]
-    pub(crate) run: Option<Run>,
+    /// An encoded [`Run`].
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub(crate) run: Option<Bytes>,
     #[prost(uint64, tag = "2")]
     pub(crate) chosen: u64,
     #[prost(uint64, tag = "3")]

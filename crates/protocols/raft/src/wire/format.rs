@@ -2,8 +2,7 @@
 //!
 //! The bytes are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
 
-use bytes::Bytes;
-use quorate_replicated::wire::format::{Part, Position};
+use quorate_replicated::wire::format::{Entry, Part, Position};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Message {
@@ -25,8 +24,9 @@ pub(crate) mod message {
         RequestVote(super::RequestVote),
         #[prost(message, tag = "4")]
         Voted(super::Voted),
-        #[prost(message, tag = "5")]
-        Append(super::Append),
+        /// An encoded [`Append`](super::Append).
+        #[prost(bytes, tag = "5")]
+        Append(bytes::Bytes),
         #[prost(message, tag = "6")]
         Appended(super::Appended),
         #[prost(message, tag = "7")]
@@ -74,9 +74,8 @@ pub(crate) struct Append {
     pub(crate) term: u64,
     #[prost(message, optional, tag = "2")]
     pub(crate) prev: Option<Position>,
-    /// Messages of the type `Entry`.
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub(crate) entries: Vec<Bytes>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) entries: Vec<Entry>,
     #[prost(uint64, tag = "4")]
     pub(crate) commit: u64,
     #[prost(uint64, tag = "5")]
@@ -142,8 +141,9 @@ pub(crate) mod record {
     pub(crate) enum Kind {
         #[prost(message, tag = "1")]
         Vote(super::Vote),
-        #[prost(message, tag = "2")]
-        Append(super::Splice),
+        /// An encoded [`Splice`](super::Splice).
+        #[prost(bytes, tag = "2")]
+        Append(bytes::Bytes),
         #[prost(message, tag = "3")]
         SnapshotBegun(super::SnapshotBegun),
         #[prost(message, tag = "4")]
@@ -182,7 +182,6 @@ pub(crate) struct Vote {
 pub(crate) struct Splice {
     #[prost(uint64, tag = "1")]
     pub(crate) after: u64,
-    /// Messages of the type `Entry`.
-    #[prost(bytes = "bytes", repeated, tag = "2")]
-    pub(crate) entries: Vec<Bytes>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) entries: Vec<Entry>,
 }

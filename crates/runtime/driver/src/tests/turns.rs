@@ -201,6 +201,34 @@ async fn a_full_inbox_refuses_commands_and_drops_messages() {
 }
 
 #[tokio::test]
+async fn a_batch_of_commands_is_stepped_in_one_turn_and_has_a_limit() {
+    let (inbox, turn) = (3, 1);
+    let mut node = Node::start(
+        Disk::default(),
+        DriverConfig {
+            inbox,
+            turn,
+            ..config()
+        },
+    );
+    let submit = |number| node.handle.try_submit_in_batch(Command::Add(number));
+    let full = Err(TrySubmitError::Full);
+    assert_eq!([1, 2, 3, 4].map(submit), [Ok(()), Ok(()), Ok(()), full]);
+    settle().await;
+    assert_eq!(node.disk.in_flight(), [3]);
+    assert_eq!(node.handle.stats().steps, 3);
+    node.disk.sync();
+    settle().await;
+    assert_eq!(node.told()[1..], [1, 3, 6].map(Output::Sum));
+
+    // The second command needs no room in the inbox, and must still notice the stop.
+    node.handle.try_submit_in_batch(Command::Add(5)).unwrap();
+    soon(node.handle.clone().shutdown()).await;
+    let refused = node.handle.try_submit_in_batch(Command::Add(6));
+    assert_eq!(refused, Err(TrySubmitError::Closed(Closed)));
+}
+
+#[tokio::test]
 async fn the_bytes_of_waiting_messages_are_limited() {
     let mut node = Node::start(
         Disk::automatic(),

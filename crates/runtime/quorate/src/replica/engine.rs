@@ -38,6 +38,7 @@ pub(crate) trait Engine<S: StateMachine>: Send + Sync {
 
     fn submit(&self, command: Command<S>) -> BoxFuture<'_, Result<(), Closed>>;
 
+    /// See [`Handle::try_submit_in_batch`].
     fn try_submit(&self, command: Command<S>) -> Result<(), TrySubmitError>;
 
     fn inspect(&self, look: Look<S>) -> BoxFuture<'_, Result<(), Closed>>;
@@ -98,7 +99,7 @@ impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
     }
 
     fn try_submit(&self, command: Command<S>) -> Result<(), TrySubmitError> {
-        Handle::try_submit(self, command)
+        self.try_submit_in_batch(command)
     }
 
     fn inspect(&self, look: Look<S>) -> BoxFuture<'_, Result<(), Closed>> {

@@ -1,13 +1,13 @@
 //! Dispatch of the machine's outputs to waiting callers and subscribers.
 //!
 //! Outputs arrive in order on the driver's task, tens of thousands a second, so each must be cheap: one map lookup, and
-//! no work for absent subscribers.
+//! no lock unless somebody waits or has subscribed.
 
 mod pacing;
 
 use crate::replica::integrity::store_lags::StoreLags;
 use crate::replica::members::Known;
-use crate::replica::requests::batches::BatchSubscribers;
+use crate::replica::requests::batches::{BatchSubscribers, ChangeBatches};
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use quorate_raft::{Output, Request};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::{Notify, broadcast, watch};
 use tokio_stream::Stream;
@@ -25,6 +25,8 @@ use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
 
 /// How many changes a subscriber may be behind. Their bytes are shared with the log.
 pub(super) const CHANGES_BEHIND: usize = 4096;
+
+const NO_LEADER: u64 = u64::MAX;
 
 /// The status of a member in its consensus protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,9 +103,17 @@ pub(crate) struct Shared<S: StateMachine> {
     /// Numbers of sessions to open and of reads.
     next: AtomicU64,
     leadership: watch::Receiver<Leadership>,
+    /// The id of the leader in `leadership`, or [`NO_LEADER`]. Each request reads it.
+    leader: AtomicU64,
     subscribers: Mutex<Subscribers<S>>,
-    pub(super) batches: BatchSubscribers<S>,
+    batches: BatchSubscribers<S>,
+    /// Whether anybody has ever subscribed, in either way.
+    had_subscriber: AtomicBool,
     applied: AtomicU64,
+    /// Whether a write was submitted to this member's machine after its latest commit as the leader.
+    pub(super) has_later_write: AtomicBool,
+    /// Whether `commits` has a notification that its task has not taken.
+    has_commits: AtomicBool,
     /// Notified when the leader has applied a command, and when the replica stops.
     commits: Notify,
     members: watch::Receiver<Known>,
@@ -151,7 +161,15 @@ impl<S: StateMachine> Shared<S> {
     /// Waits until this member has applied a command as the leader. Returns false once the replica has stopped.
     pub(crate) async fn next_commit_as_leader(&self) -> bool {
         self.commits.notified().await;
+        self.has_commits.swap(false, Ordering::AcqRel);
         !matches!(*self.subscribers.lock(), Subscribers::Ended)
+    }
+
+    /// The leader, as far as this member knows.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        u32::try_from(self.leader.load(Ordering::SeqCst))
+            .ok()
+            .map(NodeId)
     }
 
     /// Watches the membership.
@@ -171,7 +189,13 @@ impl<S: StateMachine> Shared<S> {
         known.is_ok() && self.leadership.has_changed().is_ok()
     }
 
+    pub(crate) fn subscribe_in_batches(&self) -> ChangeBatches<S> {
+        self.had_subscriber.store(true, Ordering::SeqCst);
+        self.batches.subscribe()
+    }
+
     pub(crate) fn subscribe(&self) -> Changes<S> {
+        self.had_subscriber.store(true, Ordering::SeqCst);
         let mut subscribers = self.subscribers.lock();
         let receiver = match &*subscribers {
             Subscribers::None => {
@@ -202,7 +226,7 @@ pub(crate) struct Outputs<S: StateMachine> {
     leadership: watch::Sender<Leadership>,
     is_leader: bool,
     growth: Growth<S>,
-    pacing: Pacing,
+    pacing: Pacing<Verdict<S>>,
     members: watch::Sender<Known>,
     /// Takes what the log says of the members.
     update_roster: UpdateRoster,
@@ -233,9 +257,13 @@ impl<S: StateMachine> Outputs<S> {
             // beginning keeps this node's numbers apart from those. The nonces that change the version have the highest bit.
             next: AtomicU64::new(rand::random::<u64>() >> 1),
             leadership: watched,
+            leader: AtomicU64::new(NO_LEADER),
             subscribers: Mutex::new(Subscribers::None),
             batches: BatchSubscribers::new(),
+            had_subscriber: AtomicBool::new(false),
             applied: AtomicU64::new(0),
+            has_later_write: AtomicBool::new(false),
+            has_commits: AtomicBool::new(false),
             commits: Notify::new(),
             members: watched_members,
             store_lags: StoreLags::default(),
@@ -278,10 +306,15 @@ impl<S: StateMachine> Outputs<S> {
             } => {
                 shared.applied.store(index.0, Ordering::Relaxed);
                 if self.is_leader {
-                    shared.commits.notify_one();
+                    shared.has_later_write.store(false, Ordering::Relaxed);
+                    if !shared.has_commits.swap(true, Ordering::AcqRel) {
+                        shared.commits.notify_one();
+                    }
                 }
                 self.growth.applied((self.length)(&command));
-                self.publish(index, command, &outcome);
+                if shared.had_subscriber.load(Ordering::SeqCst) {
+                    self.publish(index, command, &outcome);
+                }
                 if let Some(caller) = shared.waiting.take(&Request::Write { session, sequence }) {
                     self.pacing.send(caller, Ok(Answer::Written(outcome)));
                 }
@@ -339,6 +372,9 @@ impl<S: StateMachine> Outputs<S> {
             }
             Output::Became { term, role, leader } => {
                 tracing::info!(node = %shared.id, %term, ?role, ?leader, "leadership");
+                // First, so that a task which sees the leader in the channel finds it here too.
+                let id = leader.map_or(NO_LEADER, |it| it.0.into());
+                shared.leader.store(id, Ordering::SeqCst);
                 self.leadership
                     .send_replace(Leadership { term, role, leader });
                 self.is_leader = role == RoleName::Leader;

@@ -3,6 +3,10 @@
 //! A caller waits for as long as its member has a leader and keeps applying commands, and for five election timeouts without
 //! such progress. Beyond `max_waiting` requests, callers get `Busy`.
 //!
+//! Every request has an entry in one table, under its session and sequence or its number, and is answered only under that key. The
+//! commands wait in a batch, which the driver takes whole. A queue in the order of the log could not replace the table: refusals,
+//! reads, forwarded writes and retries are answered in another order.
+//!
 //! Only the member that was asked evaluates a query, so a slow query does not delay the leader. A follower asks the leader for
 //! a read index, once for all queries that wait, and evaluates them when it has applied that index. A leader without version 4
 //! of the members' protocol, or with a user's own `Consensus`, needs a query to confirm a read. The follower then sends it one
@@ -17,4 +21,5 @@ pub(super) mod anywhere;
 pub(super) mod batches;
 pub(super) mod leader;
 pub(super) mod relay;
+pub(super) mod reminders;
 pub(super) mod sessions;

@@ -183,6 +183,7 @@ impl<S: StateMachine> Growth<S> {
     }
 
     /// An entry with a command of this size was applied.
+    #[inline]
     pub(crate) fn applied(&mut self, bytes: usize) {
         // Only this task changes `log_bytes`, so load and store need not be one step.
         let before = self.log_bytes.load(Ordering::Relaxed);

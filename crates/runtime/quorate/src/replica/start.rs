@@ -10,7 +10,7 @@ use super::members::roster::RosterUpdates;
 use super::outputs::{Outputs, Shared};
 use super::requests::relay::Relay;
 use super::requests::sessions::Sessions;
-use super::requests::{announce, anywhere};
+use super::requests::{announce, anywhere, reminders};
 use super::snapshots::{Growth, Rooms, Snapshots};
 use super::versions::{self, Versions};
 use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
@@ -237,12 +237,17 @@ where
             ),
         );
         let tick = node.options().tick;
+        let attempt_timeout = tick * *tuning.election_ticks.start();
         let relay = Relay::start(
             group,
             node.transport().clone(),
             shared.clone(),
             engine.clone(),
-            tick * *tuning.election_ticks.start(),
+            attempt_timeout,
+        );
+        node.tasks().spawn(
+            "request reminders",
+            reminders::run(shared.clone(), attempt_timeout),
         );
         node.tasks()
             .spawn("commit announcements", announce::run(relay.clone()));

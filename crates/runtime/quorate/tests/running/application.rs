@@ -1,5 +1,6 @@
 //! A state machine that is slow, panics or misstates its sizes, on each consensus protocol.
 
+mod callers;
 mod queries;
 mod sizes;
 mod slow;

@@ -7,6 +7,7 @@ use crate::members::application;
 use crate::members::security::OPERATOR_TOKEN;
 use crate::world::Node;
 use fastrand::Rng;
+use futures_util::future::join_all;
 use quorate_coordination::saga::{self, End, Next};
 use quorate_coordination::{Observer, Session};
 use quorate_kv::client::key_after;
@@ -68,10 +69,19 @@ impl Workload {
 
     /// Writes a new key.
     pub(in crate::members) fn add(&self, data: Data, node: Node) -> Result<(), String> {
-        let number = self.fresh_number();
-        let (key, value) = (key(data, number), Some(value_of(data, number)));
-        self.records().ledger.attempt(data, &key, value.clone());
-        self.send(data, node, &key, value)
+        self.add_at_once(data, node, 1)
+    }
+
+    /// Adds `count` keys at the same time, and fails if any write does.
+    pub(super) fn add_at_once(&self, data: Data, node: Node, count: usize) -> Result<(), String> {
+        let add = async |_| {
+            let number = self.fresh_number();
+            let (key, value) = (key(data, number), Some(value_of(data, number)));
+            self.records().ledger.attempt(data, &key, value.clone());
+            self.write_and_record(data, node, &key, value).await
+        };
+        let results = self.runtime.block_on(join_all((0..count).map(add)));
+        results.into_iter().collect()
     }
 
     pub(in crate::members) fn add_until_done(&self, data: Data, node: Node) {
@@ -89,8 +99,19 @@ impl Workload {
 
     /// Makes the write that the ledger has as attempted.
     fn send(&self, data: Data, node: Node, key: &str, value: Option<String>) -> Result<(), String> {
+        self.runtime
+            .block_on(self.write_and_record(data, node, key, value))
+    }
+
+    async fn write_and_record(
+        &self,
+        data: Data,
+        node: Node,
+        key: &str,
+        value: Option<String>,
+    ) -> Result<(), String> {
         let called = self.world.now();
-        let result = self.runtime.block_on(self.write(data, node, key, value));
+        let result = self.write(data, node, key, value).await;
         let outcome = result.as_ref().map_or("failed", |()| "answered");
         let group = format!("{outcome} requests");
         self.world.count(&group, &format!("write of {data:?}"));

@@ -4,62 +4,73 @@
 //! network would wait behind all of them, and the followers and disks would be idle meanwhile. The callers' next commands would
 //! then arrive as one batch again. With slices, the first commands are replicated while the other callers still run.
 
+use parking_lot::Mutex;
 use quorate_process::task;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 /// The callers that are woken before other tasks get a turn. Shorter slices gain less than their additional syncs cost.
 const SLICE: usize = 1024;
 
-/// Sends one answer. It is boxed, so that the task is compiled once for all state machines.
-type Answer = Box<dyn FnOnce() + Send>;
-
 /// Sends answers at once, or through a task.
-#[derive(Default)]
-pub(super) struct Pacing {
-    /// The answers since the task was last without work.
-    count: Arc<AtomicUsize>,
-    /// The queue of the latest task, which closes it at its end.
-    waiting: Option<mpsc::UnboundedSender<Answer>>,
+pub(super) struct Pacing<A>(Arc<Postponed<A>>);
+
+struct Postponed<A> {
+    /// The answers that were sent at once since the latest task has ended.
+    sent: AtomicUsize,
+    /// At most one answer for each caller that waits. A task sends them as long as there are any.
+    answers: Mutex<VecDeque<(oneshot::Sender<A>, A)>>,
 }
 
-impl Pacing {
-    pub(super) fn send<A: Send + 'static>(&mut self, caller: oneshot::Sender<A>, answer: A) {
+impl<A> Default for Pacing<A> {
+    fn default() -> Self {
+        Pacing(Arc::new(Postponed {
+            sent: AtomicUsize::new(0),
+            answers: Mutex::default(),
+        }))
+    }
+}
+
+impl<A: Send + 'static> Pacing<A> {
+    #[inline]
+    pub(super) fn send(&mut self, caller: oneshot::Sender<A>, answer: A) {
+        // A lost reset by the task only ends a slice early.
+        let sent = self.0.sent.load(Relaxed);
+        if sent >= SLICE {
+            return self.postpone(caller, answer);
+        }
+        self.0.sent.store(sent + 1, Relaxed);
         // An error means that the caller has gone.
-        let send = move || drop(caller.send(answer));
-        match self.count.fetch_add(1, Relaxed) < SLICE {
-            true => send(),
-            false => self.postpone(Box::new(send)),
-        }
+        let _ = caller.send(answer);
     }
 
-    /// The queue has at most one answer for each caller that waits.
-    fn postpone(&mut self, answer: Answer) {
-        let refused = match &self.waiting {
-            Some(waiting) => waiting.send(answer).err().map(|refused| refused.0),
-            None => Some(answer),
-        };
-        if let Some(answer) = refused {
-            let (sender, receiver) = mpsc::unbounded_channel();
-            // The receiver is open.
-            let _ = self.waiting.insert(sender).send(answer);
-            task::spawn_for_request(send_in_slices(receiver, self.count.clone()));
+    fn postpone(&mut self, caller: oneshot::Sender<A>, answer: A) {
+        let mut answers = self.0.answers.lock();
+        answers.push_back((caller, answer));
+        if answers.len() == 1 {
+            let postponed = self.0.clone();
+            task::spawn_for_request(async move {
+                while postponed.send_slice() {
+                    tokio::task::yield_now().await;
+                }
+                postponed.sent.store(0, Relaxed);
+            });
         }
     }
 }
 
-/// Sends the answers of one large batch, and those that arrive meanwhile.
-async fn send_in_slices(mut waiting: mpsc::UnboundedReceiver<Answer>, count: Arc<AtomicUsize>) {
-    let mut slice = Vec::new();
-    while waiting.recv_many(&mut slice, SLICE).await > 0 {
-        slice.drain(..).for_each(|send| send());
-        match waiting.is_empty() {
-            true => waiting.close(),
-            false => tokio::task::yield_now().await,
+impl<A> Postponed<A> {
+    /// Returns whether answers remain.
+    fn send_slice(&self) -> bool {
+        let mut answers = self.answers.lock();
+        let count = answers.len().min(SLICE);
+        for (caller, answer) in answers.drain(..count) {
+            let _ = caller.send(answer);
         }
+        !answers.is_empty()
     }
-    count.store(0, Relaxed);
 }
 
 #[cfg(test)]

@@ -222,8 +222,8 @@ async fn a_subscriber_is_told_of_changes_that_a_snapshot_has_skipped() {
 #[tokio::test]
 async fn batches_have_every_change_or_the_number_of_those_that_were_missed() {
     let mut outputs = outputs();
-    let mut quick = outputs.shared.batches.subscribe();
-    let mut slow = outputs.shared.batches.subscribe();
+    let mut quick = outputs.shared.subscribe_in_batches();
+    let mut slow = outputs.shared.subscribe_in_batches();
     let mut batch = Vec::new();
     let count = 2 * CHANGES_BEHIND as u64 + 10;
     for sequence in 1..=count {

@@ -5,6 +5,7 @@
 
 use super::relay::Relay;
 use crate::{StateMachine, Wire};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -17,8 +18,12 @@ pub(in crate::replica) async fn run<S: StateMachine<Command: Wire, Query: Wire>>
     let mut announced = shared.applied();
     while shared.next_commit_as_leader().await {
         while shared.applied() != announced {
+            // The answered callers run first. If one of them writes again, that append carries the commit index.
+            tokio::task::yield_now().await;
             announced = shared.applied();
-            relay.announce_commit();
+            if !shared.has_later_write.load(Ordering::Relaxed) {
+                relay.announce_commit();
+            }
             loop {
                 let before = shared.applied();
                 sleep(BURST_GAP).await;

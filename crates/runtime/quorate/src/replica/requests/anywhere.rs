@@ -3,6 +3,7 @@
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Answer;
 use crate::replica::requests::relay::Relay;
+use crate::replica::requests::reminders::{self, Timer};
 use crate::replica::{Replica, RequestError, SubmitError, checked_length};
 use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
@@ -70,7 +71,7 @@ where
         let mut taken = false;
         let applied = {
             let request = pin!(self.apply_once(command, bytes, &mut taken));
-            self.while_progressing(request, || self.0.shared.applied())
+            self.while_progressing(request, Timer::WhenReminded, || self.0.shared.applied())
                 .await
         };
         self.conclude(applied, taken)
@@ -119,7 +120,7 @@ where
         };
         let answer = {
             let request = pin!(self.0.relay.settle(&write, bytes, &mut taken));
-            self.while_progressing(request, || self.0.shared.applied())
+            self.while_progressing(request, Timer::WhenReminded, || self.0.shared.applied())
                 .await
         };
         match self.conclude(answer, taken)? {
@@ -155,13 +156,17 @@ where
     async fn while_progressing<F: Future + Unpin, P: Eq>(
         &self,
         mut request: F,
+        mut timer: Timer,
         progress: impl Fn() -> P,
     ) -> Option<F::Output> {
         loop {
             let before = progress();
-            if let Ok(output) = timeout(self.request_timeout(), &mut request).await {
+            if let Some(output) =
+                reminders::timeout(self.request_timeout(), timer, &mut request).await
+            {
                 return Some(output);
             }
+            timer = Timer::AtOnce;
             if self.status().leader.is_none() || progress() == before {
                 return None;
             }
@@ -191,16 +196,23 @@ where
         taken: &mut bool,
     ) -> Result<S::Response, SubmitError> {
         let mut lent = self.0.sessions.lend()?;
+        let (session, sequence) = (SessionId(0), 0);
+        let mut write = Command::Write {
+            session,
+            sequence,
+            command,
+        };
         loop {
-            let Some((session, sequence)) = lent.next() else {
-                lent.fill(self.open().await?);
+            let Some(next) = lent.next() else {
+                lent.fill(Box::pin(self.open()).await?);
                 continue;
             };
-            let write = Command::Write {
-                session,
-                sequence,
-                command: command.clone(),
-            };
+            if let Command::Write {
+                session, sequence, ..
+            } = &mut write
+            {
+                (*session, *sequence) = next;
+            }
             match self.0.relay.settle(&write, bytes, taken).await? {
                 Answer::Written(Outcome::Applied(response) | Outcome::Repeated(response)) => {
                     return Ok(response);
@@ -233,7 +245,7 @@ where
         let progress = || (self.0.shared.applied(), self.0.relay.evaluations());
         let answered = match self.0.engine.has_read_index() {
             true => {
-                self.while_progressing(pin!(self.enqueue(query)), progress)
+                self.while_progressing(pin!(self.enqueue(query)), Timer::AtOnce, progress)
                     .await
             }
             // The leader would evaluate its query twice, the first time to get a read index.

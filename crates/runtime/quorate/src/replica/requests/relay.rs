@@ -22,6 +22,7 @@
 
 mod format;
 
+use super::reminders::{Timer, timeout};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
@@ -34,8 +35,10 @@ use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_replicated::CommandView;
 use quorate_transport::{Inbound, Transport};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
@@ -198,6 +201,8 @@ where
     /// `taken` says after an error, or if this future is dropped, whether the request may take effect all the same; after
     /// an answer, whether it may do so a second time.
     ///
+    /// The task is woken soon if the request waits, so a [`timeout`] around this call needs no timer at first.
+    ///
     /// # Errors
     ///
     /// See [`SubmitError`]. Without a leader there is none: this waits.
@@ -208,11 +213,10 @@ where
         taken: &mut bool,
     ) -> Verdict<S> {
         let shared = &self.0.shared;
-        let mut leadership = shared.leadership();
         let mut place = Place {
             waiting: &shared.waiting,
             request: command.request(),
-            is_held: false,
+            state: State::Outside,
         };
         let mut answer = None;
         loop {
@@ -221,44 +225,57 @@ where
                 true => SubmitError::Unknown,
                 false => error,
             };
-            let known = leadership.wait_for(|known| known.leader.is_some()).await;
-            let leader = known.map(|known| known.leader);
-            let Some(leader) = leader.map_err(|_| unless_taken(SubmitError::Stopped))? else {
+            let Some(leader) = shared.leader() else {
+                Box::pin(self.next_leader()).await.map_err(unless_taken)?;
                 continue;
             };
-            let receiver = match &mut answer {
-                Some(receiver) => receiver,
-                None => answer.insert(place.enter(bytes).map_err(unless_taken)?),
+            let (receiver, timer) = match &mut answer {
+                Some(receiver) => (receiver, Timer::AtOnce),
+                None => {
+                    let reminder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+                    let entered = place.enter(bytes, reminder).map_err(unless_taken)?;
+                    (answer.insert(entered), Timer::WhenReminded)
+                }
             };
             let own = leader == self.0.transport.me();
             let handed = match own {
                 true => self.submit(command.clone()),
+                // A change of leader abandons the requests, but this one may have entered just after that.
+                false if shared.leader() != Some(leader) => continue,
                 false => self.forward(leader, command),
             };
             handed.map_err(unless_taken)?;
             // A read has no effect, so its outcome is never unknown.
             *taken = !matches!(place.request, Request::Read { .. });
-            place.is_held = own;
             let verdict = match own {
-                true => receiver.await,
-                false => tokio::select! {
-                    biased;
-                    verdict = receiver => verdict,
-                    _ = leadership.changed() => continue,
+                true => {
+                    place.state = State::Held;
+                    receiver.await
+                }
+                false => match timeout(self.0.attempt_timeout, timer, receiver).await {
+                    Some(verdict) => verdict,
                     // The request or its answer may have got lost.
-                    () = sleep(self.0.attempt_timeout) => continue,
+                    None => continue,
                 },
             };
-            place.is_held = false;
-            answer = None;
+            (place.state, answer) = (State::Outside, None);
             // Leadership was lost if there is no verdict: the next leader decides.
             let Ok(verdict) = verdict else { continue };
             *taken = before;
             match verdict {
-                Err(SubmitError::NotLeader { .. }) => sleep(PAUSE).await,
+                Err(SubmitError::NotLeader { .. }) => Box::pin(sleep(PAUSE)).await,
                 verdict => return verdict.map_err(unless_taken),
             }
         }
+    }
+
+    /// Waits until a leader is known.
+    async fn next_leader(&self) -> Result<(), SubmitError> {
+        // No reminder comes meanwhile, so the caller's timer is set now.
+        tokio::task::yield_now().await;
+        let mut leadership = self.0.shared.leadership();
+        let known = leadership.wait_for(|known| known.leader.is_some()).await;
+        known.map(drop).map_err(|_| SubmitError::Stopped)
     }
 
     /// Returns an index that covers every write that was answered before this call. If the leader needs a query for
@@ -323,8 +340,7 @@ where
         voters: Vec<NodeId>,
         context: Bytes,
     ) {
-        let leader = self.0.shared.leadership().borrow().leader;
-        match leader {
+        match self.0.shared.leader() {
             Some(leader) if leader != self.0.transport.me() => {
                 self.send(
                     leader,
@@ -350,6 +366,9 @@ where
     }
 
     fn submit(&self, command: Command<S>) -> Result<(), SubmitError> {
+        if let Command::Write { .. } = command {
+            self.0.shared.has_later_write.store(true, Ordering::Relaxed);
+        }
         let submitted = self.0.engine.try_submit(command);
         submitted.map_err(|error| match error {
             TrySubmitError::Full => SubmitError::Busy,
@@ -465,20 +484,36 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Forwarded<S> {
 struct Place<'a, A> {
     waiting: &'a Pending<Request, A>,
     request: Request,
-    /// Whether this member's machine holds the request: it counts then until it is answered.
-    is_held: bool,
+    state: State,
+}
+
+#[derive(PartialEq, Eq)]
+enum State {
+    /// The request has not entered, or was answered or abandoned. An entry with its key belongs to another caller.
+    Outside,
+    Entered,
+    /// This member's machine holds the request, so it counts until it is answered.
+    Held,
 }
 
 impl<A> Place<'_, A> {
     /// Where the answer will be.
-    fn enter(&self, bytes: usize) -> Result<oneshot::Receiver<A>, SubmitError> {
-        Ok(self.waiting.enter(self.request, bytes)?.answer)
+    fn enter(
+        &mut self,
+        bytes: usize,
+        reminder: Waker,
+    ) -> Result<oneshot::Receiver<A>, SubmitError> {
+        let entered = self
+            .waiting
+            .enter_with(self.request, bytes, Some(reminder))?;
+        self.state = State::Entered;
+        Ok(entered.answer)
     }
 }
 
 impl<A> Drop for Place<'_, A> {
     fn drop(&mut self) {
-        if !self.is_held {
+        if self.state == State::Entered {
             self.waiting.forget(&self.request);
         }
     }

@@ -3,12 +3,14 @@
 use super::copy::{LocalCopy, refusal};
 use super::{Encoded, Store, StoreError, StoredReplica, image};
 use crate::replica::outputs::Answer;
+use crate::replica::requests::reminders::{Timer, timeout};
 use crate::{Index, Outcome, RequestError, SessionId, SubmitError};
 use quorate_raft::Command;
 use quorate_stored::Measured;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// The pause before a command is submitted again that a congested member has refused.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -48,7 +50,7 @@ impl<S: Store> StoredReplica<S> {
         let mut lent = log.0.sessions.lend().map_err(|it| log.explain(it))?;
         loop {
             let Some((session, sequence)) = lent.next() else {
-                lent.fill(self.new_session().await?);
+                lent.fill(Box::pin(self.new_session()).await?);
                 continue;
             };
             let mut taken = false;
@@ -124,20 +126,23 @@ impl<S: Store> StoredReplica<S> {
             command: command.clone(),
         };
         let error = loop {
-            let settled = log.0.relay.settle(&write, bytes, taken);
-            let error = match timeout(log.request_timeout(), settled).await {
-                Ok(Ok(Answer::Written(outcome))) => return Ok(outcome),
-                Ok(Ok(_)) => SubmitError::Unknown,
-                Ok(Err(error)) => error,
-                Err(_) if *taken => break SubmitError::Unknown,
-                Err(_) => break SubmitError::NotLeader { leader: None },
+            let settled = {
+                let settled = pin!(log.0.relay.settle(&write, bytes, taken));
+                timeout(log.request_timeout(), Timer::WhenReminded, settled).await
+            };
+            let error = match settled {
+                Some(Ok(Answer::Written(outcome))) => return Ok(outcome),
+                Some(Ok(_)) => SubmitError::Unknown,
+                Some(Err(error)) => error,
+                None if *taken => break SubmitError::Unknown,
+                None => break SubmitError::NotLeader { leader: None },
             };
             // A refusal as busy is reported as unknown after an attempt that may have succeeded.
             let is_busy = matches!(error, SubmitError::Busy | SubmitError::Unknown);
             if !is_busy || began.elapsed() >= copy.max_wait || copy.progress.is_stopping() {
                 break error;
             }
-            sleep(PAUSE).await;
+            Box::pin(sleep(PAUSE)).await;
         };
         Err(match (log.explain(error), self.check_store()) {
             (RequestError::Unknown(_), Err(why)) => RequestError::Unknown(Some(why)),
