@@ -2,8 +2,10 @@
 
 import json
 import select
+import tempfile
 import time
 from functools import partial
+from pathlib import Path
 
 from servers import TIMEOUT_SECONDS, Failure, Servers, free_address
 
@@ -11,25 +13,25 @@ from .results import Sample
 from .rounds import Run
 
 CLIENTS = (1, 64, 256, 4096)
-SECONDS = 2
+SECONDS = 8
+
+# A tmpfs, where a sync costs nothing.
+MEMORY_FOLDER = "/dev/shm"
 
 
 class Replicas(Servers):
-    """Three members in one process, or with a disk in three. The load begins as soon as they have a leader."""
+    """Three members, each in a process. The load begins as soon as they have a leader."""
 
-    def __init__(self, command: list[object], has_disk: bool) -> None:
-        self.command, self.has_disk = command, has_disk
+    def __init__(self, command: list[object], command_bytes: int, data: Path) -> None:
+        self.command, self.command_bytes, self.data = command, command_bytes, data
 
     def start(self) -> None:
-        if not self.has_disk:
-            self.spawn(*self.command, is_piped=True)
-            return
         ports = ",".join(free_address().split(":")[1] for _ in range(3))
         for member in (3, 2, 1):
             if member == 1:
                 # Member 1 founds openraft's cluster, so the others should listen by then.
                 time.sleep(0.2)
-            self.spawn(*self.command, member, self.folder / str(member), ports, is_piped=True)
+            self.spawn(*self.command, member, self.data / str(member), ports, env={"COMMAND_BYTES": str(self.command_bytes)}, is_piped=True)
 
     def is_ready(self) -> bool:
         return True
@@ -49,7 +51,11 @@ class Replicas(Servers):
 
 def write(run: Run, system: str, clients: int, has_disk: bool) -> Sample:
     seconds, threads = run.size(SECONDS), 1
-    with Replicas([run.programs["openraft"], system, threads, clients, seconds], has_disk) as replicas:
+    command = [run.programs["openraft"], system, threads, clients, seconds]
+    with (
+        tempfile.TemporaryDirectory(prefix="quorate-bench-", dir=None if has_disk else MEMORY_FOLDER) as data,
+        Replicas(command, 256 if has_disk else 0, Path(data)) as replicas,
+    ):
         replicas.next_line()
         cpu_before, written_before = replicas.cpu_seconds(), replicas.written_bytes()
         replicas.next_line()

@@ -1,6 +1,6 @@
-//! openraft's messages over tonic, in postcard's encoding and with the HTTP/2 settings of Quorate's transport.
+//! openraft's messages over tonic, with the HTTP/2 settings of Quorate's transport. postcard encodes all but the stream of appends.
 
-use super::{Raft, Types};
+use super::{Raft, Types, encoding};
 use bytes::{Buf, BufMut};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -31,46 +31,84 @@ const STREAM_WINDOW: u32 = 8 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 const FRAME_BYTES: u32 = 32 << 10;
 
-/// Encodes `E` and decodes `D`.
-struct Postcard<E, D>(PhantomData<fn(E) -> D>);
+/// A codec from its two halves.
+#[derive(Clone, Copy)]
+struct Halves<E, D>(E, D);
 
-fn postcard<E, D>() -> Postcard<E, D> {
-    Postcard(PhantomData)
-}
+impl<E, D> Codec for Halves<E, D>
+where
+    E: Encoder<Item: Send, Error = Status> + Copy + Send + 'static,
+    D: Decoder<Item: Send, Error = Status> + Copy + Send + 'static,
+{
+    type Encode = E::Item;
+    type Decode = D::Item;
+    type Encoder = E;
+    type Decoder = D;
 
-impl<E: Serialize + Send + 'static, D: DeserializeOwned + Send + 'static> Codec for Postcard<E, D> {
-    type Encode = E;
-    type Decode = D;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        postcard()
+    fn encoder(&mut self) -> E {
+        self.0
     }
 
-    fn decoder(&mut self) -> Self {
-        postcard()
+    fn decoder(&mut self) -> D {
+        self.1
     }
 }
 
-impl<E: Serialize, D> Encoder for Postcard<E, D> {
-    type Item = E;
+struct Postcard<T>(PhantomData<fn() -> T>);
+
+impl<T> Clone for Postcard<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Postcard<T> {}
+
+fn postcard<E, D>() -> Halves<Postcard<E>, Postcard<D>> {
+    Halves(Postcard(PhantomData), Postcard(PhantomData))
+}
+
+impl<T: Serialize> Encoder for Postcard<T> {
+    type Item = T;
     type Error = Status;
 
-    fn encode(&mut self, item: E, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        postcard::to_io(&item, out.writer())
-            .map(drop)
-            .map_err(failed)
+    fn encode(&mut self, item: T, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        out.put_slice(&postcard::to_stdvec(&item).map_err(failed)?);
+        Ok(())
     }
 }
 
-impl<E, D: DeserializeOwned> Decoder for Postcard<E, D> {
-    type Item = D;
+impl<T: DeserializeOwned> Decoder for Postcard<T> {
+    type Item = T;
     type Error = Status;
 
-    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<T>, Status> {
         let bytes = bytes.copy_to_bytes(bytes.remaining());
         postcard::from_bytes(&bytes).map(Some).map_err(failed)
+    }
+}
+
+/// The [`encoding`] of appends.
+#[derive(Clone, Copy)]
+struct FixedWidth;
+
+impl Encoder for FixedWidth {
+    type Item = AppendEntriesRequest<Types>;
+    type Error = Status;
+
+    fn encode(&mut self, item: Self::Item, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        out.reserve(128 + encoding::entries_bytes(&item.entries));
+        encoding::write_append(item, out).map_err(failed)
+    }
+}
+
+impl Decoder for FixedWidth {
+    type Item = AppendEntriesRequest<Types>;
+    type Error = Status;
+
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<Self::Item>, Status> {
+        let bytes = bytes.copy_to_bytes(bytes.remaining());
+        encoding::read_append(&bytes).map(Some).map_err(failed)
     }
 }
 
@@ -95,7 +133,8 @@ pub(super) async fn append(
         PathAndQuery::from_static(APPEND),
     );
     client.ready().await.map_err(failed)?;
-    let answers = client.streaming(Request::new(Appends(requests)), path, postcard());
+    let codec = Halves(FixedWidth, Postcard(PhantomData));
+    let answers = client.streaming(Request::new(Appends(requests)), path, codec);
     Ok(answers.await?.into_inner())
 }
 
@@ -147,7 +186,7 @@ async fn route(
     Ok(match request.uri().path() {
         APPEND => {
             let method = service_fn(move |call| on_append(raft.clone(), call));
-            server::Grpc::new(postcard())
+            server::Grpc::new(Halves(Postcard(PhantomData), FixedWidth))
                 .streaming(method, request)
                 .await
         }

@@ -1,14 +1,13 @@
-//! openraft's log. Entries are read from memory, as Quorate's are. With a disk, a thread also writes them to
+//! openraft's log. Entries are read from memory, as Quorate's are. A thread also writes them to
 //! raft-engine, with one sync for all that wait. A run neither restarts from those files nor deletes them.
 
-use super::Types;
+use super::{Types, encoding};
 use crate::Result;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, RaftLogReader};
 use protobuf::well_known_types::BytesValue;
 use raft_engine::{Engine, LogBatch, MessageExt, ReadableSize};
-use serde::Serialize;
 use std::collections::VecDeque;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -17,10 +16,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use tokio::sync::oneshot;
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct LogStore {
     memory: Arc<Mutex<Memory>>,
-    disk: Option<mpsc::Sender<(Record, Done)>>,
+    disk: mpsc::Sender<(Record, Done)>,
     syncs: Arc<AtomicU64>,
 }
 
@@ -40,7 +39,6 @@ impl Memory {
 }
 
 /// A later record of entries replaces those from its first index on, so a truncation needs no record.
-#[derive(Serialize)]
 enum Record {
     Vote(VoteOf<Types>),
     Entries(Vec<EntryOf<Types>>),
@@ -60,7 +58,7 @@ impl MessageExt for Numbered {
 }
 
 impl LogStore {
-    pub(super) fn on_disk(data: &Path) -> Result<Self> {
+    pub(super) fn open(data: &Path) -> Result<Self> {
         let engine = Engine::open(raft_engine::Config {
             dir: data.display().to_string(),
             batch_compression_threshold: ReadableSize(0),
@@ -69,8 +67,9 @@ impl LogStore {
         })?;
         let (sender, records) = mpsc::channel();
         let store = LogStore {
-            disk: Some(sender),
-            ..Self::default()
+            memory: Arc::default(),
+            disk: sender,
+            syncs: Arc::default(),
         };
         let syncs = store.syncs.clone();
         std::thread::spawn(move || write(&engine, &records, &syncs).expect("a working disk"));
@@ -91,7 +90,15 @@ fn write(engine: &Engine, records: &mpsc::Receiver<(Record, Done)>, syncs: &Atom
             .zip(&mut numbers)
         {
             let mut entry = BytesValue::new();
-            entry.value = postcard::to_extend(&record, number.to_le_bytes().to_vec())?;
+            entry.value.extend(number.to_le_bytes());
+            entry.value.push(matches!(record, Record::Vote(_)).into());
+            match record {
+                Record::Vote(vote) => entry.value.extend(postcard::to_stdvec(&vote)?),
+                Record::Entries(entries) => {
+                    entry.value.reserve(encoding::entries_bytes(&entries));
+                    encoding::write_entries(&entries, &mut entry.value)?;
+                }
+            }
             batch.add_entries::<Numbered>(1, &[entry])?;
             waiting.push(done);
         }
@@ -155,12 +162,11 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
         self.memory.lock().unwrap().vote = Some(*vote);
-        let Some(disk) = &self.disk else {
-            return Ok(());
-        };
         let (sender, durable) = oneshot::channel();
         let done: Done = Box::new(move || sender.send(()).unwrap_or_default());
-        disk.send((Record::Vote(*vote), done)).map_err(stopped)?;
+        self.disk
+            .send((Record::Vote(*vote), done))
+            .map_err(stopped)?;
         durable.await.map_err(stopped)
     }
 
@@ -168,11 +174,6 @@ impl RaftLogStorage<Types> for LogStore {
     where
         I: IntoIterator<Item = EntryOf<Types>> + Send,
     {
-        let Some(disk) = &self.disk else {
-            self.memory.lock().unwrap().entries.extend(entries);
-            flushed.io_completed(Ok(()));
-            return Ok(());
-        };
         let entries = Vec::from_iter(entries);
         self.memory
             .lock()
@@ -180,7 +181,9 @@ impl RaftLogStorage<Types> for LogStore {
             .entries
             .extend(entries.iter().cloned());
         let done: Done = Box::new(move || flushed.io_completed(Ok(())));
-        disk.send((Record::Entries(entries), done)).map_err(stopped)
+        self.disk
+            .send((Record::Entries(entries), done))
+            .map_err(stopped)
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
