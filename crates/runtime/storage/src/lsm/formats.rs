@@ -9,7 +9,7 @@ use memchr::{memchr_iter, memmem};
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use super::directory::{entries, journals};
@@ -188,12 +188,26 @@ fn add_block(bytes: &[u8], at: usize, items: &mut Vec<Item>) -> Option<()> {
     Some(())
 }
 
-/// Whether the list of a keyspace's tables matches its checksum, which fjall does not verify. The file [`CURRENT`] has the number of
-/// the list in eight bytes, and then the checksum in sixteen.
+/// Whether the list of a keyspace's tables matches its checksum, which fjall does not verify.
 pub(super) fn is_list_intact(keyspace: &Path) -> io::Result<bool> {
+    let (list, checksum) = current_list(keyspace)?;
+    Ok(file_checksum(&list, &|| Ok(()))? == checksum)
+}
+
+/// Whether the list of a keyspace names files of values. It ends with an index of its sections, in which the length of a section
+/// and that of its name precede the name. The section for these files begins with their number, in four bytes.
+pub(super) fn lists_blobs(keyspace: &Path) -> io::Result<bool> {
+    let list = std::fs::read(current_list(keyspace)?.0)?;
+    let name = memmem::rfind(&list, b"\x0a\0blob_files");
+    let length = name.and_then(|at| list[..at].last_chunk());
+    Ok(length.is_some_and(|length| u64::from_le_bytes(*length) > 4))
+}
+
+/// The path and the checksum of a keyspace's list. The file [`CURRENT`] has its number in eight bytes, and then the checksum.
+fn current_list(keyspace: &Path) -> io::Result<(PathBuf, u128)> {
     let (mut file, mut number, mut sum) = (File::open(keyspace.join(CURRENT))?, [0; 8], [0; 16]);
     file.read_exact(&mut number)?;
     file.read_exact(&mut sum)?;
     let list = keyspace.join(format!("v{}", u64::from_le_bytes(number)));
-    Ok(file_checksum(&list, &|| Ok(()))? == u128::from_le_bytes(sum))
+    Ok((list, u128::from_le_bytes(sum)))
 }

@@ -5,7 +5,7 @@ use super::directory::{
     KEYSPACES, LOCK, Lock, VERSION, entries, first_byte, journals, open_fjall, sync_keyspaces,
 };
 use super::errors::{Failure, damaged, explain};
-use super::formats::{CURRENT, each_batch, is_list_intact, read_journal};
+use super::formats::{CURRENT, each_batch, is_list_intact, lists_blobs, read_journal};
 use super::options::{CATALOG, open_database};
 use fjall::{Database, DatabaseBuilder, Error, Keyspace, KeyspaceCreateOptions};
 use quorate_process::disk::sync_dir;
@@ -147,6 +147,11 @@ fn check_files(dir: &Path) -> fjall::Result<()> {
             return Err(damaged(format!("a checksum does not match in {place}")));
         }
         keep_if_used(dir, keyspace)?;
+        // fjall notices missing files of values only if their folder exists. Otherwise it panics at the first read of one.
+        let blobs = keyspace.join("blobs");
+        if !blobs.try_exists()? && matches!(lists_blobs(keyspace), Ok(true)) {
+            std::fs::create_dir(blobs)?;
+        }
     }
     // The file has no contents, but fjall does not create it again.
     let mut options = File::options();

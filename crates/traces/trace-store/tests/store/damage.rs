@@ -378,6 +378,23 @@ fn a_rebuild_continues_although_its_new_tree_is_damaged() {
 }
 
 #[test]
+fn a_missing_folder_of_values_is_refused_like_its_missing_files() {
+    let results = [fs::remove_dir_all, |dir: PathBuf| {
+        files_in(&dir).iter().try_for_each(fs::remove_file)
+    }]
+    .map(|delete| {
+        let temp = tempfile::tempdir().unwrap();
+        delete(fill(temp.path()).parent().unwrap().to_owned()).unwrap();
+        let error = EmbeddedStore::open(temp.path()).unwrap_err();
+        assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
+        let (found, partial) = scan(&EmbeddedStore::rebuild(temp.path()).unwrap());
+        assert!(found.len() == TRACES || partial.is_some());
+        found
+    });
+    assert_eq!(results[0], results[1]);
+}
+
+#[test]
 fn a_deleted_partition_is_refused_and_an_expired_one_is_not() {
     let temp = tempfile::tempdir().unwrap();
     let (dir, away) = (&temp.path().join("store"), temp.path().join("away"));
