@@ -122,6 +122,12 @@ async fn fill(client: &Client) -> usize {
 async fn disks_that_clients_have_filled_allow_reads_backups_and_deletes_which_free_them() {
     let cluster = with_small_disks();
     let client = cluster.retrying_client();
+    // The record of this transaction must not keep the files of the log.
+    for id in cluster.ids() {
+        let words = format!("txn deposit {id}/alice 1");
+        let deposit = || async { (run(&cluster.endpoints(), &words).0 == 0).then_some(()) };
+        eventually(&words, deposit).await;
+    }
     let keys = fill(&client).await;
     assert!(keys * VALUE_BYTES > 8 * MIB, "only {keys} keys fit");
     assert!(client.get("k/0").await.unwrap().is_some());

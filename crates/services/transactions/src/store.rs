@@ -55,6 +55,8 @@ const BATCH_BYTES: usize = 4 << 20;
 const CHECKPOINT_BYTES: usize = 4 << 20;
 /// Or when so much of the node's log has to stay because of the store's records: one file.
 const HELD_BACK_BYTES_MAX: u64 = 64 << 20;
+/// Replaces `HELD_BACK_BYTES_MAX` while the disk is short of space, if the checkpoint fits.
+const HELD_BACK_BYTES_MAX_IF_SHORT: u64 = 1 << 20;
 /// How often the store looks for that.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How long a record waits for another one to share a sync with.
@@ -567,7 +569,15 @@ impl EmbeddedStore {
             return false;
         }
         self.look_at = now + LOOK_EVERY;
-        self.log.held_back_bytes(self.group) >= HELD_BACK_BYTES_MAX
+        // The changes are written to the journal, and later to a table.
+        let needed_bytes = 2 * self.store.state().recent_bytes as u64;
+        let bytes_max = match self.log.shortage() {
+            Some(shortage) if shortage.free_bytes > needed_bytes + HELD_BACK_BYTES_MAX_IF_SHORT => {
+                HELD_BACK_BYTES_MAX_IF_SHORT
+            }
+            _ => HELD_BACK_BYTES_MAX,
+        };
+        self.log.held_back_bytes(self.group) >= bytes_max
     }
 
     /// Begins a checkpoint if one is due.
