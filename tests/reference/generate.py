@@ -100,7 +100,9 @@ def server(quorate: Path, folder: Path, command: str, configuration: str) -> Ite
     with tempfile.NamedTemporaryFile("w", dir=folder) as file:
         file.write(configuration)
         file.flush()
-        with subprocess.Popen([quorate, command, "--config", file.name], cwd=folder, env={"QUORATE_LOG": "error"}) as process:
+        # The export of spans has metrics of its own. Nothing is sampled, so nothing is sent.
+        variables = {"QUORATE_LOG": "error", "OTEL_TRACES_EXPORTER": "otlp", "OTEL_TRACES_SAMPLER": "always_off"}
+        with subprocess.Popen([quorate, command, "--config", file.name], cwd=folder, env=variables) as process:
             try:
                 yield
             finally:

@@ -20,12 +20,18 @@ const FEATURES: [Feature; 3] = [
     Feature {
         name: "collector",
         is_enabled: cfg!(feature = "collector"),
-        commands: &["collector", "trace", "demo collector"],
+        commands: &["collector", "trace", "demo collector", "demo trace"],
     },
     Feature {
         name: "tools",
         is_enabled: cfg!(feature = "tools"),
-        commands: &["demo", "demo collector", "bench", "cluster local"],
+        commands: &[
+            "demo",
+            "demo collector",
+            "demo trace",
+            "bench",
+            "cluster local",
+        ],
     },
 ];
 

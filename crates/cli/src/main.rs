@@ -25,6 +25,7 @@ mod features;
 mod grammar;
 #[cfg(all(test, feature = "checker", feature = "collector", feature = "tools"))]
 mod manual;
+mod spans;
 
 use std::process::ExitCode;
 
@@ -45,7 +46,8 @@ fn main() -> ExitCode {
         quorate_process::metrics::set_commit(commit);
     }
     let cli = grammar::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    start_log(cli.verbose);
+    let (export, spans) = spans::export(&cli.command);
+    start_log(cli.verbose, spans);
     let outcome = cli.command.run(cli.verbose > 0).unwrap_or_else(|failure| {
         tracing::debug!(?failure);
         let outcome = failure.outcome();
@@ -54,11 +56,12 @@ fn main() -> ExitCode {
         }
         outcome
     });
+    drop(export);
     log::flush();
     outcome.into()
 }
 
-fn start_log(verbose: u8) {
+fn start_log(verbose: u8, spans: Option<log::SpanLayer>) {
     let level = match verbose {
         0 => "warn",
         1 => "info",
@@ -66,5 +69,5 @@ fn start_log(verbose: u8) {
         _ => "trace",
     };
     let filter = EnvFilter::try_from_env(LOG_VARIABLE).unwrap_or_else(|_| EnvFilter::new(level));
-    log::init_tracing(filter).expect("the process has no subscriber yet");
+    log::init_tracing(filter, spans).expect("the process has no subscriber yet");
 }

@@ -7,9 +7,18 @@ use protox::prost::Message;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let descriptors = protox::compile(["kv.proto", "extensions.proto", "levels.proto"], ["proto"])?;
+    let mut descriptors =
+        protox::compile(["kv.proto", "extensions.proto", "levels.proto"], ["proto"])?;
     let encoded = Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin");
     std::fs::write(encoded, descriptors.encode_to_vec())?;
+    // Programs build the released structs with all their fields, so those cannot get more. `src/traced.rs` has these two.
+    for message in descriptors
+        .file
+        .iter_mut()
+        .flat_map(|file| &mut file.message_type)
+    {
+        (message.field).retain(|field| !matches!(field.name(), "traceparent" | "tracestate"));
+    }
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("quorate::transport::SmallCodec")

@@ -76,5 +76,5 @@ const LOG_BYTES: &str = "QUORATE_TEST_LOG_BYTES";
 fn start_node_log() {
     quorate_process::log::start_queue();
     let filter = tracing_subscriber::EnvFilter::new("info");
-    quorate_process::log::init_tracing(filter).expect("a node has no other subscriber");
+    quorate_process::log::init_tracing(filter, None).expect("a node has no other subscriber");
 }

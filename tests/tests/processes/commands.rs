@@ -66,6 +66,18 @@ fn tells(protocol: &str, events: &[&str]) {
 }
 
 #[simulated]
+fn the_demo_of_traces_shows_the_write_that_meets_an_election() {
+    let events = [
+        "majority (quorate)",
+        "kill -9 of member",
+        "calls that have found no leader",
+        "apply (quorate)",
+        "The trace of the write that met the election: http://",
+    ];
+    tells("trace", &events);
+}
+
+#[simulated]
 fn the_demo_tells_its_story_and_cleans_up() {
     store_demo_tells("kv", "on raft", "is elected (term ");
 }

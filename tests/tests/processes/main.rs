@@ -50,6 +50,7 @@ mod membership;
 mod monitoring;
 mod moves;
 mod operations;
+mod own_spans;
 mod packaging;
 mod process;
 mod python_client;

@@ -27,7 +27,7 @@ fn in_repository(path: &str) -> PathBuf {
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-fn run(command: &mut Command) -> String {
+pub(crate) fn run(command: &mut Command) -> String {
     let output = command.output().expect("the command can be run");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?} failed:\n{errors}");
@@ -35,12 +35,12 @@ fn run(command: &mut Command) -> String {
 }
 
 /// A virtual environment with the example's requirements and the generated modules.
-struct Example {
+pub(crate) struct Example {
     folder: TempDir,
 }
 
 impl Example {
-    fn install() -> Self {
+    pub(crate) fn install() -> Self {
         let example = Example {
             folder: TempDir::new().unwrap(),
         };
@@ -64,7 +64,7 @@ impl Example {
         example
     }
 
-    fn python(&self) -> Command {
+    pub(crate) fn python(&self) -> Command {
         let mut command = programs::command(self.folder.path().join("bin/python"));
         command.current_dir(self.folder.path());
         command

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The folder of a language's program.
-fn program(language: &str) -> PathBuf {
+pub(crate) fn program(language: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../tests/sdk")
         .join(language)
@@ -112,26 +112,31 @@ fn python_with_sdk() -> (PathBuf, TempDir) {
     (python, folder)
 }
 
-#[tokio::test]
-#[ignore = "needs PyPI, and otelcol from `.ci/install otelcol`"]
-async fn metrics_and_logs_reach_an_opentelemetry_collector_behind_ours() {
-    let (python, folder) = python_with_sdk();
-    let [[grpc, http]] = free_addresses();
+/// The OpenTelemetry Collector, which prints all that it receives.
+pub(crate) fn start_otelcol(grpc: &str, http: &str, log: &Path) -> Process {
     let pipeline = json!({"receivers": ["otlp"], "exporters": ["debug"]});
     let config = json!({
         "receivers": {"otlp": {"protocols": {"grpc": {"endpoint": grpc}, "http": {"endpoint": http}}}},
         "exporters": {"debug": {"verbosity": "detailed", "sampling_initial": 1_000}},
         "service": {
-            "pipelines": {"metrics": pipeline, "logs": pipeline},
+            "pipelines": {"metrics": pipeline, "logs": pipeline, "traces": pipeline},
             "telemetry": {"metrics": {"level": "none"}, "logs": {"sampling": {"enabled": false}}},
         },
     });
-    let log = folder.path().join("otelcol.log");
     let mut otelcol = programs::command("otelcol");
     otelcol
         .arg("--config=env:CONFIG")
         .env("CONFIG", config.to_string());
-    let _otelcol = Process::start(&mut otelcol, &log);
+    Process::start(&mut otelcol, log)
+}
+
+#[tokio::test]
+#[ignore = "needs PyPI, and otelcol from `.ci/install otelcol`"]
+async fn metrics_and_logs_reach_an_opentelemetry_collector_behind_ours() {
+    let (python, folder) = python_with_sdk();
+    let [[grpc, http]] = free_addresses();
+    let log = folder.path().join("otelcol.log");
+    let _otelcol = start_otelcol(&grpc, &http, &log);
     for (onward, address, gzip) in [
         ("grpc", &grpc, false),
         ("grpc", &grpc, true),

@@ -64,6 +64,7 @@ while the member runs. Behind NAT or in a container, set the listen addresses wi
 SIGTERM or SIGINT stops it gracefully; a second signal stops it at once. SIGHUP reloads its certificates and access
 rules.
 Exit status 74 means that the disk failed. Acknowledged writes are safe on the other members.
+With OTEL_EXPORTER_OTLP_ENDPOINT, it exports the spans of its requests: docs/operations/tracing.md.
 
 Examples:
   quorate node config print > node1.toml

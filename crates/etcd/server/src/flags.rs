@@ -76,6 +76,11 @@ pub(crate) const SERVER: &[Flag] = &[
     ("watch-progress-notify-interval", "10m", "The time between progress notifications."),
     ("heartbeat-interval", "100", "The time between heartbeats, in milliseconds."),
     ("election-timeout", "1000", "The time without heartbeats before an election, in milliseconds."),
+    ("enable-distributed-tracing", "false", "Exports spans over OTLP. The four flags below take precedence over the OTEL_* variables."),
+    ("distributed-tracing-address", "", "The backend for OTLP over gRPC, without TLS [default: localhost:4317]."),
+    ("distributed-tracing-service-name", "", "The service's name in the spans [default: etcd]."),
+    ("distributed-tracing-instance-id", "", "The instance's id in the spans [default: --name]."),
+    ("distributed-tracing-sampling-rate", "", "The sampled requests in a million, of those without a parent span [default: 0]."),
     ("log-level", "info", "`debug`, `info`, `warn` or `error`."),
     ("version", "false", "Prints the version."),
     ("help", "false", "Prints this text."),
@@ -102,8 +107,7 @@ const IGNORED: &str = "backend-batch-interval backend-batch-limit backend-bbolt-
     compact-hash-check-time compaction-batch-limit compaction-sleep-interval corrupt-check-time \
     discovery-dial-timeout discovery-fallback discovery-insecure-transport? discovery-keepalive-time \
     discovery-keepalive-timeout discovery-request-timeout \
-    distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate \
-    distributed-tracing-service-name downgrade-check-time enable-distributed-tracing? \
+    downgrade-check-time \
     enable-log-rotation? enable-pprof? feature-gates grpc-keepalive-min-time \
     initial-corrupt-check? initial-election-tick-advance? log-format log-outputs \
     log-rotation-config-json logger max-snapshots max-wals metrics peer-skip-client-san-verification? pre-vote? \

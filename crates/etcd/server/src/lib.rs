@@ -14,7 +14,7 @@
 //! | `api` | the gRPC services, the JSON gateway and the other HTTP paths |
 //! | `ports`, `chores` | the clients' ports, and background work |
 //! | `refounding`, `offline` | `--force-new-cluster`, and the commands `restore` and `save` |
-//! | `run` | the start and the stop of a member |
+//! | `spans`, `run` | the export of spans, and the start and the stop of a member |
 //!
 //! To build a service of your own on `StoredReplica`, read `disk.rs`, then `run.rs` and `server.rs`.
 //!
@@ -58,6 +58,7 @@ mod role;
 mod run;
 mod server;
 mod services;
+mod spans;
 mod tls;
 mod url;
 
@@ -106,7 +107,8 @@ pub fn main() -> Result<(), Fatal> {
     if program.is_some_and(|path| path.ends_with("etcd")) {
         flags.use_defaults_of_etcd();
     }
-    run::start_logging(flags.get("log-level"))?;
+    let export = spans::export(&flags)?;
+    run::start_logging(flags.get("log-level"), export.as_ref().map(|it| it.layer()))?;
     for warning in &flags.warnings {
         tracing::warn!("{warning}");
     }

@@ -31,7 +31,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
 
 /// `QUORATE_LOG` overrides the level with a full `tracing` filter.
-pub(crate) fn start_logging(level: &str) -> Result<(), Fatal> {
+pub(crate) fn start_logging(level: &str, spans: Option<log::SpanLayer>) -> Result<(), Fatal> {
     let level = level.to_lowercase();
     let filter = match level.as_str() {
         "debug" | "info" => format!("warn,quorate={level}"),
@@ -41,7 +41,7 @@ pub(crate) fn start_logging(level: &str) -> Result<(), Fatal> {
     };
     let filter = EnvFilter::try_new(std::env::var("QUORATE_LOG").unwrap_or(filter))?;
     log::start_queue();
-    log::init_tracing(filter)
+    log::init_tracing(filter, spans)
 }
 
 /// The ports of the client URLs, the HTTP URLs and the metrics URLs.

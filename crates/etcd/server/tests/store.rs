@@ -25,6 +25,8 @@ mod peers;
 mod rescue;
 #[path = "store/space.rs"]
 mod space;
+#[path = "store/spans.rs"]
+mod spans;
 #[path = "store/tasks.rs"]
 mod tasks;
 #[path = "store/timeouts.rs"]

@@ -76,6 +76,16 @@ impl<S: StateMachine> Consensus<S> for MultiPaxos<S> {
         }
     }
 
+    fn progress_in(&self, message: &Self::Message) -> Option<quorate_replicated::EntryProgress> {
+        use quorate_replicated::EntryProgress::{Committed, Durable};
+        match message {
+            _ if message.ballot() < self.promised => None,
+            Message::Accepted(accepted) => Some(Durable(accepted.through.max(accepted.last))),
+            Message::Accept(accept) => Some(Committed(accept.chosen)),
+            _ => None,
+        }
+    }
+
     fn version_in_message(message: &Self::Message) -> u16 {
         match message {
             Message::Accept(accept) => versions::in_payloads(&accept.run.values),

@@ -67,6 +67,17 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
         }
     }
 
+    fn progress_in(&self, message: &Self::Message) -> Option<quorate_replicated::EntryProgress> {
+        use quorate_replicated::EntryProgress::{Committed, Durable};
+        match message {
+            Message::Appended { term, matched, .. } if *term == self.term => {
+                Some(Durable(*matched))
+            }
+            Message::Append { term, commit, .. } if *term >= self.term => Some(Committed(*commit)),
+            _ => None,
+        }
+    }
+
     fn version_in_message(message: &Self::Message) -> u16 {
         match message {
             Message::Append { entries, .. } => versions::in_entries(entries),

@@ -78,6 +78,12 @@ pub trait Consensus<S: StateMachine>:
         Contents::Other
     }
 
+    /// What `message` tells this member of the entries of its present term. The runtime's spans begin and end by it.
+    #[doc(hidden)]
+    fn progress_in(&self, _message: &Self::Message) -> Option<EntryProgress> {
+        None
+    }
+
     /// The latest [version](crate::versions) among the entries and the snapshot that `message` carries. With the default, a
     /// program that is too old stops only when it executes them, and may have stored later commands without their new fields.
     fn version_in_message(_message: &Self::Message) -> u16 {
@@ -100,4 +106,15 @@ pub enum Contents {
     Snapshot(Index),
     /// Neither: a heartbeat, a vote or an answer.
     Other,
+}
+
+/// See [`Consensus::progress_in`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EntryProgress {
+    /// The sender has the entries up to this index on its disk.
+    Durable(Index),
+    /// The entries up to this index are committed.
+    Committed(Index),
 }

@@ -37,6 +37,8 @@ pub mod wire;
 
 pub use command::{Command, Output, Refusal, Request, RoleName};
 pub use config::{Config, ConfigError};
+#[doc(hidden)]
+pub use consensus::EntryProgress;
 pub use consensus::{Consensus, Contents};
 pub use log::Log;
 pub use members::Members;

@@ -409,6 +409,16 @@ impl<S: StateMachine> Consensus<S> for Zab<S> {
         }
     }
 
+    fn progress_in(&self, message: &Self::Message) -> Option<quorate_replicated::EntryProgress> {
+        use quorate_replicated::EntryProgress::{Committed, Durable};
+        match message {
+            _ if message.epoch() != self.epochs.accepted => None,
+            Message::Ack { matched, .. } => Some(Durable(*matched)),
+            Message::Propose { commit, .. } => Some(Committed(*commit)),
+            _ => None,
+        }
+    }
+
     fn version_in_message(message: &Self::Message) -> u16 {
         match message {
             Message::Diff { entries, .. } | Message::Propose { entries, .. } => {

@@ -1,5 +1,6 @@
 //! How a client proves its identity: a certificate, a bearer token, or both.
 
+use quorate_process::spans::{self, TraceContext};
 use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -181,7 +182,7 @@ impl Credentials {
     }
 }
 
-/// A channel for generated gRPC clients that adds the client's token to every request.
+/// A channel for generated gRPC clients that adds the client's token, and the context of the caller's span, to every request.
 #[derive(Clone, Debug)]
 pub struct Channel {
     transport: transport::Channel,
@@ -208,6 +209,14 @@ impl Service<Request<Body>> for Channel {
         if let Some(token) = &self.token {
             let header = token.latest_header();
             request.headers_mut().insert(AUTHORIZATION, header);
+        }
+        if let Some(context) = TraceContext::of(&spans::caller()) {
+            for (name, value) in context.headers() {
+                // A context has only printable characters. One that the caller has set itself stays.
+                if let Ok(value) = HeaderValue::from_str(value) {
+                    request.headers_mut().entry(name).or_insert(value);
+                }
+            }
         }
         self.transport.call(request)
     }

@@ -1,7 +1,7 @@
 //! The task that drives one machine.
 
 use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
-use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, Waiter, Waiting};
+use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, StepObserver, Waiter, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
 use crate::long_records::encode_or_split;
@@ -89,6 +89,7 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     stalls: Stalls,
     filters: Vec<Filter<M>>,
     waiters: Vec<Waiter<M>>,
+    observer: Option<StepObserver<M>>,
     retransmissions: Retransmissions,
     started: Instant,
     /// Events of the current turn, and effects of the current step: buffers that are reused, so that a turn allocates
@@ -279,6 +280,7 @@ where
             suspension: Suspension::new(),
             filters: Vec::new(),
             waiters: Vec::new(),
+            observer: None,
             retransmissions: Retransmissions::default(),
             started: turn.now,
             signals,
@@ -448,10 +450,11 @@ where
                 Waiting::Event { event, .. } if !self.admits(&event) => {}
                 Waiting::Event { event, encoded } => {
                     self.turn.received = encoded;
-                    self.step(event);
+                    self.step_observed(event);
                     self.turn.received = Bytes::new();
                 }
                 Waiting::Commands => self.step_commands(),
+                Waiting::Observe(observer) => self.observer = Some(observer),
                 Waiting::Rest(policy) => self.resting.policy = Some(policy),
                 Waiting::Filter(filter) => self.filters = vec![filter],
                 Waiting::AddFilter(filter) => self.filters.push(filter),
@@ -474,7 +477,7 @@ where
                 Event::Timeout(timer) if let Some(due) = self.restart(timer) => {
                     self.turn.timers.arm(timer, Some(due));
                 }
-                event => self.step(event),
+                event => self.step_observed(event),
             }
             let is_due = |timer| timer <= self.turn.now;
             if self.turn.now.elapsed() > LONG_TURN
@@ -612,6 +615,16 @@ where
         // A burst must not keep its memory for ever.
         commands.shrink_to(self.config.turn);
         self.commands = commands;
+    }
+
+    fn step_observed(&mut self, event: Event<M>) {
+        if let Some(observe) = &mut self.observer {
+            observe(&self.host.machine, Some(&event));
+        }
+        self.step(event);
+        if let Some(observe) = &mut self.observer {
+            observe(&self.host.machine, None);
+        }
     }
 
     /// Steps the machine. Nothing leaves the node here.

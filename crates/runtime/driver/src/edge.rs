@@ -251,6 +251,7 @@ pub(crate) enum Waiting<M: Machine> {
     Filter(Filter<M>),
     /// A filter for the messages that pass the present one.
     AddFilter(Filter<M>),
+    Observe(StepObserver<M>),
     /// The policy by which the machine rests.
     Rest(Box<dyn Rest<M>>),
 }
@@ -258,6 +259,9 @@ pub(crate) enum Waiting<M: Machine> {
 /// Decides whether a peer's message is stepped.
 #[doc(hidden)]
 pub type Filter<M> = Box<dyn FnMut(&M, NodeId, &<M as Machine>::Message) -> bool + Send>;
+
+/// See [`Handle::observe_steps`](crate::Handle::observe_steps).
+pub(crate) type StepObserver<M> = Box<dyn FnMut(&M, Option<&Event<M>>) + Send>;
 
 /// Fails for a record that this program can decode, but must not use.
 #[doc(hidden)]

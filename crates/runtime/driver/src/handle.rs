@@ -360,6 +360,14 @@ impl<M: Machine> Handle<M> {
         self.offer(Waiting::AddFilter(Box::new(filter)))
     }
 
+    /// Calls `observe` before each later step with its event, and after it without. The commands of a
+    /// [batch](Handle::try_submit_in_batch) are left out. It runs on the driver's task, and replaces an earlier observer. Has no
+    /// effect if the inbox is full.
+    #[doc(hidden)]
+    pub fn observe_steps(&self, observe: impl FnMut(&M, Option<&Event<M>>) + Send + 'static) {
+        let _ = self.offer(Waiting::Observe(Box::new(observe)));
+    }
+
     /// Lets the machine's timers stand still whenever `policy` says so. Has no effect if the inbox is full.
     #[doc(hidden)]
     pub fn allow_rest(&self, policy: impl Rest<M>) {

@@ -48,6 +48,7 @@ pub mod ports;
 pub mod processes;
 #[cfg(feature = "net")]
 pub mod signals;
+pub mod spans;
 #[cfg(unix)]
 pub mod systemd;
 #[cfg(feature = "task")]

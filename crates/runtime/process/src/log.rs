@@ -11,7 +11,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 
 #[cfg(feature = "log")]
-pub use queue::{init_tracing, start_queue};
+pub use queue::{SpanLayer, init_tracing, start_queue};
 
 /// Writes a line.
 pub fn line(text: impl Display) {

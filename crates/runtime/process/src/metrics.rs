@@ -120,6 +120,9 @@ impl Metrics {
             let help = "Log lines that were dropped because standard error was full or too slow";
             metrics.counter("quorate_stderr_dropped_lines", help, lines);
         }
+        for (name, help, count) in crate::spans::export_counters() {
+            metrics.counter(name, help, count);
+        }
         metrics
     }
 

@@ -28,6 +28,7 @@ pub mod protocol;
 pub mod replica;
 #[cfg(feature = "check")]
 mod scenario;
+pub mod spans;
 pub mod stored;
 pub mod testing;
 pub mod timers;

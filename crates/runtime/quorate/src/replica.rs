@@ -136,6 +136,7 @@ mod outputs;
 mod ready;
 mod requests;
 pub(crate) mod snapshots;
+mod spans;
 mod start;
 pub(crate) mod stored;
 mod timers;

@@ -8,12 +8,15 @@ use quorate_claims::{Answer, ClaimId, Command, LeaseId};
 use quorate_kv::client::{Client, ClientError, is_denied};
 use quorate_process::clock::continuous as now;
 use quorate_process::task::{self, Boxed};
+use quorate_process::{child_span, spans};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tracing::Instrument;
+use tracing::field::Empty;
 
 /// The maximum time to live of a session.
 pub const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -160,7 +163,10 @@ impl Session {
     ///
     /// If the session ends first.
     pub async fn hold(&self, ask: LockRequest) -> Result<Option<Hold>, Error> {
-        Hold::ask(self, ask).await
+        let span = child_span!(spans::caller(), "wait for lock", quorate.granted = Empty);
+        let hold = Hold::ask(self, ask).instrument(span.clone()).await;
+        span.record("quorate.granted", matches!(hold, Ok(Some(_))));
+        hold
     }
 
     /// Another number for each claim.

@@ -329,6 +329,12 @@ impl Feed {
         author: &str,
         bodies: &[Bytes],
     ) -> Result<Published, PublishError> {
+        let messages = bodies.len() as i64;
+        let _span = quorate::spans::child_span!(
+            quorate::spans::caller(),
+            "broadcast",
+            quorate.messages = messages
+        );
         let mut posts = Post::of_request(request.origin, author, bodies)?;
         self.catch_up(&request.after).await?;
         let bytes = bodies.iter().map(Bytes::len).sum();

@@ -39,6 +39,7 @@ pub mod spaces;
 mod state;
 mod state_snapshot;
 mod token;
+mod traced;
 mod transaction;
 mod waiters;
 mod wire;
@@ -72,6 +73,10 @@ pub mod proto {
     /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
     pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 }
+
+/// The paths of the shared streams.
+pub(crate) const PIPELINE: &str = "/quorate.kv.v1.Kv/Pipeline";
+pub(crate) const PIPELINE_AVAILABLE: &str = "/quorate.kv.v1.Levels/PipelineAvailable";
 
 /// The header of a read that any member may answer. Members of release 0.1 overlook it, and name the leader.
 pub(crate) const ANY_MEMBER: &str = "quorate-any-member";

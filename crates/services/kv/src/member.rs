@@ -20,6 +20,5 @@ pub fn start(
 
 /// The gRPC services of a replica, for [`quorate::serve_clients`].
 pub fn routes(replica: Replica<Map>) -> Routes {
-    let service = KvService::new(replica);
-    Routes::new(service.clone().into_server()).add_service(service.into_extensions_server())
+    KvService::new(replica).into_routes()
 }

@@ -87,6 +87,13 @@ impl KvService {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    /// The services `Kv` and `Extensions`.
+    pub(crate) fn into_routes(self) -> tonic::service::Routes {
+        let routes = tonic::service::Routes::new(self.clone().into_server());
+        self.clone()
+            .route_pipeline(routes.add_service(self.into_extensions_server()))
+    }
+
     /// The answer, and the revision that it reflects. Of a member that does not lead, too, if the client asks so.
     async fn read(&self, query: Query, any_member: bool) -> Result<(Answer, Option<u64>), Status> {
         self.check_agrees()?;
@@ -295,11 +302,8 @@ impl Kv for KvService {
         &self,
         request: Request<Streaming<proto::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        let filter = request.extensions().get().cloned();
-        let client = request.extensions().get().cloned();
-        let cluster = cluster_id::parse(request.metadata())?;
-        let responses = self.answer_all(request.into_inner(), filter, client, cluster);
-        Ok(Response::new(responses))
+        self.answer_all(pipeline::untraced(request))
+            .map(Response::new)
     }
 
     async fn range(

@@ -49,6 +49,7 @@ mod listing;
 mod polls;
 mod registers;
 mod service;
+mod spans;
 
 pub use client::{Client, ClientError, ClientOptions, Credentials, ErrorKind, KeyPair, Tls, Token};
 pub use key_value::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};

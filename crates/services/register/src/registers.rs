@@ -134,6 +134,7 @@ struct Inner {
     handle: Handle<Member>,
     shared: Arc<Shared>,
     polls: Arc<Polls>,
+    traced: Arc<quorate::spans::Followed<crate::spans::Request>>,
     /// The number of the next request. The machine forgets requests in a crash, so any beginning will do.
     next: AtomicU64,
 }
@@ -187,6 +188,13 @@ impl Registers {
                 .store(decided.count() as u64, Ordering::Relaxed);
             move |output| outputs.take(output)
         })?;
+        let traced = Arc::<quorate::spans::Followed<_>>::default();
+        let observed = traced.clone();
+        handle.observe_steps(move |member, event| {
+            if event.is_none() && observed.is_used() {
+                crate::spans::after_step(&observed, member);
+            }
+        });
         let finishing = shared.clone();
         node.finish_first(group, move || {
             let shared = finishing.clone();
@@ -197,6 +205,7 @@ impl Registers {
             polls: Polls::start(node, group, handle.clone()),
             handle,
             shared,
+            traced,
             next: AtomicU64::new(1),
         })))
     }
@@ -221,7 +230,7 @@ impl Registers {
             key: key.clone(),
             value: value.clone(),
         };
-        match self.submit(command, bytes).await? {
+        match self.submit(&key, command, bytes).await? {
             Some(held) if held == proposed => Ok(Held::Proposed),
             Some(held) => Ok(Held::Other(held.into())),
             // Only a read is answered so.
@@ -250,7 +259,7 @@ impl Registers {
             request,
             key: key.clone(),
         };
-        let held = self.submit(command, bytes).await?;
+        let held = self.submit(&key, command, bytes).await?;
         Ok(held.map(Bytes::from))
     }
 
@@ -262,7 +271,13 @@ impl Registers {
     }
 
     /// A request ends without an answer when the members change, and is made again: what was decided stays decided.
-    async fn submit(&self, command: impl Fn(u64) -> Command<Key, Value>, bytes: usize) -> Verdict {
+    async fn submit(
+        &self,
+        key: &Key,
+        command: impl Fn(u64) -> Command<Key, Value>,
+        bytes: usize,
+    ) -> Verdict {
+        let _spans = crate::spans::follow(&self.0.traced, key);
         let waiting = &self.0.shared.waiting;
         let mut was_made = false;
         loop {

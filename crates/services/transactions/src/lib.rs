@@ -85,6 +85,7 @@ mod outputs;
 mod participant;
 mod reasons;
 mod service;
+mod spans;
 mod store;
 mod transactions;
 mod work;

@@ -8,10 +8,12 @@ use crate::names::{ClusterId, Names};
 use crate::outputs::Outputs;
 use crate::participant::{self, Instruction, Instructions, Listing, Machine, Participant, Running};
 use crate::reasons::Reasons;
+use crate::spans;
 use crate::{Options, Share, TransactionId, WORK_BYTES_MAX, Work};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::spans::Followed;
 use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, View, views};
 use quorate_commit::external::{self, External};
@@ -62,6 +64,7 @@ struct Inner {
     findings: Arc<Findings>,
     settled: watch::Sender<u64>,
     participant: watch::Receiver<()>,
+    traced: Arc<Followed<spans::Transaction>>,
 }
 
 /// The configuration of a member's [machine](crate::Member), as needed for a replay of its event log. `founders` is empty for
@@ -176,9 +179,10 @@ impl Transactions {
             }
             move |output| outputs.take(output)
         };
-        let handing = Arc::default();
+        let (handing, traced) = (Arc::default(), Arc::default());
         let handle = match node.spawn_recovered::<Running, _>(groups.commit, config, recovered) {
             Ok(handle) => {
+                handle.observe_steps(spans::observer(Arc::clone(&traced), members.clone()));
                 finish_before_shutdown(node, groups.commit, &members, &callers);
                 node.tasks().spawn(
                     "lost transactions",
@@ -221,6 +225,7 @@ impl Transactions {
             findings,
             settled,
             participant,
+            traced,
         })))
     }
 
@@ -294,6 +299,7 @@ impl Transactions {
         if self.0.members.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
         }
+        let spans = spans::follow(&self.0.traced, id.request(), mode);
         let outcome = {
             let _handing = self.0.handing.lock();
             match self.0.callers.admit(id)? {
@@ -306,7 +312,11 @@ impl Transactions {
             }
         };
         // An error means that the node has stopped.
-        outcome.await.unwrap_or(Err(RunError::Unknown))
+        let outcome = outcome.await.unwrap_or(Err(RunError::Unknown));
+        if let Some(spans) = spans {
+            spans.update(|it| it.end(&outcome));
+        }
+        outcome
     }
 
     fn begin(

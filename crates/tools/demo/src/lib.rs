@@ -18,6 +18,8 @@ mod partition;
 mod paxos;
 mod process;
 mod shell;
+#[cfg(feature = "collector")]
+mod trace;
 mod txn;
 
 use std::fmt::Display;
@@ -70,6 +72,9 @@ enum Protocol {
     /// A trace collector with two copies: a node is killed, another loses its disk, and no span is lost.
     #[cfg(feature = "collector")]
     Collector,
+    /// The trace of a write that meets an election: the members export their spans to a collector, and the leader is killed.
+    #[cfg(feature = "collector")]
+    Trace,
     /// Consistency levels: a member is cut off from the others, and is asked at every level.
     Partition,
 }
@@ -145,6 +150,8 @@ async fn tell(protocol: Protocol, keep: bool) -> Result<Outcome, Failure> {
             drop(members);
             return collector::tell(&story, keep).await;
         }
+        #[cfg(feature = "collector")]
+        Protocol::Trace => return trace::tell(&story, members, keep).await,
     };
     let outcome = told.map_err(|failure| members.explain(failure))?;
     if keep {

@@ -34,6 +34,8 @@ pub struct Members {
     members: BTreeMap<u32, Member>,
     dir: TempDir,
     setup: Setup,
+    /// Further environment variables of the members.
+    pub(super) variables: Vec<(&'static str, String)>,
 }
 
 /// The configuration that all members share.
@@ -82,6 +84,7 @@ impl Members {
             members,
             dir,
             setup,
+            variables: Vec::new(),
         })
     }
 
@@ -142,7 +145,7 @@ impl Members {
     }
 
     pub(super) fn start(&mut self, id: u32) -> Result<(), Failure> {
-        let process = Process::start(id, &self.config(id), &self.log(id))?;
+        let process = Process::run("node", id, &self.config(id), &self.log(id), &self.variables)?;
         if let Some(member) = self.members.get_mut(&id) {
             member.process = Some(process);
         }

@@ -16,15 +16,22 @@ pub(crate) struct Process(pub(crate) Child);
 impl Process {
     /// Runs `quorate node`, and appends its standard error to `log`.
     pub(crate) fn start(id: u32, config: &Path, log: &Path) -> Result<Self, Failure> {
-        Process::run("node", id, config, log)
+        Process::run("node", id, config, log, &[])
     }
 
-    /// Runs `quorate COMMAND --config CONFIG`, and appends its standard error to `log`.
-    pub(crate) fn run(command: &str, id: u32, config: &Path, log: &Path) -> Result<Self, Failure> {
+    /// Runs `quorate COMMAND --config CONFIG` with further `variables`, and appends its standard error to `log`.
+    pub(crate) fn run(
+        command: &str,
+        id: u32,
+        config: &Path,
+        log: &Path,
+        variables: &[(&str, String)],
+    ) -> Result<Self, Failure> {
         let started = std::env::current_exe().and_then(|program| {
             Command::new(program)
                 .args([command, "--config"])
                 .arg(config)
+                .envs(variables.iter().map(|(name, value)| (name, value)))
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(File::options().create(true).append(true).open(log)?)

@@ -151,7 +151,11 @@ impl Gateway {
         let mut call = call.map_err(|error| Status::internal(error.to_string()))?;
         for (name, value) in &parts.headers {
             let wanted = name.as_str().strip_prefix("grpc-metadata-");
-            let wanted = wanted.or((name == header::AUTHORIZATION).then_some(name.as_str()));
+            let is_passed = matches!(
+                name.as_str(),
+                "authorization" | "traceparent" | "tracestate"
+            );
+            let wanted = wanted.or(is_passed.then_some(name.as_str()));
             if let Some(name) = wanted.and_then(|name| HeaderName::try_from(name).ok()) {
                 call.headers_mut().insert(name, value.clone());
             }

@@ -19,6 +19,7 @@ use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture};
 use http_body::{Frame, SizeHint};
 use prost_reflect::MethodDescriptor;
+use quorate::spans::rpc;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -195,12 +196,16 @@ impl Grpc {
         let mut call = method
             .number
             .map(|number| server.metrics.begin_call(number));
+        let span = match call {
+            Some(_) => rpc::begin_request(request.uri().path(), request.headers()),
+            None => tracing::Span::none(),
+        };
         let requires_leader = (request.headers().get("hasleader")).is_some_and(|it| it == "true");
         let response = match requires_leader && server.leader().is_none() {
             true => Box::pin(async { Ok(no_leader().into_http()) }),
             false => (method.handler)(request),
         };
-        let has_steps = method.has_steps;
+        let (response, has_steps) = (rpc::in_span(span, response), method.has_steps);
         Box::pin(async move {
             let response = match has_steps {
                 true => response.await?,

@@ -298,4 +298,7 @@ fn of_process(text: &mut Text) {
     if let Some(lines) = quorate_process::log::dropped_lines() {
         text.counter("quorate_stderr_dropped_lines_total", lines);
     }
+    for (name, _, count) in quorate::spans::export_counters() {
+        text.counter(&format!("{name}_total"), count);
+    }
 }

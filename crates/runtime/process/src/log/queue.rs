@@ -8,8 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use crate::spans::TARGET;
+use tracing::Level;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 /// The capacity of the queue.
 const LINES_MAX: usize = 4096;
@@ -48,18 +53,33 @@ fn counts() -> MutexGuard<'static, Counts> {
     COUNTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Sends the `tracing` events that pass `filter` to standard error.
+/// Sends the `tracing` events that pass `filter` to standard error. Only `spans` gets [Quorate's spans](crate::spans), and
+/// nothing else: an event could contain a key.
 ///
 /// # Errors
 ///
 /// If the process has a subscriber already.
-pub fn init_tracing(filter: EnvFilter) -> Result<(), Box<dyn Error + Send + Sync>> {
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
+pub fn init_tracing(
+    filter: EnvFilter,
+    spans: Option<SpanLayer>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let filter = filter.add_directive(format!("{TARGET}=off").parse()?);
+    let events = tracing_subscriber::fmt::layer()
         .with_writer(|| Events)
         .with_ansi(io::stderr().is_terminal())
-        .try_init()
+        .with_filter(filter);
+    let layers = match spans {
+        Some(spans) => {
+            let only_ours = Targets::new().with_target(TARGET, Level::DEBUG);
+            events.and_then(spans.with_filter(only_ours)).boxed()
+        }
+        None => events.boxed(),
+    };
+    Ok(Registry::default().with(layers).try_init()?)
 }
+
+/// A layer that exports spans.
+pub type SpanLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Passes all later lines, events and panic messages through the queue. A server calls this at its start.
 pub fn start_queue() {

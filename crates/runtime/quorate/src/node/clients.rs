@@ -1,6 +1,7 @@
 //! The port on which a program serves its clients.
 
 use super::Tls;
+use crate::spans::{self, rpc::Traced};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -58,6 +59,12 @@ pub async fn serve_clients_with(
     let services = if accepts_http1 {
         let outer = Routes::default().into_axum_router();
         Routes::from(outer.fallback_service(HttpTimeouts(services.prepare())))
+    } else {
+        services
+    };
+    let services = if spans::is_enabled() {
+        let outer = Routes::default().into_axum_router();
+        Routes::from(outer.fallback_service(Traced(services.prepare())))
     } else {
         services
     };

@@ -9,8 +9,9 @@ use crate::replica::integrity::store_lags::StoreLags;
 use crate::replica::members::Known;
 use crate::replica::requests::batches::{BatchSubscribers, ChangeBatches};
 use crate::replica::snapshots::{Growth, Told};
+use crate::replica::spans::{Election, Writes};
 use crate::replica::{Lagged, SubmitError, Tuning};
-use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
+use crate::{GroupId, Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
 use pacing::Pacing;
 use parking_lot::Mutex;
 use quorate_raft::{Output, Request};
@@ -118,6 +119,7 @@ pub(crate) struct Shared<S: StateMachine> {
     commits: Notify,
     members: watch::Receiver<Known>,
     pub(super) store_lags: StoreLags,
+    pub(super) spans: Writes,
 }
 
 /// The channel to the subscribers. Its slots take much memory, so the first subscriber creates it.
@@ -225,6 +227,7 @@ pub(crate) struct Outputs<S: StateMachine> {
     shared: Arc<Shared<S>>,
     leadership: watch::Sender<Leadership>,
     is_leader: bool,
+    election: Election,
     growth: Growth<S>,
     pacing: Pacing<Verdict<S>>,
     members: watch::Sender<Known>,
@@ -239,6 +242,7 @@ type UpdateRoster = Box<dyn Fn(Known) + Send>;
 impl<S: StateMachine> Outputs<S> {
     pub(crate) fn new(
         id: NodeId,
+        group: GroupId,
         tuning: &Tuning,
         growth: Growth<S>,
         founders: Known,
@@ -267,11 +271,13 @@ impl<S: StateMachine> Outputs<S> {
             commits: Notify::new(),
             members: watched_members,
             store_lags: StoreLags::default(),
+            spans: Writes::new(id, group),
         };
         Outputs {
             shared: Arc::new(shared),
             leadership,
             is_leader: false,
+            election: Election::default(),
             growth,
             pacing: Pacing::default(),
             members,
@@ -372,6 +378,7 @@ impl<S: StateMachine> Outputs<S> {
             }
             Output::Became { term, role, leader } => {
                 tracing::info!(node = %shared.id, %term, ?role, ?leader, "leadership");
+                self.election.observe(&shared.spans, term, role, leader);
                 // First, so that a task which sees the leader in the channel finds it here too.
                 let id = leader.map_or(NO_LEADER, |it| it.0.into());
                 shared.leader.store(id, Ordering::SeqCst);

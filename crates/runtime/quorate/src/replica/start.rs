@@ -160,7 +160,7 @@ where
         let roster = RosterUpdates::new(node);
         let updates = roster.clone();
         let update_roster = Box::new(move |known| updates.update(known));
-        let mut outputs = Outputs::new(node.id(), tuning, growth, founders, update_roster);
+        let mut outputs = Outputs::new(node.id(), group, tuning, growth, founders, update_roster);
         outputs.measure(length::<_, S>);
         let shared = outputs.shared();
         origin.restrain(&shared);
@@ -176,6 +176,9 @@ where
         let handle =
             node.spawn_filtered::<M, _>(group, config, |_| take, Some(filter), check, admit);
         let handle = handle.map_err(StartError::from)?;
+        if BUILT_IN.contains(&M::NAME) {
+            handle.observe_steps(shared.spans.observer::<S, M>(shared.members()));
+        }
         let raft = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>();
         let raft = raft.filter(|_| M::NAME == RAFT).cloned();
         let may_rest = raft.as_ref().filter(|_| !has_leases);

@@ -6,10 +6,12 @@ use std::time::Duration;
 use quorate_kv::Expected;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::is_denied;
+use quorate_process::{child_span, root_span, spans};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
+use tracing::{Instrument, Span};
 
 use super::{Next, Participants, RunResult, StepResult, StoredSaga, encoded, place, read};
 use crate::hold::Retained;
@@ -191,8 +193,10 @@ pub(super) async fn execute(
     mut is_new: bool,
     mut slot: Slot,
 ) -> Result<RunResult, Error> {
+    let span = saga_span();
     loop {
-        if let Some(result) = execute_stored(hold, name, participants, is_new, &mut slot).await? {
+        let executed = execute_stored(hold, name, participants, is_new, &mut slot);
+        if let Some(result) = executed.instrument(span.clone()).await? {
             return Ok(result);
         }
         is_new = false;
@@ -201,6 +205,32 @@ pub(super) async fn execute(
             () = hold.lost() => return Err(hold.why_lost()),
             waited = wait_for_restore(hold, name) => waited?,
         }
+    }
+}
+
+/// A worker's saga is a trace of its own, because the context of the client that has started it is not stored.
+fn saga_span() -> Span {
+    match spans::caller() {
+        caller if caller.is_disabled() => spans::begin(None, &|| root_span!("saga")),
+        caller => child_span!(caller, "saga"),
+    }
+}
+
+/// The span of all attempts at a step or its compensation. Their requests carry its context.
+fn step_span(next: Next) -> Span {
+    match next {
+        Next::Do(number) => child_span!(
+            spans::caller(),
+            "step",
+            otel.kind = "client",
+            quorate.step = i64::from(number)
+        ),
+        Next::Undo(number) => child_span!(
+            spans::caller(),
+            "compensation",
+            otel.kind = "client",
+            quorate.step = i64::from(number)
+        ),
     }
 }
 
@@ -315,11 +345,18 @@ async fn execute_stored(
                 }
             }
         };
+        let span = step_span(next);
         let decision = tokio::select! {
             biased;
             () = hold.lost() => return Err(hold.why_lost()),
-            decision = requests => decision?,
+            decision = requests.instrument(span.clone()) => decision?,
         };
+        match decision {
+            Some(Decision::Refused(_)) => spans::fail(&span, "refused"),
+            Some(Decision::Stuck(_)) => spans::fail(&span, "stuck"),
+            _ => {}
+        }
+        drop(span);
         let Some(decision) = decision else {
             return Ok(None);
         };

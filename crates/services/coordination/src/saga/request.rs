@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, Uri, header};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use quorate_http_client::{Answer, HttpError};
+use quorate_process::spans::{self, TraceContext};
 use serde_json::{Value, json};
 
 use super::execution::Reply;
@@ -42,6 +43,10 @@ pub fn build(
         value.set_sensitive(true);
         request = Request::post(url.replacen(&format!("{credentials}@"), "", 1))
             .header(header::AUTHORIZATION, value);
+    }
+    let context = TraceContext::of(&spans::caller());
+    for (name, value) in context.iter().flat_map(TraceContext::headers) {
+        request = request.header(name, value);
     }
     let encoded_key = utf8_percent_encode(key, ENCODED);
     let body = json!({ "key": key, "action": action, "input": input });

@@ -1,5 +1,6 @@
 //! A step as a program, and the meaning of its exit status.
 
+use quorate_process::spans::{self, TraceContext};
 use quorate_process::task;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -36,6 +37,11 @@ pub(super) async fn run(
     let input = step.input.to_string();
     let mut command = Command::new(name);
     command.args(arguments).env(STEP, attempt.key);
+    if let Some(context) = TraceContext::of(&spans::caller()) {
+        // These are the names in OpenTelemetry's specification of environment variables as carriers.
+        command.env("TRACEPARENT", context.traceparent);
+        command.env("TRACESTATE", context.tracestate);
+    }
     match step.stdin {
         true => command.env_remove(INPUT).stdin(Stdio::piped()),
         false => command.env(INPUT, &input).stdin(Stdio::null()),

@@ -6,7 +6,6 @@
 mod available;
 
 use super::{STOPPED, read_request};
-use crate::MESSAGE_BYTES_MAX;
 use crate::proto::extensions_client::ExtensionsClient;
 use crate::proto::kv_client::KvClient;
 use crate::proto::levels_client::LevelsClient;
@@ -17,9 +16,12 @@ use crate::proto::{
     WriteRequest, WriteResponse,
 };
 use crate::spaces::SIBLINGS_BYTES_MAX;
+use crate::traced::Traced;
+use crate::{MESSAGE_BYTES_MAX, PIPELINE};
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
+use quorate::transport::SmallCodec;
 use quorate_client::{Channel, cluster_id, describe, elsewhere};
 use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;
@@ -32,6 +34,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval_at, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Code, Response, Status};
 
 /// A stream takes new requests for this long. Servers and proxies that shut down wait for open streams.
@@ -41,7 +45,7 @@ const LIFETIME: Duration = Duration::from_secs(1);
 const WRITE_BYTES_MAX: usize = 16 << 10;
 
 type Caller<R = PipelineRequest> = oneshot::Sender<Result<<R as Pipelined>::Answer, Status>>;
-type Call<R = PipelineRequest> = (R, Caller<R>);
+type Call<R = PipelineRequest> = (Traced<R>, Caller<R>);
 
 /// The request of a stream whose responses are matched by number.
 trait Pipelined {
@@ -71,6 +75,8 @@ impl Pipelined for PipelineRequest {
 #[derive(Clone)]
 pub(super) struct Stub {
     unary: KvClient<Channel>,
+    /// For the streams. The generated clients cannot send a trace context with each request.
+    channel: Arc<Channel>,
     extensions: Arc<ExtensionsClient<Channel>>,
     levels: Arc<LevelsClient<Channel>>,
     streams: Arc<Mutex<Streams>>,
@@ -93,6 +99,7 @@ impl Stub {
     pub(super) fn new(channel: Channel) -> Self {
         let (closed, _) = unbounded_channel();
         Stub {
+            channel: Arc::new(channel.clone()),
             extensions: Arc::new(ExtensionsClient::new(channel.clone())),
             levels: Arc::new(
                 LevelsClient::new(channel.clone()).max_decoding_message_size(SIBLINGS_BYTES_MAX),
@@ -165,7 +172,7 @@ impl Stub {
             any_member,
         };
         let (caller, answer) = oneshot::channel();
-        self.enqueue((request, caller), cluster);
+        self.enqueue((Traced::of_caller(request), caller), cluster);
         match answer.await {
             Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
             Ok(answer) => answer.map(Some),
@@ -179,7 +186,7 @@ impl Stub {
             // The previous stream ends after its responses.
             (streams.main, streams.cluster) = (unbounded_channel().0, cluster);
         }
-        let (stream, cluster) = match (&call.0.kind, cluster) {
+        let (stream, cluster) = match (&call.0.request.kind, cluster) {
             (Some(Asked::Write(_)), None) => (&mut streams.unchecked, None),
             _ => (&mut streams.main, streams.cluster),
         };
@@ -189,7 +196,7 @@ impl Stub {
             let _ = next.send(refused.0);
             *stream = next;
             self.runtime
-                .spawn_boxed(run(self.unary.clone(), calls, cluster));
+                .spawn_boxed(run(Channel::clone(&self.channel), PIPELINE, calls, cluster));
         }
     }
 }
@@ -213,14 +220,29 @@ fn mismatch() -> Status {
 }
 
 /// One stream, from its first request to its last response.
-async fn run(mut member: KvClient<Channel>, calls: UnboundedReceiver<Call>, cluster: Option<u64>) {
-    let (requests, outgoing) = unbounded_channel();
+async fn run<R>(
+    channel: Channel,
+    path: &'static str,
+    calls: UnboundedReceiver<Call<R>>,
+    cluster: Option<u64>,
+) where
+    R: Pipelined<Response: Message + Default + 'static> + Message + 'static,
+{
+    let (requests, outgoing) = unbounded_channel::<Traced<R>>();
     let mut outgoing = cluster_id::request(UnboundedReceiverStream::new(outgoing), cluster);
     let unsent = outgoing.cancellation_handle();
     // Once the stream is open its requests may have been applied, whatever the code that it ends with.
     let unknown = |status: Status| Status::aborted(describe(&status));
-    let responses = member
-        .pipeline(outgoing)
+    let mut member = Grpc::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let opened = async move {
+        let is_ready = member.ready().await;
+        is_ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+        let (path, codec) = (PathAndQuery::from_static(path), SmallCodec::default());
+        member.streaming(outgoing, path, codec).await
+    };
+    let responses = opened
         .map_ok(|opened| opened.into_inner().map_err(unknown))
         .try_flatten_stream();
     exchange(calls, requests, responses).await;
@@ -231,7 +253,7 @@ async fn run(mut member: KvClient<Channel>, calls: UnboundedReceiver<Call>, clus
 /// Numbers the requests, and gives each caller its response or the reason why there is none.
 async fn exchange<R: Pipelined>(
     mut calls: UnboundedReceiver<Call<R>>,
-    requests: UnboundedSender<R>,
+    requests: UnboundedSender<Traced<R>>,
     responses: impl Stream<Item = Result<R::Response, Status>>,
 ) {
     let (mut requests, mut responses) = (Some(requests), pin!(responses));
@@ -241,11 +263,12 @@ async fn exchange<R: Pipelined>(
     let ended = loop {
         tokio::select! {
             call = calls.recv(), if requests.is_some() => match (call, &requests) {
-                (Some((request, caller)), Some(requests)) => {
+                (Some((mut traced, caller)), Some(requests)) => {
                     id += 1;
                     waiting.insert(id, caller);
+                    traced.request = traced.request.with_id(id);
                     // An error means that the stream has ended, which its responses report.
-                    let _ = requests.send(request.with_id(id));
+                    let _ = requests.send(traced);
                 }
                 _ => requests = None,
             },

@@ -9,7 +9,7 @@
 //!
 //! A member answers for ordered spaces only once it has caught up with a leader since it started.
 
-use super::pipeline::{AvailableFilter, Responses};
+use super::pipeline::{Responses, untraced};
 use super::{KvService, invalid, mismatch, unless_refused};
 use crate::client::key_after;
 use crate::item::VALUE_BYTES_MAX;
@@ -25,6 +25,7 @@ use crate::token::{Context, SessionToken};
 use crate::wire::{self, Invalid};
 use bytes::Bytes;
 use futures_util::future::join;
+use quorate::spans::{self, child_span};
 use quorate::{NodeId, Replica, StateMachine};
 use quorate_client::StatusDetails;
 use quorate_client::reason::NOT_POSSIBLE;
@@ -36,6 +37,7 @@ use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
+use tracing::{Instrument, Span};
 
 /// The first pause of a request that waits for this member's log to catch up. It doubles.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -66,13 +68,12 @@ impl Spaces {
             describe: Some(Arc::new(describe)),
             ..KvService::new(replica)
         };
-        let levels = LevelsServer::new(LevelsService {
+        let levels = LevelsService {
             kv: kv.clone(),
             spaces: self.clone(),
-        });
-        Routes::new(kv.clone().into_server())
-            .add_service(kv.into_extensions_server())
-            .add_service(levels.max_decoding_message_size(IMPORT_BYTES_MAX))
+        };
+        let server = LevelsServer::new(levels.clone()).max_decoding_message_size(IMPORT_BYTES_MAX);
+        levels.route_pipeline(kv.into_routes().add_service(server))
     }
 }
 
@@ -108,6 +109,7 @@ impl LevelsService {
         F: Future<Output = Result<Option<T>, Status>>,
     {
         let (deadline, mut pause) = (Instant::now() + TOKEN_WAIT, PAUSE);
+        let _span = child_span!(spans::caller(), "catch up");
         loop {
             if let Some(result) = attempt().await? {
                 return Ok(result);
@@ -150,7 +152,10 @@ impl LevelsService {
                     let revision = map.revision_at(index);
                     Ok((revision >= required).then_some((map, revision)))
                 };
-                let (map, revision) = self.wait_until(caught_up).await?;
+                let (map, revision) = self
+                    .wait_until(caught_up)
+                    .instrument(read_span(level))
+                    .await?;
                 // The map and the durable catalog differ for a moment after a definition has changed.
                 let answer = unless_refused(map.query(&query));
                 let answer = answer.map_err(|_| self.lacks_definitions())?;
@@ -190,6 +195,7 @@ impl LevelsService {
         token: &mut SessionToken,
     ) -> Result<proto::ReadResponse, Status> {
         check_level(space, level)?;
+        let _span = read_span(level);
         self.spaces.check_serves(space).await?;
         let (available, after) = (self.spaces.available(), token.before_read(level).vector);
         let (entries, more, vector, keys) = match query {
@@ -215,6 +221,11 @@ impl LevelsService {
             ..proto::ReadResponse::default()
         })
     }
+}
+
+/// The replica makes this span for a linearizable read.
+fn read_span(level: Level) -> Span {
+    child_span!(spans::caller(), "read", quorate.level = %level)
 }
 
 fn check_level(space: &Defined, level: Level) -> Result<(), Status> {
@@ -360,8 +371,7 @@ impl Levels for LevelsService {
         &self,
         request: Request<Streaming<proto::PipelineAvailableRequest>>,
     ) -> Result<Response<Self::PipelineAvailableStream>, Status> {
-        let filter = request.extensions().get::<AvailableFilter>().cloned();
-        Ok(Response::new(self.write_all(request.into_inner(), filter)))
+        Ok(Response::new(self.write_all(untraced(request))))
     }
 
     async fn list_spaces(

@@ -11,14 +11,24 @@ use crate::proto::{
     Failure, PipelineAvailableRequest, PipelineAvailableResponse, PipelineRequest,
     PipelineResponse, WriteAvailableRequest, WriteAvailableResponse,
 };
+use crate::traced::Traced;
 use crate::wire::Invalid;
+use crate::{MESSAGE_BYTES_MAX, PIPELINE, PIPELINE_AVAILABLE};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use quorate::spans::rpc::end_call;
+use quorate::transport::SmallCodec;
+use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
-use tonic::{Request, Status, Streaming};
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tonic::codegen::{Service, StdError, http};
+use tonic::service::Routes;
+use tonic::{Code, Request, Response, Status, Streaming};
+use tracing::{Instrument, Span};
 
 /// Unanswered requests of one stream. Further ones are not read, so flow control holds their sender back.
 const IN_FLIGHT_MAX: usize = 4096;
@@ -27,6 +37,8 @@ const IN_FLIGHT_MAX: usize = 4096;
 const AVAILABLE_BYTES_MAX: usize = 64 << 10;
 
 pub(super) type Responses<R = PipelineResponse> = BoxStream<'static, Result<R, Status>>;
+
+pub(super) type Requests<R> = BoxStream<'static, Result<Traced<R>, Status>>;
 
 /// The decision of a [`PipelineFilter`]: the request is executed unless the future fails. `None` admits it without the
 /// cost of a future.
@@ -57,21 +69,98 @@ impl AvailableFilter {
     }
 }
 
+/// The requests of a stream that the generated server has decoded, without their trace contexts.
+pub(super) fn untraced<R: 'static>(request: Request<Streaming<R>>) -> Request<Requests<R>> {
+    request.map(|requests| requests.map_ok(Traced::without_context).boxed())
+}
+
+/// Serves one shared stream in place of the generated server, whose requests have no room for a trace context.
+struct Stream<R, A>(Arc<Answer<R, A>>);
+
+type Answer<R, A> = dyn Fn(Request<Requests<R>>) -> Result<Responses<A>, Status> + Send + Sync;
+
+impl<R, A> Clone for Stream<R, A> {
+    fn clone(&self) -> Self {
+        Stream(self.0.clone())
+    }
+}
+
+impl<R: 'static, A> tonic::server::StreamingService<Traced<R>> for Stream<R, A> {
+    type Response = A;
+    type ResponseStream = Responses<A>;
+    type Future = std::future::Ready<Result<Response<Responses<A>>, Status>>;
+
+    fn call(&mut self, request: Request<Streaming<Traced<R>>>) -> Self::Future {
+        ready((self.0)(request.map(StreamExt::boxed)).map(Response::new))
+    }
+}
+
+impl<R, A, B> Service<http::Request<B>> for Stream<R, A>
+where
+    R: prost::Message + Default + 'static,
+    A: prost::Message + 'static,
+    B: tonic::codegen::Body<Error: Into<StdError> + Send> + Send + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        let (stream, most) = (self.clone(), Some(MESSAGE_BYTES_MAX));
+        let mut grpc = tonic::server::Grpc::new(SmallCodec::<A, Traced<R>>::default())
+            .apply_max_message_size_config(most, most);
+        Box::pin(async move { Ok(grpc.streaming(stream, request).await) })
+    }
+}
+
+fn with_route<R, A>(routes: Routes, path: &str, stream: Stream<R, A>) -> Routes
+where
+    R: prost::Message + Default + 'static,
+    A: prost::Message + 'static,
+{
+    Routes::from(routes.into_axum_router().route_service(path, stream))
+}
+
+/// Awaits the `result` of a request in its span.
+async fn in_span<T>(
+    span: Span,
+    result: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let result = result.instrument(span.clone()).await;
+    end_call(&span, result.as_ref().err().map_or(Code::Ok, Status::code));
+    result
+}
+
 impl LevelsService {
+    /// Adds the stream of writes to `routes`.
+    pub(super) fn route_pipeline(self, routes: Routes) -> Routes {
+        let answer = move |request| Ok(self.write_all(request));
+        with_route(routes, PIPELINE_AVAILABLE, Stream(Arc::new(answer)))
+    }
+
     /// Answers writes as they complete, until the client has no more or the replica stops.
     pub(super) fn write_all(
         &self,
-        requests: Streaming<PipelineAvailableRequest>,
-        filter: Option<AvailableFilter>,
+        request: Request<Requests<PipelineAvailableRequest>>,
     ) -> Responses<PipelineAvailableResponse> {
+        let filter = request.extensions().get::<AvailableFilter>().cloned();
+        let requests = request.into_inner();
         let (service, replica) = (Arc::new(self.clone()), self.kv.replica.clone());
-        let respond = move |PipelineAvailableRequest { id, write }| {
+        let respond = move |traced: Traced<PipelineAvailableRequest>| {
+            let span = traced.begin_call("/quorate.kv.v1.Levels/WriteAvailable");
+            let PipelineAvailableRequest { id, write } = traced.request;
             let (service, filter) = (service.clone(), filter.clone());
             async move {
-                let kind = Some(match service.write_one(write, filter).await {
-                    Ok(written) => Written::Written(written),
-                    Err(status) => Written::Failure(failure(&status)),
-                });
+                let kind = Some(
+                    match in_span(span, service.write_one(write, filter)).await {
+                        Ok(written) => Written::Written(written),
+                        Err(status) => Written::Failure(failure(&status)),
+                    },
+                );
                 Ok(PipelineAvailableResponse { id, kind })
             }
         };
@@ -102,21 +191,33 @@ impl LevelsService {
 }
 
 impl KvService {
+    /// Adds the stream of writes and gets to `routes`.
+    pub(crate) fn route_pipeline(self, routes: Routes) -> Routes {
+        let answer = move |request| self.answer_all(request);
+        with_route(routes, PIPELINE, Stream(Arc::new(answer)))
+    }
+
     /// Answers requests as they complete, until the client has no more or the replica stops.
     pub(super) fn answer_all(
         &self,
-        requests: Streaming<PipelineRequest>,
-        filter: Option<PipelineFilter>,
-        client: Option<Identify>,
-        cluster: Option<u64>,
-    ) -> Responses {
+        request: Request<Requests<PipelineRequest>>,
+    ) -> Result<Responses, Status> {
+        let filter = request.extensions().get::<PipelineFilter>().cloned();
+        let client = request.extensions().get::<Identify>().cloned();
+        let cluster = quorate_client::cluster_id::parse(request.metadata())?;
+        let requests = request.into_inner();
         let (service, replica) = (Arc::new(self.clone()), self.replica.clone());
-        let respond = move |request: PipelineRequest| {
+        let respond = move |traced: Traced<PipelineRequest>| {
+            let span = traced.begin_call(match traced.request.kind {
+                Some(Asked::Write(_)) => "/quorate.kv.v1.Kv/Write",
+                _ => "/quorate.kv.v1.Kv/Get",
+            });
+            let request = traced.request;
             let (id, service) = (request.id, service.clone());
             let admission = filter.as_ref().and_then(|filter| (filter.0)(&request));
             // Every future is moved several times, so the large ones are boxed.
             let answer = match request.kind {
-                Some(Asked::Write(write)) if admission.is_none() => {
+                Some(Asked::Write(write)) if admission.is_none() && span.is_disabled() => {
                     let begun = quorate_client::cluster_id::compare(cluster, service.cluster_id())
                         .and_then(|()| service.check_write(write))
                         .and_then(|write| service.begin_write(client.as_ref(), write));
@@ -127,8 +228,9 @@ impl KvService {
                 }
                 _ => {
                     let client = client.clone();
-                    let answer =
-                        async move { service.answer(request, admission, client, cluster).await };
+                    let answer = async move {
+                        in_span(span, service.answer(request, admission, client, cluster)).await
+                    };
                     Box::pin(answer).right_future()
                 }
             };
@@ -138,11 +240,9 @@ impl KvService {
                 Ok(PipelineResponse { id, kind })
             })
         };
-        requests
-            .take_until(async move { replica.stopped().await })
-            .map_ok(respond)
-            .try_buffer_unordered(IN_FLIGHT_MAX)
-            .boxed()
+        let requests = requests.take_until(async move { replica.stopped().await });
+        let responses = requests.map_ok(respond).try_buffer_unordered(IN_FLIGHT_MAX);
+        Ok(responses.boxed())
     }
 
     async fn answer(

@@ -79,8 +79,13 @@ impl Nodes {
 
     pub(super) fn start(&mut self, place: usize) -> Result<(), Failure> {
         let (config, log) = (self.file(place, "toml"), self.file(place, "log"));
-        self.nodes[place].process =
-            Some(Process::run("collector", place as u32 + 1, &config, &log)?);
+        self.nodes[place].process = Some(Process::run(
+            "collector",
+            place as u32 + 1,
+            &config,
+            &log,
+            &[],
+        )?);
         Ok(())
     }
 

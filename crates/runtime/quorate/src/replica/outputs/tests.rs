@@ -35,6 +35,7 @@ fn outputs() -> Outputs<Count> {
     let founders = Known::founders([NodeId(1)]);
     Outputs::new(
         NodeId(1),
+        GroupId(1),
         &tuning,
         Growth::new(Default::default()).0,
         founders,

@@ -4,7 +4,7 @@ use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Answer;
 use crate::replica::requests::relay::Relay;
 use crate::replica::requests::reminders::{self, Timer};
-use crate::replica::{Replica, RequestError, SubmitError, checked_length};
+use crate::replica::{Replica, RequestError, SubmitError, checked_length, spans};
 use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::collections::VecDeque;
@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
+use tracing::Span;
 
 /// How many election timeouts a caller waits for an answer: as long as it takes to elect a leader, and another one if
 /// that crashes too.
@@ -28,6 +29,9 @@ const EVALUATION_MAX: Duration = Duration::from_millis(10);
 pub(crate) struct Query<S: StateMachine> {
     query: S::Query,
     answer: oneshot::Sender<Result<(S::Response, Index), QueryError>>,
+    /// The span of the present wait, and that of the read.
+    stage: Span,
+    span: Span,
 }
 
 enum QueryError {
@@ -261,8 +265,21 @@ where
     ///
     /// If the replica has stopped, or the query panics.
     pub async fn query_local(&self, query: S::Query) -> Result<S::Response, RequestError> {
+        self.evaluate_here(query, spans::read("local")).await
+    }
+
+    pub(super) async fn evaluate_here(
+        &self,
+        query: S::Query,
+        span: Span,
+    ) -> Result<S::Response, RequestError> {
         let (answer, answered) = oneshot::channel();
-        let query = Query::<S> { query, answer };
+        let query = Query::<S> {
+            query,
+            answer,
+            stage: Span::none(),
+            span,
+        };
         let engine = &self.0.engine;
         let looked = engine.look(|it| query.answer_from(&it.replicated.state, it.commit));
         looked.await.map_err(|_| RequestError::Stopped)?;
@@ -312,7 +329,14 @@ where
     /// Passes `query` to [`answer_queries`], and waits for its answer.
     async fn enqueue(&self, query: S::Query) -> Result<(S::Response, Index), QueryError> {
         let (answer, answered) = oneshot::channel();
-        let asked = self.0.queries.try_send(Query { query, answer });
+        let span = spans::read("linearizable");
+        let stage = spans::confirm_leader(&span);
+        let asked = self.0.queries.try_send(Query {
+            query,
+            answer,
+            stage,
+            span,
+        });
         asked.map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => SubmitError::Busy,
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
@@ -389,6 +413,10 @@ async fn evaluate<S: StateMachine<Command: Wire, Query: Wire>>(
     index: Index,
     mut queries: VecDeque<Query<S>>,
 ) -> Result<(), SubmitError> {
+    for query in queries.iter_mut().filter(|it| !it.span.is_disabled()) {
+        query.stage = Span::none();
+        query.stage = spans::catch_up(&query.span);
+    }
     while !queries.is_empty() {
         let looked = engine.look(move |machine| {
             let (is_behind, began) = (machine.commit < index, Instant::now());
@@ -424,6 +452,7 @@ impl<S: StateMachine> Query<S> {
             let message = literal.or_else(|| panic.downcast_ref::<String>().cloned());
             QueryError::Panicked(message.unwrap_or_else(|| "no message".to_owned()))
         });
+        drop((self.stage, self.span));
         // An error means that the caller has gone.
         let _ = self
             .answer

@@ -2,7 +2,7 @@
 
 use crate::RequestError;
 use crate::replica::outputs::Answer;
-use crate::replica::{Replica, SubmitError, WriteError, checked_length};
+use crate::replica::{Replica, SubmitError, WriteError, checked_length, spans};
 use crate::{Index, Outcome, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 
@@ -36,8 +36,12 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     /// See [`SubmitError`]. A session whose opening ended as unknown stays unused and expires in time.
     pub async fn open_session(self) -> Result<SessionId, SubmitError> {
         let nonce = self.0.0.shared.number();
-        match self.submit(Command::Open { nonce }, 0).await? {
+        let (open, spans) = (Command::Open { nonce }, &self.0.0.shared.spans);
+        let mut span = spans.of_caller(open.request());
+        span.attempt(spans, self.0.id());
+        match self.submit(open, 0).await? {
             Answer::Opened(session) => {
+                span.answered(true);
                 self.warn_of_many_sessions().await;
                 Ok(session)
             }
@@ -112,9 +116,14 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             sequence,
             command,
         };
+        let spans = &self.0.0.shared.spans;
+        let mut span = spans.of_caller(command.request());
+        span.attempt(spans, self.0.id());
         let answer = self.0.0.relay.request(command, bytes)?;
         Ok(async move {
-            match answer.await.unwrap_or(Err(SubmitError::Unknown))? {
+            let verdict = answer.await.unwrap_or(Err(SubmitError::Unknown));
+            span.answered(verdict.is_ok());
+            match verdict? {
                 Answer::Written(outcome) => Ok(outcome),
                 _ => Err(SubmitError::Unknown),
             }
@@ -138,6 +147,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     /// See [`SubmitError`].
     pub async fn read_at(self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
         let id = self.0.0.shared.number();
+        // The child keeps its parent open.
+        let _span = spans::confirm_leader(&spans::read("linearizable"));
         match self.submit(Command::Read { id, query }, 0).await? {
             Answer::Read(response, applied) => Ok((response, applied)),
             _ => Err(SubmitError::Unknown),
@@ -155,8 +166,11 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             return Ok(self.read(query).await?);
         }
         let id = self.0.0.shared.number();
+        let span = spans::read("linearizable");
+        let confirming = spans::confirm_leader(&span);
         self.submit(Command::read_index(id), 0).await?;
-        self.0.query_local(query).await
+        drop(confirming);
+        self.0.evaluate_here(query, span).await
     }
 
     async fn submit(self, command: Command<S>, bytes: usize) -> Result<Answer<S>, SubmitError> {

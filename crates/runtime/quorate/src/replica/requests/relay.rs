@@ -25,7 +25,9 @@ mod format;
 use super::reminders::{Timer, timeout};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
+use crate::replica::spans::WriteSpan;
 use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
+use crate::spans::TraceContext;
 use crate::{
     Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, SessionId,
     StateMachine, Wire,
@@ -58,8 +60,8 @@ const FOLLOWED_MAX: usize = 4096;
 /// A message between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Message {
-    /// A request for the leader, with the bytes of its command or query.
-    Request(Request, Bytes),
+    /// A request for the leader, with the bytes of its command or query, and the trace that it belongs to.
+    Request(Request, Bytes, Option<TraceContext>),
     /// The answer to a read: a state that has come to this entry reflects every write that was answered before the read.
     Confirmed {
         /// The read.
@@ -108,6 +110,7 @@ struct Forwarded<S: StateMachine> {
     /// The applied index when the request arrived.
     before: Index,
     answer: oneshot::Receiver<Verdict<S>>,
+    span: WriteSpan,
 }
 
 impl<S> Relay<S>
@@ -218,7 +221,7 @@ where
             request: command.request(),
             state: State::Outside,
         };
-        let mut answer = None;
+        let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
         loop {
             let before = *taken;
             let unless_taken = |error| match before {
@@ -226,7 +229,9 @@ where
                 false => error,
             };
             let Some(leader) = shared.leader() else {
-                Box::pin(self.next_leader()).await.map_err(unless_taken)?;
+                Box::pin(self.next_leader(span.wait_for_leader()))
+                    .await
+                    .map_err(unless_taken)?;
                 continue;
             };
             let (receiver, timer) = match &mut answer {
@@ -238,11 +243,12 @@ where
                 }
             };
             let own = leader == self.0.transport.me();
+            let context = span.attempt(&shared.spans, leader);
             let handed = match own {
                 true => self.submit(command.clone()),
                 // A change of leader abandons the requests, but this one may have entered just after that.
                 false if shared.leader() != Some(leader) => continue,
-                false => self.forward(leader, command),
+                false => self.forward(leader, command, context),
             };
             handed.map_err(unless_taken)?;
             // A read has no effect, so its outcome is never unknown.
@@ -262,6 +268,7 @@ where
             // Leadership was lost if there is no verdict: the next leader decides.
             let Ok(verdict) = verdict else { continue };
             *taken = before;
+            span.answered(verdict.is_ok());
             match verdict {
                 Err(SubmitError::NotLeader { .. }) => Box::pin(sleep(PAUSE)).await,
                 verdict => return verdict.map_err(unless_taken),
@@ -270,7 +277,7 @@ where
     }
 
     /// Waits until a leader is known.
-    async fn next_leader(&self) -> Result<(), SubmitError> {
+    async fn next_leader(&self, _span: tracing::Span) -> Result<(), SubmitError> {
         // No reminder comes meanwhile, so the caller's timer is set now.
         tokio::task::yield_now().await;
         let mut leadership = self.0.shared.leadership();
@@ -313,7 +320,12 @@ where
     }
 
     /// Sends a request to the member that leads. Fails with [`SubmitError::NotLeader`] if its release is too old.
-    fn forward(&self, leader: NodeId, command: &Command<S>) -> Result<(), SubmitError> {
+    fn forward(
+        &self,
+        leader: NodeId,
+        command: &Command<S>,
+        context: Option<TraceContext>,
+    ) -> Result<(), SubmitError> {
         let is_read_index = matches!(command.view(), CommandView::ReadIndex { .. });
         let older = || self.0.transport.members_below(READ_INDEX_VERSION);
         if self.membership_status().borrow().all_upgraded() == Some(false)
@@ -328,7 +340,10 @@ where
             CommandView::Read { query, .. } => query.encode(&mut content),
             _ => {}
         }
-        let message = Message::Request(command.request(), content.freeze());
+        // The context is left out if the message could become too long with it.
+        let room = self.0.transport.limits().message_bytes - MESSAGE_OVERHEAD_BYTES;
+        let context = context.filter(|it| content.len() + it.tracestate.len() <= room);
+        let message = Message::Request(command.request(), content.freeze(), context);
         self.send(leader, &message);
         Ok(())
     }
@@ -383,7 +398,13 @@ where
     }
 
     /// Takes a request of the member `from`, if this one leads. It waits within the same limits as this member's own.
-    fn serve(&self, from: NodeId, request: Request, content: Bytes) -> Result<(), Malformed> {
+    fn serve(
+        &self,
+        from: NodeId,
+        request: Request,
+        content: Bytes,
+        context: Option<TraceContext>,
+    ) -> Result<(), Malformed> {
         let mut bytes = 0;
         let command = match request {
             Request::Open { nonce } => Command::Open { nonce },
@@ -413,7 +434,9 @@ where
                 return Err(Malformed::new("this kind of request cannot be relayed"));
             }
         };
-        let before = self.0.shared.applied();
+        let (before, spans) = (self.0.shared.applied(), &self.0.shared.spans);
+        let mut span = spans.of_peer(request, context.as_ref());
+        span.attempt(spans, self.0.transport.me());
         let answer = match self.request(command, bytes) {
             Ok(answer) => answer,
             Err(error) => {
@@ -427,6 +450,7 @@ where
             request,
             before,
             answer,
+            span,
         };
         // A read must not wait for the disk behind a command.
         let unqueued = match request {
@@ -461,9 +485,11 @@ where
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Forwarded<S> {
     /// Waits for the verdict, and sends the member that asked whatever its own log will not show.
-    async fn conclude(self) {
+    async fn conclude(mut self) {
         let (relay, from, request) = (self.relay, self.from, self.request);
-        match self.answer.await {
+        let verdict = self.answer.await;
+        self.span.answered(matches!(verdict, Ok(Ok(_))));
+        match verdict {
             Ok(Ok(Answer::Read(_, applied) | Answer::Confirmed(applied))) => {
                 if let Request::Read { id } = request {
                     relay.send(from, &Message::Confirmed { id, applied });
@@ -526,7 +552,9 @@ where
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
         let waiting = &self.0.shared.waiting;
         match Message::decode(payload)? {
-            Message::Request(request, content) => return self.serve(from, request, content),
+            Message::Request(request, content, context) => {
+                return self.serve(from, request, content, context);
+            }
             Message::Confirmed { id, applied } => {
                 waiting.answer(&Request::Read { id }, Ok(Answer::Confirmed(applied)));
             }

@@ -59,6 +59,7 @@ impl<S: Store> LocalCopy<S> {
     }
 
     pub(super) async fn reach(&self, index: Index) -> Result<(), NotReady> {
+        let _span = crate::replica::spans::apply_in_store();
         let reached = timeout(self.max_wait, self.progress.reach(index)).await;
         reached.unwrap_or_else(|_| Err(self.behind(index)))
     }

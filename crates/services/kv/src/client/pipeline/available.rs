@@ -1,19 +1,18 @@
 //! The stream for writes in available spaces. Every member that has such a space has this stream.
 
-use super::{Call, Pipelined, Stub, WRITE_BYTES_MAX, exchange, mismatch, to_status};
-use crate::proto::levels_client::LevelsClient;
+use super::{Call, Pipelined, Stub, WRITE_BYTES_MAX, mismatch, run, to_status};
+use crate::PIPELINE_AVAILABLE;
 use crate::proto::pipeline_available_response::Kind;
 use crate::proto::{
     PipelineAvailableRequest, PipelineAvailableResponse, WriteAvailableRequest,
     WriteAvailableResponse,
 };
-use futures_util::{TryFutureExt, TryStreamExt};
+use crate::traced::Traced;
 use prost::Message;
-use quorate_client::{Channel, cluster_id, describe};
+use quorate_client::Channel;
 use quorate_process::task::SpawnBoxed;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
-use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Response, Status};
 
 impl Pipelined for PipelineAvailableRequest {
@@ -43,7 +42,8 @@ impl Stub {
             return Box::pin(self.levels().write_available(write)).await;
         }
         let (write, (caller, answer)) = (Some(write), oneshot::channel());
-        self.enqueue_available((PipelineAvailableRequest { id: 0, write }, caller));
+        let request = Traced::of_caller(PipelineAvailableRequest { id: 0, write });
+        self.enqueue_available((request, caller));
         match answer.await {
             Ok(answer) => answer.map(Response::new),
             Err(_) => Err(Status::aborted("the client's runtime has shut down")),
@@ -57,26 +57,10 @@ impl Stub {
             // The receiver is right here.
             let _ = next.send(refused.0);
             *stream = next;
-            self.runtime.spawn_boxed(run(self.levels(), calls));
+            // The token of each write names its cluster.
+            let channel = Channel::clone(&self.channel);
+            self.runtime
+                .spawn_boxed(run(channel, PIPELINE_AVAILABLE, calls, None));
         }
     }
-}
-
-/// One stream, from its first request to its last response.
-async fn run(
-    mut member: LevelsClient<Channel>,
-    calls: UnboundedReceiver<Call<PipelineAvailableRequest>>,
-) {
-    let (requests, outgoing) = unbounded_channel::<PipelineAvailableRequest>();
-    // The token of each write names its cluster.
-    let mut outgoing = cluster_id::request(UnboundedReceiverStream::new(outgoing), None);
-    let unsent = outgoing.cancellation_handle();
-    // Once the stream is open its requests may have been applied, whatever the code that it ends with.
-    let unknown = |status: Status| Status::aborted(describe(&status));
-    let responses = member
-        .pipeline_available(outgoing)
-        .map_ok(|opened| opened.into_inner().map_err(unknown))
-        .try_flatten_stream();
-    exchange(calls, requests, responses).await;
-    unsent.cancel();
 }

@@ -11,7 +11,7 @@ type Answer = oneshot::Receiver<Result<Answered, Status>>;
 /// A stream whose callers and whose member are the test.
 struct Ends {
     calls: UnboundedSender<Call>,
-    requests: UnboundedReceiver<PipelineRequest>,
+    requests: UnboundedReceiver<Traced<PipelineRequest>>,
     responses: UnboundedSender<Result<PipelineResponse, Status>>,
     task: JoinHandle<()>,
 }
@@ -38,7 +38,7 @@ impl Ends {
 
     async fn call(&mut self) -> (u64, Answer) {
         let answer = self.enqueue();
-        (self.requests.recv().await.unwrap().id, answer)
+        (self.requests.recv().await.unwrap().request.id, answer)
     }
 
     fn respond(&self, id: u64, kind: Answered) {

@@ -3,6 +3,7 @@
 //! The messages are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
 
 use super::Message;
+use crate::spans::TraceContext;
 use crate::{Bytes, BytesMut, Index, Malformed, NodeId, SessionId};
 use prost::Oneof;
 use quorate_raft::{Refusal, Request as Named};
@@ -18,6 +19,11 @@ struct Relayed {
     /// Without an answer it is the request itself.
     #[prost(oneof = "Answer", tags = "5, 6")]
     answer: Option<Answer>,
+    /// The W3C Trace Context of a request. Members of release 0.6 and earlier ignore it.
+    #[prost(bytes = "bytes", tag = "8")]
+    traceparent: Bytes,
+    #[prost(bytes = "bytes", tag = "9")]
+    tracestate: Bytes,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -64,7 +70,7 @@ enum Answer {
 impl Message {
     pub(super) fn encode(&self, out: &mut BytesMut) {
         let (named, content, answer) = match self {
-            Message::Request(request, content) => (*request, content.clone(), None),
+            Message::Request(request, content, _) => (*request, content.clone(), None),
             Message::Confirmed { id, applied } => {
                 let answer = Answer::Confirmed(applied.0);
                 (Named::Read { id: *id }, Bytes::new(), Some(answer))
@@ -85,7 +91,7 @@ impl Message {
                 let relayed = Relayed {
                     request: Some(Request::ChangeMembers(change)),
                     content: context.clone(),
-                    answer: None,
+                    ..Relayed::default()
                 };
                 return write(&relayed, out);
             }
@@ -100,10 +106,16 @@ impl Message {
             // Each member's own.
             Named::Snapshot | Named::HandOver | Named::ChangeMembers => None,
         };
+        let context = match self {
+            Message::Request(_, _, Some(context)) => context.clone(),
+            _ => TraceContext::default(),
+        };
         let relayed = Relayed {
             request,
             content,
             answer,
+            traceparent: context.traceparent.into(),
+            tracestate: context.tracestate.into(),
         };
         write(&relayed, out);
     }
@@ -126,7 +138,10 @@ impl Message {
             }
         };
         Ok(match (relayed.answer, request) {
-            (None, request) => Message::Request(request, relayed.content),
+            (None, request) => {
+                let context = TraceContext::new(&relayed.traceparent, &relayed.tracestate);
+                Message::Request(request, relayed.content, context)
+            }
             (Some(Answer::Confirmed(applied)), Named::Read { id }) => Message::Confirmed {
                 id,
                 applied: Index(applied),
@@ -162,7 +177,8 @@ mod tests {
         let of = |request| {
             let content = Bytes::from_static(b"content");
             [
-                Message::Request(request, content),
+                Message::Request(request, content.clone(), None),
+                Message::Request(request, content, TraceContext::new(b"parent", b"state")),
                 Message::Refused(request, Refusal::Busy),
                 Message::Refused(request, Refusal::NotLeader { leader: None }),
             ]

@@ -1,0 +1,204 @@
+//! The connection to the backend. OpenTelemetry's exporter reads most of its variables itself, but has no TLS settings.
+
+use crate::variables::setting;
+use bytes::Bytes;
+use http::{Request, Response};
+use opentelemetry_otlp::{Protocol, WithExportConfig, WithHttpConfig, WithTonicConfig};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
+use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use quorate_http_client::HttpClient;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, thread};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tonic::transport::{ClientTlsConfig, Identity};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// The default of `OTEL_EXPORTER_OTLP_TIMEOUT`.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A backend's answer has at most an error message.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// The file that a [`setting`] names.
+fn file(name: &str) -> Result<Option<Vec<u8>>> {
+    let read = |path: String| std::fs::read(&path).map_err(|error| format!("{path}: {error}"));
+    Ok(setting(name).map(read).transpose()?)
+}
+
+/// The address and the result of the latest request over HTTP. OpenTelemetry's errors name neither.
+type LastRequest = Arc<Mutex<Option<String>>>;
+
+/// An exporter with a runtime of its own, so that it needs none of the program's threads.
+#[derive(Debug)]
+pub(crate) struct Exporter {
+    otlp: opentelemetry_otlp::SpanExporter,
+    runtime: Handle,
+    timeout: Duration,
+    last_request: LastRequest,
+    /// The runtime's thread ends when this is dropped.
+    _running: oneshot::Sender<()>,
+}
+
+impl Exporter {
+    pub(crate) fn new(grpc_endpoint: Option<&str>) -> Result<Self> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (handle, (running, ended)) = (runtime.handle().clone(), oneshot::channel());
+        let thread = thread::Builder::new().name("span export".to_owned());
+        thread.spawn(move || runtime.block_on(ended))?;
+        let _entered = handle.enter();
+
+        let milliseconds = setting("TIMEOUT").and_then(|it| it.parse().ok());
+        let timeout = milliseconds.map_or(TIMEOUT, Duration::from_millis);
+        let endpoint = grpc_endpoint
+            .map(str::to_owned)
+            .or_else(|| setting("ENDPOINT"));
+        let protocol =
+            grpc_endpoint.map_or_else(|| setting("PROTOCOL"), |_| Some("grpc".to_owned()));
+        let scheme = endpoint.as_deref().map(|it| {
+            it.split_once("://")
+                .map(|(scheme, _)| scheme.to_lowercase())
+        });
+        let (builder, last_request) = (
+            opentelemetry_otlp::SpanExporter::builder(),
+            LastRequest::default(),
+        );
+        let otlp = match protocol.map(|it| it.to_lowercase()).as_deref() {
+            Some("grpc") => {
+                let mut builder = builder.with_tonic().with_protocol(Protocol::Grpc);
+                if let Some(endpoint) = grpc_endpoint {
+                    builder = builder.with_endpoint(endpoint);
+                }
+                let is_insecure =
+                    setting("INSECURE").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+                // An address without a scheme has TLS by default.
+                if scheme.is_some_and(|it| it.map_or(!is_insecure, |it| it == "https")) {
+                    builder = builder.with_tls_config(grpc_tls()?);
+                }
+                builder.build()?
+            }
+            Some("http/protobuf") | None => {
+                let client = match scheme.as_ref().map(Option::as_deref) {
+                    Some(Some("https")) => HttpClient::secured(timeout, http_tls()?),
+                    Some(Some("http")) | None => HttpClient::new(timeout),
+                    Some(_) => {
+                        return Err("the endpoint must begin with http:// or https://".into());
+                    }
+                };
+                let builder = builder.with_http().with_protocol(Protocol::HttpBinary);
+                builder
+                    .with_http_client(Http(client, last_request.clone()))
+                    .build()?
+            }
+            Some(other) => {
+                return Err(
+                    format!("the protocol must be grpc or http/protobuf, not {other}").into(),
+                );
+            }
+        };
+        Ok(Exporter {
+            otlp,
+            runtime: handle.clone(),
+            timeout,
+            last_request,
+            _running: running,
+        })
+    }
+
+    /// Blocks until the backend has answered, or the timeout has ended the retries.
+    pub(crate) fn send(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let sent = async { tokio::time::timeout(self.timeout, self.otlp.export(batch)).await };
+        (self.runtime.block_on(sent)).unwrap_or(Err(OTelSdkError::Timeout(self.timeout)))
+    }
+
+    /// The reason for an error of [`Exporter::send`].
+    pub(crate) fn explain(&self, error: &OTelSdkError) -> String {
+        let request = self.last_request.lock().ok().and_then(|mut it| it.take());
+        request.unwrap_or_else(|| error.to_string())
+    }
+
+    pub(crate) fn set_resource(&mut self, resource: &Resource) {
+        self.otlp.set_resource(resource);
+    }
+}
+
+/// The CAs of the variable `CERTIFICATE`, or else those of the system.
+fn roots() -> Result<RootCertStore> {
+    let certificates = match file("CERTIFICATE")? {
+        Some(pem) => Vec::from_iter(CertificateDer::pem_slice_iter(&pem).flatten()),
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    let mut roots = RootCertStore::empty();
+    match roots.add_parsable_certificates(certificates) {
+        (0, _) => Err(
+            "no CA certificate was found: set OTEL_EXPORTER_OTLP_CERTIFICATE to a PEM file".into(),
+        ),
+        _ => Ok(roots),
+    }
+}
+
+/// This client's certificate and key, as PEM.
+fn identity() -> Result<Option<(Vec<u8>, Vec<u8>)>> {
+    match (file("CLIENT_CERTIFICATE")?, file("CLIENT_KEY")?) {
+        (Some(certificate), Some(key)) => Ok(Some((certificate, key))),
+        (None, None) => Ok(None),
+        _ => Err("a client certificate and its key must both be set".into()),
+    }
+}
+
+fn grpc_tls() -> Result<ClientTlsConfig> {
+    let tls = ClientTlsConfig::new().trust_anchors(roots()?.roots);
+    Ok(match identity()? {
+        Some((certificate, key)) => tls.identity(Identity::from_pem(certificate, key)),
+        None => tls,
+    })
+}
+
+fn http_tls() -> Result<ClientConfig> {
+    let tls = ClientConfig::builder().with_root_certificates(roots()?);
+    let Some((certificate, key)) = identity()? else {
+        return Ok(tls.with_no_client_auth());
+    };
+    let chain =
+        CertificateDer::pem_slice_iter(&certificate).collect::<std::result::Result<_, _>>()?;
+    Ok(tls.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&key)?)?)
+}
+
+struct Http(HttpClient, LastRequest);
+
+impl fmt::Debug for Http {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Http")
+    }
+}
+
+#[tonic::async_trait]
+impl opentelemetry_http::HttpClient for Http {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
+        let uri = request.uri().clone();
+        let answer = self.0.send_truncating(request, ANSWER_BYTES_MAX).await;
+        let result =
+            (answer.as_ref()).map_or_else(|error| error.to_string(), |it| it.status.to_string());
+        // The rest of the URL can contain secrets.
+        let address = uri
+            .authority()
+            .and_then(|it| it.as_str().rsplit('@').next());
+        if let Ok(mut last) = self.1.lock() {
+            *last = Some(format!(
+                "{}{}: {result}",
+                address.unwrap_or_default(),
+                uri.path()
+            ));
+        }
+        let answer = answer?;
+        let mut response = Response::new(answer.body);
+        (*response.status_mut(), *response.headers_mut()) = (answer.status, answer.headers);
+        Ok(response)
+    }
+}

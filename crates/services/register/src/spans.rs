@@ -1,0 +1,54 @@
+//! The spans of Paxos: each phase of each ballot that a traced request waits for.
+
+use crate::{Key, Member};
+use quorate::spans::{Followed, Following, caller, child_span};
+use quorate_paxos::{Ballot, Phase};
+use std::mem::{Discriminant, discriminant};
+use std::sync::Arc;
+use tracing::Span;
+
+pub(crate) struct Request {
+    /// The span of the present phase.
+    span: Span,
+    phase: Option<(Discriminant<Phase<crate::Value>>, Option<Ballot>)>,
+    parent: Span,
+    key: Key,
+}
+
+/// Follows a request for `key` until the result is dropped, if the caller has a span.
+pub(crate) fn follow(requests: &Arc<Followed<Request>>, key: &Key) -> Option<Following<Request>> {
+    let parent = child_span!(caller(), "paxos");
+    let (span, phase, key) = (Span::none(), None, key.clone());
+    (!parent.is_disabled()).then(|| {
+        requests.add(Request {
+            span,
+            phase,
+            parent,
+            key,
+        })
+    })
+}
+
+/// Looks at the machine's attempts after a step.
+pub(crate) fn after_step(requests: &Followed<Request>, member: &Member) {
+    requests.for_each(|request| {
+        let attempt = member
+            .machine()
+            .and_then(|it| it.attempts().get(&request.key));
+        let phase = attempt.map(|it| (discriminant(it.phase()), it.ballot()));
+        if std::mem::replace(&mut request.phase, phase) == phase {
+            return;
+        }
+        request.span = Span::none();
+        request.span = match attempt.map(|it| it.phase()) {
+            Some(Phase::Preparing { ballot, .. }) => {
+                child_span!(&request.parent, "prepare", quorate.ballot = %ballot)
+            }
+            Some(Phase::Accepting { proposal, .. }) => {
+                child_span!(&request.parent, "accept", quorate.ballot = %proposal.ballot)
+            }
+            Some(Phase::SetBack { .. }) => child_span!(&request.parent, "back off"),
+            None => Span::none(),
+        };
+    });
+}
