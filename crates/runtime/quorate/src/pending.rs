@@ -144,6 +144,12 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
     }
 
+    /// Whether a caller still waits for the answer to `request`.
+    pub(crate) fn is_awaited(&self, request: &R) -> bool {
+        let waiting = self.waiting.lock();
+        (waiting.requests.get(request)).is_some_and(|it| !it.answer.is_closed())
+    }
+
     /// Waits until a request with a reminder has entered. Returns false after the stop.
     pub(crate) async fn needs_reminders(&self) -> bool {
         loop {

@@ -238,7 +238,13 @@ where
                 Some(receiver) => (receiver, Timer::AtOnce),
                 None => {
                     let reminder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-                    let entered = place.enter(bytes, reminder).map_err(unless_taken)?;
+                    let entered = match place.enter(bytes, reminder) {
+                        Err(SubmitError::Busy) if before => {
+                            Box::pin(sleep(PAUSE)).await;
+                            continue;
+                        }
+                        entered => entered.map_err(unless_taken)?,
+                    };
                     (answer.insert(entered), Timer::WhenReminded)
                 }
             };
@@ -265,14 +271,23 @@ where
                 },
             };
             (place.state, answer) = (State::Outside, None);
-            // Leadership was lost if there is no verdict: the next leader decides.
-            let Ok(verdict) = verdict else { continue };
+            // Without a verdict, leadership was lost and the next leader decides, or another caller has the same request.
+            let Ok(verdict) = verdict else {
+                // Two callers would otherwise displace each other, and submit the request each time.
+                while shared.waiting.is_awaited(&place.request) {
+                    Box::pin(sleep(PAUSE)).await;
+                }
+                continue;
+            };
             *taken = before;
             span.answered(verdict.is_ok());
             match verdict {
-                Err(SubmitError::NotLeader { .. }) => Box::pin(sleep(PAUSE)).await,
+                Err(SubmitError::NotLeader { .. }) => {}
+                // An earlier leader may have taken the request, so the caller could not repeat it.
+                Err(SubmitError::Busy) if before => {}
                 verdict => return verdict.map_err(unless_taken),
             }
+            Box::pin(sleep(PAUSE)).await;
         }
     }
 

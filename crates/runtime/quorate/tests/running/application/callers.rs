@@ -103,10 +103,12 @@ async fn call(
         if (caller + round).is_multiple_of(4) {
             let number = ledger.lock().new_number();
             tokio::select! {
-                biased;
-                _ = write(&replica, caller % 3, session, number) => {}
-                () = std::future::ready(()) => _ = ledger.lock().cancelled.insert(number),
+                           biased;
+                           _ = write(&replica, caller % 3, session, number) => {}
+                           () = std::future::ready(()) => {
+            ledger.lock().cancelled.insert(number);
             }
+                       }
         }
         let number = ledger.lock().new_number();
         let result = write(&replica, caller % 3, session, number).await;
@@ -226,4 +228,46 @@ async fn a_write_without_a_majority_ends_after_five_election_timeouts() {
     );
     // Now no leader is known, so the command goes nowhere.
     assert_eq!(tenths(follower).await, (50, false));
+}
+
+#[simulated]
+async fn commands_that_were_sent_to_a_dead_leader_wait_while_the_next_one_is_full() {
+    quorate_test_dir::reserve_descriptors();
+    let start = Protocol::of::<quorate::raft::Raft<Count>>().start;
+    let tuning = quorate::Tuning {
+        max_waiting: 10,
+        ..crate::tuning()
+    };
+    let cluster = Cluster::start(3, move |node, _| Ok(start(node, tuning.clone())));
+    let cluster = cluster.await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let mut sessions = Vec::new();
+    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+        for _ in 0..9 {
+            let session = cluster[id].new_session().await.unwrap();
+            sessions.push((cluster[id].clone(), session));
+        }
+        cluster.slow_disk(id, Duration::from_millis(20));
+    }
+    cluster.isolate(leader);
+    let mut callers = JoinSet::new();
+    for (replica, session) in sessions {
+        callers.spawn_boxed(async move { _ = write(&replica, 1, session, 1).await.unwrap() });
+    }
+    assert_eq!(callers.join_all().await.len(), 18);
+}
+
+#[simulated]
+async fn two_callers_with_the_same_request_do_not_flood_the_log() {
+    quorate_test_dir::reserve_descriptors();
+    let start = Protocol::of::<quorate::raft::Raft<Count>>().start;
+    let cluster = Cluster::start(3, move |node, _| Ok(start(node, crate::tuning())));
+    let cluster = cluster.await.unwrap();
+    let leader = &cluster[cluster.leader().await.unwrap()];
+    let session = leader.new_session().await.unwrap();
+    let before = leader.status().applied.0;
+    let both = tokio::join!(write(leader, 1, session, 1), write(leader, 1, session, 1));
+    assert!(both.0.is_ok() && both.0 == both.1, "{both:?}");
+    let entries = leader.status().applied.0 - before;
+    assert!(entries <= 4, "{entries}");
 }
