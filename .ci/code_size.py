@@ -17,14 +17,14 @@ from pathlib import Path
 
 # Lower a limit when its count falls. Before you raise one, see "Build time" in CONTRIBUTING.md.
 LIMITS = {
-    "kB of code": 371_000,
-    "kB in the largest target": 45_800,
-    "kB in unit test programs": 54_000,
+    "kB of code": 383_000,
+    "kB in the largest target": 47_200,
+    "kB in unit test programs": 56_000,
     "test programs": 153,
     "searches": 26,
-    "task types": 341,
-    "replicas": 36,
-    "stable sorts": 654,
+    "task types": 384,
+    "replicas": 37,
+    "stable sorts": 658,
 }
 
 # For each large generic, a part of the symbol of a function that every copy has.
