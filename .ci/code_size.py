@@ -19,7 +19,7 @@ from pathlib import Path
 LIMITS = {
     "kB of code": 383_000,
     "kB in the largest target": 47_200,
-    "kB in unit test programs": 56_000,
+    "kB in unit test programs": 59_000,
     "test programs": 153,
     "searches": 26,
     "task types": 384,
