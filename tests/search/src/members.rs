@@ -476,6 +476,11 @@ impl Deployment for Members {
             0 if self.operator().leaving.contains(&node) => Reaction::Leave,
             LOCAL_FAILURE | DISK_FAILURE if exit.had_disk_error => Reaction::Restart,
             1.. if exit.is_damaged => Reaction::Repair,
+            // The operator follows the message, after damage on a volume that clients have filled.
+            LOCAL_FAILURE if exit.log.contains("Free space and start the member again") => {
+                self.world.host(node).limit_disk(None);
+                Reaction::Restart
+            }
             _ => Reaction::Fail,
         }
     }

@@ -235,11 +235,23 @@ impl Members {
         let node = self.world.choose_casualty(self.world.any_node(rng));
         self.world.stop(node, Signal::KILL);
         self.erase(node);
-        match rng.bool() {
+        let starts_empty = rng.bool();
+        match starts_empty {
             true => self.world.mark_damaged(node),
             false => self.restore(node),
         }
+        // The manual says that a founder which lists only itself loses the writes that it accepts until a peer calls it.
+        let may_found = starts_empty && self.settings.grown && node == 0;
+        let pause = may_found.then(|| self.world.pause_clients());
         self.world.start(node);
+        if let Some(_pause) = pause {
+            let has_refused = || match self.world.is_damaged(node) {
+                true => Err("it still runs".to_owned()),
+                false => Ok(()),
+            };
+            self.world
+                .wait_for("the founder refuses its empty directory", has_refused);
+        }
         self.workload.check_first_answer(node);
     }
 
