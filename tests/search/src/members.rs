@@ -166,6 +166,8 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
     Box::new(members)
 }
 
+const NO_SPACE_FOR_REPAIR: [&str; 2] = ["the damaged log in", "No space left on device"];
+
 fn id(node: Node) -> u32 {
     node as u32 + 1
 }
@@ -476,8 +478,8 @@ impl Deployment for Members {
             0 if self.operator().leaving.contains(&node) => Reaction::Leave,
             LOCAL_FAILURE | DISK_FAILURE if exit.had_disk_error => Reaction::Restart,
             1.. if exit.is_damaged => Reaction::Repair,
-            // The operator follows the message, after damage on a volume that clients have filled.
-            LOCAL_FAILURE if exit.log.contains("Free space and start the member again") => {
+            // The manual asks for free space during a repair, which a volume that clients have filled lacks.
+            LOCAL_FAILURE if NO_SPACE_FOR_REPAIR.iter().all(|it| exit.log.contains(it)) => {
                 self.world.host(node).limit_disk(None);
                 Reaction::Restart
             }
