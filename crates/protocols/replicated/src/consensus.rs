@@ -78,7 +78,7 @@ pub trait Consensus<S: StateMachine>:
         Contents::Other
     }
 
-    /// What `message` tells this member of the entries of its present term. The runtime's spans begin and end by it.
+    /// Returns the index up to which `message` reports entries of the current term as durable or committed. Used only to time spans.
     #[doc(hidden)]
     fn progress_in(&self, _message: &Self::Message) -> Option<EntryProgress> {
         None
