@@ -145,6 +145,48 @@ async fn a_group_that_cannot_be_restored_does_not_start_on_another_disk() {
     }
 }
 
+/// A second restore first deletes the log of the first one, and the power can fail between its files.
+#[simulated(flavor = "current_thread", or_real_time)]
+async fn a_restore_completes_an_interrupted_deletion_but_keeps_other_damaged_logs() {
+    let folder = DataDir::new().unwrap();
+    let peers = peers();
+    let mut members = Vec::new();
+    for id in NODES {
+        let node = open(id, &peers, folder.path()).await.unwrap();
+        members.push(Replica::start(&node, GROUP, tuning(), Sum::ZERO).unwrap());
+        node.connect();
+    }
+    let lost = members.pop().unwrap();
+    lost.ready(Duration::from_secs(30)).await.unwrap();
+    for _ in 0..20 {
+        lost.apply(1).await.unwrap();
+    }
+    let options = lost.node().options().clone();
+    lost.node().clone().shutdown().await.unwrap();
+    drop(lost);
+    std::fs::remove_dir_all(&options.data).unwrap();
+    let interrupted = Node::restore(options.clone()).await.unwrap();
+    drop(Replica::start(&interrupted, GROUP, tuning(), Sum::ZERO).unwrap());
+    interrupted.shutdown().await.unwrap();
+    // The copies exist only if the first restore has written a small file.
+    let _ = std::fs::remove_dir_all(options.data.join("copies"));
+    std::fs::remove_file(options.data.join("log-id")).unwrap();
+
+    let refused = Node::restore(options.clone()).await.err().unwrap();
+    assert!(refused.to_string().contains("log-id"), "{refused}");
+    let mark = options.data.join("emptying");
+    std::fs::write(&mark, "").unwrap();
+    let node = Node::restore(options).await.unwrap();
+    assert!(!mark.exists());
+    let restored = Replica::start(&node, GROUP, tuning(), Sum::ZERO).unwrap();
+    node.connect();
+    restored.ready(Duration::from_secs(30)).await.unwrap();
+    assert_eq!(restored.query(()).await, Ok(20));
+    for member in members.iter().chain([&restored]) {
+        member.node().clone().shutdown().await.unwrap();
+    }
+}
+
 /// Two groups of one protocol and a third of another share logs, connections and processes; each has its own
 /// records after a restart.
 #[simulated(flavor = "current_thread")]

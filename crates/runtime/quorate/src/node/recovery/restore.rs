@@ -7,6 +7,7 @@ use crate::node::{
 };
 use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, StartError};
+use quorate_process::disk;
 use quorate_process::task::Boxed;
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog, pieces};
 use quorate_transport::{
@@ -298,6 +299,9 @@ fn reserved_records(memories: Vec<Vec<Bytes>>) -> Vec<Records> {
     memories.into_iter().map(boxed).collect()
 }
 
+/// Marks a data directory whose log a restore is deleting.
+const EMPTYING_FILE: &str = "emptying";
+
 /// Empties a data directory in which nothing is that another member has heard of.
 fn clear(options: &NodeOptions) -> Result<(), RestoreError> {
     let identity = identity::open(options).map_err(NodeError::from)?;
@@ -312,24 +316,35 @@ fn clear(options: &NodeOptions) -> Result<(), RestoreError> {
         on_failure: Arc::new(drop),
         ..LogOptions::default()
     };
-    let log = RecordLog::open(&options.data, ignoring, Disk::real()).map_err(NodeError::from)?;
-    let damaged = log.damaged_dir();
-    drop(log);
-    // An attempt that was interrupted may have left this file.
-    let _ = fs::remove_file(options.data.join(lost::FILE));
-    let segments = options.data.join("segments");
-    let removed = copies::delete(&options.data)
-        .and_then(|()| fs::remove_file(options.data.join("log-id")))
-        .and_then(|()| fs::remove_dir_all(&segments))
-        .and_then(|()| pieces::remove_dir(&damaged));
-    removed.map_err(|source| {
-        let error = OpenError::Io {
-            action: "emptying",
-            path: segments,
+    let dir = &options.data;
+    let damaged = match RecordLog::open(dir, ignoring, Disk::real()) {
+        Err(OpenError::Damaged { .. }) if dir.join(EMPTYING_FILE).exists() => None,
+        opened => Some(opened.map_err(NodeError::from)?.damaged_dir()),
+    };
+    delete_log(dir, damaged.as_deref()).map_err(|source| {
+        let (action, path) = ("emptying", dir.clone());
+        RestoreError::Node(NodeError::Log(OpenError::Io {
+            action,
+            path,
             source,
-        };
-        RestoreError::Node(NodeError::Log(error))
+        }))
     })
+}
+
+/// A log that is partly deleted looks like a damaged one. So [`EMPTYING_FILE`] exists until the deletion is durable.
+fn delete_log(dir: &Path, damaged: Option<&Path>) -> io::Result<()> {
+    damaged.map_or(Ok(()), pieces::remove_dir)?;
+    disk::replace(&dir.join(EMPTYING_FILE), &[])?;
+    copies::delete(dir)?;
+    for name in [lost::FILE, "log-id"] {
+        match fs::remove_file(dir.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    pieces::remove_dir(&dir.join("segments"))?;
+    disk::sync_dir(dir)?;
+    disk::remove(&dir.join(EMPTYING_FILE))
 }
 
 /// Fetches the records of all other members into the directory `damaged`.

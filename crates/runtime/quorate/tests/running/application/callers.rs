@@ -103,12 +103,12 @@ async fn call(
         if (caller + round).is_multiple_of(4) {
             let number = ledger.lock().new_number();
             tokio::select! {
-                           biased;
-                           _ = write(&replica, caller % 3, session, number) => {}
-                           () = std::future::ready(()) => {
-            ledger.lock().cancelled.insert(number);
+                biased;
+                _ = write(&replica, caller % 3, session, number) => {}
+                () = std::future::ready(()) => {
+                    ledger.lock().cancelled.insert(number);
+                }
             }
-                       }
         }
         let number = ledger.lock().new_number();
         let result = write(&replica, caller % 3, session, number).await;
