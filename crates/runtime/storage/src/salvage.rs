@@ -25,6 +25,7 @@ use crate::{Disk, GroupId, OpenError, Options, RecordLog, pieces, scan};
 use bytes::Bytes;
 use quorate_machine::Piece;
 use quorate_process::disk;
+use std::error::Error;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -86,9 +87,24 @@ fn salvage(dir: &Path, options: &Options) -> Result<bool, OpenError> {
     if let Err(error) = salvaged {
         // The next attempt deletes what is left.
         let _ = pieces::remove_dir(&new);
+        let error = match is_full(&error) {
+            true => {
+                let advice = "Free as much space as the folder `segments` takes, and start again";
+                io::Error::new(io::ErrorKind::StorageFull, format!("{error}. {advice}"))
+            }
+            false => error,
+        };
         return Err(OpenError::io("salvaging the damaged log in", dir)(error));
     }
     Ok(true)
+}
+
+/// Whether a full disk is among the causes of `error`.
+fn is_full(error: &(dyn Error + 'static)) -> bool {
+    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+    let shared = error.downcast_ref::<Arc<io::Error>>().map(Arc::as_ref);
+    let kind = error.downcast_ref().or(shared).map(io::Error::kind);
+    kind.is_some_and(|kind| full.contains(&kind)) || error.source().is_some_and(is_full)
 }
 
 fn is_bad_sector(error: &OpenError) -> bool {

@@ -130,6 +130,28 @@ fn a_torn_write_after_damage_is_no_gap() {
 
 #[uses_simulation]
 #[test]
+fn a_salvage_on_a_full_disk_asks_for_space_and_succeeds_with_it() {
+    quorate_lockstep::simulate(1, || {
+        let temp = tempfile::tempdir().unwrap();
+        let (probe, batches) = six_rounds(temp.path());
+        probe.log.close().unwrap();
+        flip(temp.path(), &batches[0]);
+        let host = quorate_lockstep::Host::named("node");
+        let open = || RecordLog::open_or_salvage(temp.path(), Options::default(), Disk::real());
+        // The disk becomes full while the new log is created, or while it is written.
+        for free_bytes in [0, 100, 300] {
+            host.limit_disk(Some(free_bytes));
+            let error = host.run(open).err().unwrap().to_string();
+            assert!(error.contains("Free as much space as"), "{error}");
+        }
+        host.limit_disk(None);
+        let log = host.run(|| salvage(temp.path()));
+        assert_eq!(check(&log, &batches, "with space"), (1, 1));
+    });
+}
+
+#[uses_simulation]
+#[test]
 fn an_unreadable_end_is_damage_and_may_have_held_batches_of_any_group() {
     quorate_lockstep::simulate(1, || {
         quorate_lockstep::intercept_reads();
