@@ -16,7 +16,7 @@ const COMMAND_BYTES: usize = 300_000;
 
 /// How many bytes there were.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Sum(u64);
+pub(crate) struct Sum(u64);
 
 impl StateMachine for Sum {
     type Command = Bytes;

@@ -19,6 +19,7 @@ mod reports;
 mod requests;
 mod salvage;
 mod sets;
+mod space;
 mod starting;
 
 use list::{Controls, List};

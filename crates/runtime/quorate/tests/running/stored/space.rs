@@ -1,0 +1,45 @@
+//! A stored replica on a disk that another group fills.
+
+use crate::long_commands::Sum;
+use crate::stored::list::List;
+use crate::stored::{DEADLINE, GROUP, RAFT};
+use quorate::stored::StoreOptions;
+use quorate::{Bytes, GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
+use quorate_lockstep::Host;
+use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
+use std::fs;
+use std::sync::Arc;
+use tokio::time::sleep;
+
+#[simulated(flavor = "current_thread")]
+async fn a_quiet_store_does_not_keep_the_log_on_a_full_disk() {
+    const FILLER: GroupId = GroupId(2);
+    let (temp, me) = (DataDir::new().unwrap(), NodeId(1));
+    let data = temp.path().join("node");
+    Host::TEST.limit_disk(Some(32 << 20));
+    let options = NodeOptions::new("test", me, crate::reserve_peers(1), &data);
+    let node = Node::open(options).await.unwrap();
+    let store = List::open(temp.path(), me, Arc::default()).unwrap();
+    let quiet = RAFT(&node, GROUP, StoreOptions::default(), store).unwrap();
+    let filler = Replica::start(&node, FILLER, Tuning::default(), Sum::default()).unwrap();
+    node.connect();
+    quiet.ready(DEADLINE).await.unwrap();
+    quiet.apply(1).await.unwrap();
+    let log_mib = || {
+        let files = fs::read_dir(data.join("segments")).unwrap();
+        let lengths = files.map(|file| file.unwrap().metadata().unwrap().len());
+        lengths.sum::<u64>() >> 20
+    };
+
+    filler.ready(DEADLINE).await.unwrap();
+    while node.check_space().is_ok() {
+        filler.apply(Bytes::from(vec![1; 1 << 18])).await.unwrap();
+    }
+    assert!(log_mib() >= 8, "{} MiB", log_mib());
+    node.remove_group(FILLER).await.unwrap();
+    sleep(DEADLINE).await;
+    assert!(log_mib() <= 4, "{} MiB", log_mib());
+    quiet.apply(2).await.unwrap();
+    node.shutdown().await.unwrap();
+}
