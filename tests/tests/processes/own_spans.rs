@@ -326,6 +326,7 @@ fn a_variable_that_the_sdk_would_ignore_gives_a_warning() {
         "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT=10s",
         "OTEL_EXPORTER_OTLP_COMPRESSION=brotli",
         "OTEL_BSP_SCHEDULE_DELAY=0",
+        "OTEL_TRACES_EXPORTER=zipkin",
     ] {
         let variables = Vec::from_iter(wrong.split(' ').flat_map(|it| it.split_once('=')));
         let mut node = Cluster::quorate();

@@ -71,12 +71,10 @@ pub struct StartError(String);
 pub struct Export(SdkTracerProvider);
 
 impl Export {
-    /// Whether the variables ask for an export: they name an endpoint or the exporter `otlp`, and do not turn it off.
+    /// Whether the variables ask for an export: they name an endpoint or an exporter, and do not turn it off.
     pub fn is_configured() -> bool {
         let is_named = match variable("OTEL_TRACES_EXPORTER") {
-            Some(names) => names
-                .split(',')
-                .any(|name| name.trim().eq_ignore_ascii_case("otlp")),
+            Some(names) => !names.trim().eq_ignore_ascii_case("none"),
             None => setting("ENDPOINT").is_some(),
         };
         is_named && !variable("OTEL_SDK_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"))
@@ -89,6 +87,9 @@ impl Export {
     /// If a setting is invalid, or a certificate cannot be read.
     pub fn start(options: Options) -> Result<Self, StartError> {
         variables::check_export().map_err(StartError)?;
+        if options.grpc_endpoint.is_none() {
+            variables::check_exporter().map_err(StartError)?;
+        }
         if options.sampled_share.is_none() {
             variables::check_sampler().map_err(StartError)?;
         }

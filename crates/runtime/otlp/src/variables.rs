@@ -21,6 +21,13 @@ fn require(name: &str, form: &str, is_valid: &dyn Fn(&str) -> bool) -> Result<()
     }
 }
 
+pub(crate) fn check_exporter() -> Result<(), String> {
+    require("OTEL_TRACES_EXPORTER", "otlp or none", &|names| {
+        let is = |name: &str, known| name.trim().eq_ignore_ascii_case(known);
+        is(names, "none") || names.split(',').any(|name| is(name, "otlp"))
+    })
+}
+
 pub(crate) fn check_sampler() -> Result<(), String> {
     let (name, argument) = ("OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG");
     let form = "always_on, always_off or traceidratio, each also with the prefix parentbased_";
