@@ -1,4 +1,4 @@
-//! A server with etcd's v3 API, built only on the public API of `quorate`. `quorate-etcd-core` has the data model.
+//! A server with etcd's v3 API, built on the crate `quorate`. `quorate-etcd-core` has the data model.
 //!
 //! A module depends only on those above it in this table, or before it in its row.
 //!

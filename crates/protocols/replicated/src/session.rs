@@ -88,7 +88,7 @@ pub trait StateMachine: Value {
     /// command, a field or a rule. The value must not change while the process runs.
     ///
     /// Every group begins with version 1. It changes to a later one at an entry of its log, once all members run a program
-    /// that has it. From then on an older program refuses to start. `docs/upgrading.md` has an example.
+    /// that has it. From then on an older program refuses to start. `docs/library/versions.md` has an example.
     fn version() -> u16 {
         versions::FIRST
     }
