@@ -412,11 +412,11 @@ impl Deployment for Members {
     }
 
     fn procedures(&self) -> Vec<&'static str> {
-        procedures::allowed(self.settings)
+        procedures::allowed(self)
     }
 
     fn procedures_without_minority(&self) -> Vec<&'static str> {
-        procedures::allowed_without_minority(self.settings)
+        procedures::allowed_without_minority(self)
     }
 
     fn required_procedures(&self) -> Vec<&'static str> {

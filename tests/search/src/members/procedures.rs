@@ -98,18 +98,20 @@ fn is_raft(settings: Settings) -> bool {
     settings.consensus == "raft"
 }
 
-pub(super) fn allowed(settings: Settings) -> Vec<&'static str> {
-    names(settings, Needs::LostMember)
+pub(super) fn allowed(members: &Members) -> Vec<&'static str> {
+    names(members, Needs::LostMember)
 }
 
-pub(super) fn allowed_without_minority(settings: Settings) -> Vec<&'static str> {
-    names(settings, Needs::All)
+pub(super) fn allowed_without_minority(members: &Members) -> Vec<&'static str> {
+    names(members, Needs::All)
 }
 
-fn names(settings: Settings, unmet: Needs) -> Vec<&'static str> {
-    let allowed = PROCEDURES
-        .iter()
-        .filter(|(.., needs, allows)| *needs != unmet && allows(settings));
+fn names(members: &Members, unmet: Needs) -> Vec<&'static str> {
+    // Only the simulation can limit the size of a volume.
+    let is_possible = |name: &str| name != FULL_VOLUMES || members.world.site().is_none();
+    let allowed = PROCEDURES.iter().filter(|(name, _, needs, allows)| {
+        *needs != unmet && allows(members.settings) && is_possible(name)
+    });
     allowed.map(|(name, ..)| *name).collect()
 }
 
