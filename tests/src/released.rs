@@ -8,7 +8,14 @@ use std::path::Path;
 use std::{env, fs};
 
 /// A command that runs the released program in place of its first argument.
-pub const INSTEAD: [&str; 3] = ["sh", "-c", r#"exec "$QUORATE_RELEASED" "$@""#];
+///
+/// # Panics
+///
+/// If `QUORATE_RELEASED` is not set.
+pub fn instead() -> [&'static str; 4] {
+    // The programs of a test do not inherit Quorate's variables, so the path is an argument.
+    ["sh", "-c", r#"shift; exec "$0" "$@""#, path().leak()]
+}
 
 /// The version that the released program prints, such as `0.5.0`. Release 0.3 prints `0.2.0`.
 ///

@@ -46,7 +46,7 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
         ..Setup::default()
     });
     for id in cluster.ids() {
-        cluster.start_member_under(id, &released::INSTEAD);
+        cluster.start_member_under(id, &released::instead());
     }
     let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 4);

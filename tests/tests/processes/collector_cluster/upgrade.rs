@@ -67,7 +67,7 @@ async fn upgrade(is_leader_first: bool) {
     println!("upgrading from version {}", released::version());
     let mut cluster = CollectorCluster::create(3, SECTIONS, "");
     for node in &mut cluster.nodes {
-        node.launch_under(&released::INSTEAD);
+        node.launch_under(&released::instead());
     }
     cluster.settled().await;
     let status = cluster.status(0).unwrap();
