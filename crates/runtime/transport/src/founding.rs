@@ -61,16 +61,6 @@ pub enum FoundingError {
         /// The member that knows the later start.
         peer: NodeId,
     },
-    /// The member has founded a cluster alone with a new data directory, but an earlier cluster has its id and its address.
-    #[error(
-        "member {} has founded a second cluster with a new data directory: member {} knows it with another one, whose volume may not be mounted",
-        member.0, peer.0
-    )]
-    SecondCluster {
-        member: NodeId,
-        /// The member of the earlier cluster.
-        peer: NodeId,
-    },
     /// The cluster exists, and the member has not been added to it.
     #[error("the cluster exists already, and member {} has not been added to it", member.0)]
     NotAdded { member: NodeId },
@@ -83,6 +73,16 @@ pub enum FoundingError {
         member: NodeId,
         /// The operating system's error.
         reason: String,
+    },
+    /// The member has founded a cluster alone with a new data directory, but an earlier cluster has its id and its address.
+    #[error(
+        "member {} has founded a second cluster with a new data directory: member {} knows it with another one, whose volume may not be mounted",
+        member.0, peer.0
+    )]
+    SecondCluster {
+        member: NodeId,
+        /// The member of the earlier cluster.
+        peer: NodeId,
     },
 }
 

@@ -62,6 +62,10 @@ impl<M: Machine, S: Summary<M>> AnySummary<M> for S {
 #[derive(Debug)]
 pub(super) struct Summaries<M: Machine>(pub(super) Vec<Box<dyn AnySummary<M>>>);
 
+// Programs may keep a `History` across `catch_unwind`, and the trait objects in it would otherwise forbid that.
+impl<M: Machine> std::panic::UnwindSafe for Summaries<M> {}
+impl<M: Machine> std::panic::RefUnwindSafe for Summaries<M> {}
+
 impl<M: Machine> Summaries<M> {
     pub(super) fn get<S: Summary<M>>(&self) -> Option<&S> {
         let mut all = self.0.iter();
