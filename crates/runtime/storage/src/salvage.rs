@@ -89,7 +89,8 @@ fn salvage(dir: &Path, options: &Options) -> Result<bool, OpenError> {
         let _ = pieces::remove_dir(&new);
         let error = match is_full(&error) {
             true => {
-                let advice = "Free as much space as the folder `segments` takes, and start again";
+                let advice =
+                    "Free twice as much space as the folder `segments` takes, and start again";
                 io::Error::new(io::ErrorKind::StorageFull, format!("{error}. {advice}"))
             }
             false => error,

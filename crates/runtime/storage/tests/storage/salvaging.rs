@@ -142,7 +142,7 @@ fn a_salvage_on_a_full_disk_asks_for_space_and_succeeds_with_it() {
         for free_bytes in [0, 100, 300] {
             host.limit_disk(Some(free_bytes));
             let error = host.run(open).err().unwrap().to_string();
-            assert!(error.contains("Free as much space as"), "{error}");
+            assert!(error.contains("Free twice as much space as"), "{error}");
         }
         host.limit_disk(None);
         let log = host.run(|| salvage(temp.path()));
