@@ -29,6 +29,7 @@ from suite import (
     stores,
     tables,
     tlc,
+    tracing,
 )
 from suite.results import Results
 from suite.rounds import Run
@@ -50,6 +51,7 @@ PARTS = {
     "cluster": Part(collector.cluster, ["quorate", "otelcol"]),
     "searches": Part(searches.searches, ["quorate", "duckdb"]),
     "services": Part(stores.services, ["quorate", "etcd"]),
+    "tracing": Part(tracing.puts, ["quorate"]),
     "checkers": Part(checkers.checkers, ["quorate", "z3"]),
 }
 BASELINE_PARTS = {

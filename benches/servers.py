@@ -191,9 +191,10 @@ class Store(Servers):
 class Members(Store):
     target = "quorate"
 
-    def __init__(self, program: object, consensus: str = "raft") -> None:
+    def __init__(self, program: object, consensus: str = "raft", env: Mapping[str, str] | None = None, has_metrics: bool = False) -> None:
         super().__init__(program)
-        self.consensus = consensus
+        self.consensus, self.env = consensus, env
+        self.metrics = [free_address() for _ in self.clients] if has_metrics else []
 
     def start(self) -> None:
         members = "".join(
@@ -203,8 +204,10 @@ class Members(Store):
         for number in (1, 2, 3):
             config = self.folder / f"{number}.toml"
             own = f'cluster = "bench"\nid = {number}\ndata = "{self.folder}/{number}"\nconsensus = "{self.consensus}"\n'
+            if self.metrics:
+                own += f'metrics = "{self.metrics[number - 1]}"\n'
             config.write_text(own + members)
-            self.spawn(self.program, "node", "--config", config)
+            self.spawn(self.program, "node", "--config", config, env=self.env)
 
     def is_ready(self) -> bool:
         return all("is ready" in process.log.read_text() for process in self.processes)

@@ -14,7 +14,7 @@ REGIONS = {
     "README.md": ["headline"],
     "docs/benchmarks.md": [
         "run",
-        *("puts", "levels", "restart", "locks", "transactions", "feed"),
+        *("puts", "levels", "tracing", "restart", "locks", "transactions", "feed"),
         *("openraft-disk", "openraft-memory", "etcd-transactions", "etcd-watchers"),
         *("collector", "searches", "cluster", "tlc", "symmetry", "actors", "proofs"),
     ],
