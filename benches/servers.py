@@ -56,9 +56,14 @@ def fetch(address: str, path: str, **parameters: object) -> str:
         return str(response.read().decode())
 
 
+def environment(added: Mapping[str, str] | None) -> dict[str, str]:
+    """Leaves out the user's settings of OpenTelemetry, with which the measured programs would export their spans to the user's backend."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("OTEL_")} | dict(added or {})
+
+
 def run(*words: object, env: Mapping[str, str] | None = None, timeout_seconds: float = 900) -> str:
     """Runs a program that must succeed, and returns its standard output."""
-    command, variables = [str(word) for word in words], {**os.environ, **(env or {})}
+    command, variables = [str(word) for word in words], environment(env)
     try:
         ended = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=timeout_seconds, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -82,7 +87,7 @@ class Process:
 
     def __init__(self, words: Sequence[object], log: Path, env: Mapping[str, str] | None, is_piped: bool) -> None:
         self.words, self.log, self.is_piped = [str(word) for word in words], log, is_piped
-        self.env = {**os.environ, **(env or {})}
+        self.env = environment(env)
         self.earlier_cpu_seconds = 0.0
         self.start()
 

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from unittest import mock
 
+import servers
 from servers import Failure
 from suite import ROOT, machine, pages, rounds, tables, tlc
 from suite.results import Results, Sample, spread
@@ -153,6 +154,16 @@ class Checkers(unittest.TestCase):
         lines = times.splitlines()
         self.assertEqual(lines[0], "| CPU seconds (range of the rounds) | Quorate | TLC 2 | ratio |")
         self.assertRegex(lines[-1], r"^\| checking 1 234 states .* \| 2.0 \(0 %\) \| 50 \(0 %\) \| 0.040 \|$")
+
+
+class Environment(unittest.TestCase):
+    def test_programs_get_only_the_settings_of_opentelemetry_that_a_load_gives_them(self) -> None:
+        words, env = ["sh", "-c", 'echo "$OTEL_USERS,$OTEL_GIVEN,$OTHER"'], {"OTEL_GIVEN": "b"}
+        with mock.patch.dict("os.environ", OTEL_USERS="a", OTHER="c"), tempfile.TemporaryDirectory() as folder:
+            self.assertEqual(servers.run(*words, env=env), ",b,c\n")
+            server = servers.Process(words, Path(folder) / "log", env, is_piped=False)
+            server.child.wait()
+            self.assertEqual(server.log.read_text(), ",b,c\n")
 
 
 class BusyMachine(unittest.TestCase):

@@ -140,7 +140,7 @@ TABLES = {
     "transactions": Table("clients", "", [*rate("transactions"), P50, P99, Median("syncs", "syncs per transaction")]),
     "feed": Table("", "", [*rate("deliveries"), P50, P99]),
     "levels": Table("", "level", [*rate("puts", "linearizable"), Median("cpu", PER_PUT), P50, P99]),
-    "tracing": Table("clients", "sampled", [Median("rate", "puts/s"), *cpu_with_spread(PER_PUT, "no export"), Highest("dropped", "dropped spans, %")]),
+    "tracing": Table("clients", "sampled", [Median("rate", "puts/s"), *cpu_with_spread(PER_PUT, "no export"), Highest("dropped", "dropped spans")]),
     "restart": Table("puts", "", [Median("seconds", "time until the first read, s"), Spread("seconds"), MEMORY]),
     "tlc": Table("", "checker", [Highest("states", "states"), *cpu_with_spread("CPU, s", "TLC"), MEMORY, ratio("memory", "TLC")], TLC_CAPTION),
     "symmetry": Table("", "search", [Highest("states", "states"), Median("rate", "states/s"), *cpu_with_spread("CPU, s", "without symmetry")]),

@@ -22,21 +22,19 @@ def sampled_puts(run: Run, clients: int, share: float) -> Sample:
     # The collector runs in every trial, so that only the export differs.
     with Collectors(run.quorate, 1) as collector:
         variables = {
-            "OTEL_SDK_DISABLED": "false" if share else "true",
             "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{collector.http[0]}",
             "OTEL_TRACES_SAMPLER": "parentbased_traceidratio",
             "OTEL_TRACES_SAMPLER_ARG": str(share),
             # The default of five seconds would put most of the export after the end of a round.
             "OTEL_BSP_SCHEDULE_DELAY": "500",
         }
-        with Members(run.quorate, env=variables, has_metrics=True) as members:
+        with Members(run.quorate, env=variables if share else None, has_metrics=True) as members:
             sample = put(run, members, clients, *run.timing(PUT_SECONDS))
             if not share:
                 return sample | {"dropped": 0}
-            exported, dropped = count_spans(members, "exported"), count_spans(members, "dropped")
-            if exported == 0 and not run.results.is_quick:
+            if count_spans(members, "exported") == 0 and not run.results.is_quick:
                 raise Failure("the members have exported no spans")
-            return sample | {"dropped": 100 * dropped / max(exported + dropped, 1)}
+            return sample | {"dropped": count_spans(members, "dropped")}
 
 
 def puts(run: Run) -> None:
