@@ -17,12 +17,12 @@ from pathlib import Path
 
 # Lower a limit when its count falls. Before you raise one, see "Build time" in CONTRIBUTING.md.
 LIMITS = {
-    "kB of code": 383_000,
+    "kB of code": 379_000,
     "kB in the largest target": 47_200,
-    "kB in unit test programs": 59_000,
+    "kB in unit test programs": 54_300,
     "test programs": 153,
     "searches": 26,
-    "task types": 384,
+    "task types": 350,
     "replicas": 37,
     "stable sorts": 658,
 }
