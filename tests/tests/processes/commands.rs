@@ -78,6 +78,29 @@ fn the_demo_of_traces_shows_the_write_that_meets_an_election() {
 }
 
 #[simulated]
+fn the_demo_of_traces_ignores_the_users_export_and_can_be_replayed() {
+    let dir = TempDir::new().unwrap();
+    let mut command = demo(dir.path());
+    command.env("OTEL_EXPORTER_OTLP_COMPRESSION", "zstd");
+    let output = command.args(["trace", "--keep"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8(output.stdout).unwrap();
+    let after = |words| said.lines().filter_map(move |it| it.strip_prefix(words));
+    let replay = Cluster::quorate()
+        .arg("replay")
+        .args(after("quorate replay "))
+        .output()
+        .unwrap();
+    for pid in after("kill ")
+        .flat_map(|it| it.split([' ', ';']))
+        .flat_map(str::parse)
+    {
+        kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
+    }
+    assert!(replay.status.success(), "{replay:?}");
+}
+
+#[simulated]
 fn the_demo_tells_its_story_and_cleans_up() {
     store_demo_tells("kv", "on raft", "is elected (term ");
 }

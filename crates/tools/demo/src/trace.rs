@@ -1,6 +1,10 @@
 //! The demo of Quorate's own spans: three members export to a collector, and one write meets an election.
 
+use std::env;
+use std::ffi::OsStr;
 use std::io::{self, IsTerminal, Write};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate::spans::{TARGET, TraceContext};
@@ -36,6 +40,12 @@ pub(super) async fn tell(
     mut members: Members,
     keep: bool,
 ) -> Result<Outcome, Failure> {
+    if env::vars_os().any(|(name, _)| is_of_opentelemetry(&name)) {
+        drop(members);
+        return Err(Failure::local("restarting without the OTEL_ variables")(
+            restart_without_variables(),
+        ));
+    }
     let backend = Backend::start(story, &members).await?;
     let told = acts(story, &mut members, &backend).await;
     told.map_err(|failure| members.explain(failure))?;
@@ -62,14 +72,30 @@ pub(super) async fn tell(
     Ok(Outcome::Holds)
 }
 
+fn is_of_opentelemetry(variable: &OsStr) -> bool {
+    variable.as_encoded_bytes().starts_with(b"OTEL_")
+}
+
+/// The user's settings are meant for another backend. The SDK reads them itself, and a process with threads cannot safely
+/// remove variables, so this one replaces itself.
+fn restart_without_variables() -> io::Error {
+    let others = env::vars_os().filter(|(name, _)| !is_of_opentelemetry(name));
+    let mut arguments = env::args_os();
+    match env::current_exe() {
+        Ok(program) => Command::new(program)
+            .arg0(arguments.next().unwrap_or_default())
+            .args(arguments)
+            .env_clear()
+            .envs(others)
+            .exec(),
+        Err(error) => error,
+    }
+}
+
 async fn acts(story: &Story, members: &mut Members, backend: &Backend) -> Result<(), Failure> {
     members.variables = vec![
         ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", backend.grpc.clone()),
         ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc".to_owned()),
-        ("OTEL_TRACES_EXPORTER", "otlp".to_owned()),
-        ("OTEL_TRACES_SAMPLER", "parentbased_always_on".to_owned()),
-        ("OTEL_SERVICE_NAME", "quorate".to_owned()),
-        ("OTEL_SDK_DISABLED", "false".to_owned()),
         ("OTEL_BSP_SCHEDULE_DELAY", "100".to_owned()),
     ];
     let leader = kv::founding(story, members).await?;
@@ -127,8 +153,11 @@ impl Backend {
     async fn start(story: &Story, members: &Members) -> Result<Self, Failure> {
         let addresses = reserve_addresses(3)?;
         let (grpc, http, query) = (&addresses[0], &addresses[1], &addresses[2]);
+        // `quorate replay` takes each TOML file in the members' directory for the configuration of a member.
+        let dir = members.dir().join("collector");
+        std::fs::create_dir(&dir).map_err(Failure::local(format!("creating {}", dir.display())))?;
         let [data, config, log] =
-            ["collector", "collector.toml", "collector.log"].map(|name| members.dir().join(name));
+            ["data", "collector.toml", "collector.log"].map(|name| dir.join(name));
         let data = toml::Value::from(data.to_string_lossy().into_owned());
         let text = format!(
             "[data]\ndir = {data}\n\n[listen]\ngrpc = {grpc:?}\nhttp = {http:?}\nquery = {query:?}\n\n[assembly]\nquiet = \"2s\"\n"
