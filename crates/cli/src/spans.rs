@@ -26,7 +26,7 @@ fn start(service: &str) -> Started {
         return Ok(None);
     }
     let mut options = Options::new(service);
-    (options.attributes).push(("service.version", env!("CARGO_PKG_VERSION").to_owned()));
+    (options.default_attributes).push(("service.version", env!("CARGO_PKG_VERSION").to_owned()));
     let export = Export::start(options).map_err(|error| error.to_string())?;
     let layer = export.layer();
     Ok(Some((Box::new(export), layer)))

@@ -2,6 +2,8 @@
 //!
 //! A simulated test is a process of its own, so it can set the global subscriber.
 
+mod backends;
+mod failures;
 mod python;
 mod root_causes;
 
@@ -76,6 +78,12 @@ impl Trace {
     async fn complete(collector: &Collector, id: &str) -> Self {
         let completeness = &collector.sealed(id).await["summary"]["completeness"];
         assert_eq!(completeness["verdict"], "complete", "{completeness}");
+        Trace::sealed(collector, id).await
+    }
+
+    /// A trace in which a call may lack its server's span.
+    async fn sealed(collector: &Collector, id: &str) -> Self {
+        collector.sealed(id).await;
         let answer = collector.json(&format!("/api/traces/{id}")).unwrap();
         assert!(!answer.to_string().contains("secret"), "{answer:#}");
         Trace::of(&answer["data"][0])
@@ -174,7 +182,13 @@ async fn each_service_shows_its_stages_below_the_span_of_its_client() {
     let trace = Trace::complete(&collector, &others).await;
     let levels = trace.values("quorate.kv.v1.Kv/Get > read", "quorate.level");
     assert_eq!(levels, ["linearizable"]);
-    trace.values("read > confirm leader", "");
+    for path in ["read > confirm leader", "wait for lock"] {
+        assert_eq!(trace.values(path, "error.type"), [""; 0], "{path}");
+    }
+    for path in ["read", "paxos", "transaction", "broadcast"] {
+        assert_eq!(trace.values(path, "error.type"), [""; 0], "{path}");
+        assert!(!trace.values(path, "quorate.member").is_empty(), "{path}");
+    }
     let ballots = trace.values("paxos > prepare", "quorate.ballot");
     assert_eq!(trace.values("paxos > accept", "quorate.ballot"), ballots);
     assert_eq!(ballots.len(), 1);
@@ -219,6 +233,8 @@ async fn a_saga_passes_its_context_to_each_step_and_compensation() {
 
     let trace = Trace::complete(&collector, parents[0][1]).await;
     assert_eq!(trace.values("saga > step", "error.type"), ["refused"]);
+    assert_eq!(trace.values("saga", "error.type"), ["undone"]);
+    assert_eq!(trace.values("compensation", "error.type"), [""; 0]);
     for (parent, path) in parents
         .iter()
         .zip([" > saga > step", " > saga > compensation"])

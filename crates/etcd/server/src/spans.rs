@@ -25,12 +25,15 @@ pub(crate) fn export(flags: &Flags) -> Result<Option<Export>, Fatal> {
         Some(_) => Some(f64::from(flags.number::<u32>(RATE)?) / 1e6),
         None => (!is_set("OTEL_TRACES_SAMPLER")).then_some(0.0),
     };
-    let name = flags.optional("distributed-tracing-service-name");
-    let instance = flags.optional("distributed-tracing-instance-id");
-    let instance = instance.unwrap_or(flags.get("name")).to_owned();
-    options
-        .attributes
-        .extend(name.map(|it| ("service.name", it.to_owned())));
-    options.attributes.push(("service.instance.id", instance));
+    options.default_attributes = vec![("service.instance.id", flags.get("name").to_owned())];
+    for (attribute, flag) in [
+        ("service.name", "distributed-tracing-service-name"),
+        ("service.instance.id", "distributed-tracing-instance-id"),
+    ] {
+        let given = flags
+            .optional(flag)
+            .map(|value| (attribute, value.to_owned()));
+        options.attributes.extend(given);
+    }
     Ok(Some(Export::start(options)?))
 }

@@ -1,6 +1,6 @@
 //! Counts the spans that are exported and those that are lost. The SDK's batch processor drops spans without a trace.
 
-use crate::exporter::Exporter;
+use crate::exporter::{Exporter, Loss};
 use crate::variables::variable;
 use opentelemetry::Context;
 use opentelemetry_sdk::Resource;
@@ -87,22 +87,22 @@ impl SpanExporter for CountedExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
         self.queued.fetch_sub(spans, Relaxed);
-        let result = self.exporter.send(batch);
-        let was_failing = self.is_failing.swap(result.is_err(), Relaxed);
-        match &result {
-            Ok(()) if was_failing => tracing::info!("spans are exported again"),
-            Err(error) if !was_failing => {
-                let reason = self.exporter.explain(error);
+        let loss = self.exporter.send(batch);
+        let was_failing = self.is_failing.swap(loss.is_some(), Relaxed);
+        match &loss {
+            None if was_failing => tracing::info!("spans are exported again"),
+            Some(Loss { reason, .. }) if !was_failing => {
                 tracing::warn!("spans are dropped until the backend accepts them again: {reason}");
             }
             _ => {}
         }
-        let ExportCounts {
-            exported, dropped, ..
-        } = counts();
-        let count = if result.is_ok() { exported } else { dropped };
-        count.fetch_add(spans as u64, Relaxed);
-        result
+        let dropped = loss.map_or(0, |it| it.spans.min(spans));
+        counts()
+            .exported
+            .fetch_add((spans - dropped) as u64, Relaxed);
+        counts().dropped.fetch_add(dropped as u64, Relaxed);
+        // The batch processor would only log the loss a second time.
+        Ok(())
     }
 
     fn set_resource(&mut self, resource: &Resource) {

@@ -3,10 +3,14 @@
 use crate::variables::setting;
 use bytes::Bytes;
 use http::{Request, Response};
-use opentelemetry_otlp::{Protocol, WithExportConfig, WithHttpConfig, WithTonicConfig};
+use opentelemetry_otlp::{
+    Protocol, RetryPolicy, WithExportConfig, WithHttpConfig, WithTonicConfig,
+};
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
+use opentelemetry_sdk::error::OTelSdkError;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use prost::Message;
 use quorate_http_client::HttpClient;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,14 +30,23 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A backend's answer has at most an error message.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
+const WRONG_SCHEME: &str = "the endpoint must begin with http:// or https://";
+
 /// The file that a [`setting`] names.
 fn file(name: &str) -> Result<Option<Vec<u8>>> {
     let read = |path: String| std::fs::read(&path).map_err(|error| format!("{path}: {error}"));
     Ok(setting(name).map(read).transpose()?)
 }
 
-/// The address and the result of the latest request over HTTP. OpenTelemetry's errors name neither.
-type LastRequest = Arc<Mutex<Option<String>>>;
+/// The spans of a batch that the backend has not accepted.
+#[derive(Debug)]
+pub(crate) struct Loss {
+    pub(crate) spans: usize,
+    pub(crate) reason: String,
+}
+
+/// The latest request over HTTP. OpenTelemetry's exporter reports neither its address, nor its result, nor a partial success.
+type LastRequest = Arc<Mutex<Option<Loss>>>;
 
 /// An exporter with a runtime of its own, so that it needs none of the program's threads.
 #[derive(Debug)]
@@ -65,6 +78,11 @@ impl Exporter {
             it.split_once("://")
                 .map(|(scheme, _)| scheme.to_lowercase())
         });
+        if let Some(endpoint) = &endpoint {
+            check_endpoint(endpoint)?;
+        }
+        // Only the timeout ends the retries. By default they last a second, which is too short for a backend's restart.
+        let retries = RetryPolicy::default().with_max_retries(usize::MAX);
         let (builder, last_request) = (
             opentelemetry_otlp::SpanExporter::builder(),
             LastRequest::default(),
@@ -81,18 +99,19 @@ impl Exporter {
                 if scheme.is_some_and(|it| it.map_or(!is_insecure, |it| it == "https")) {
                     builder = builder.with_tls_config(grpc_tls()?);
                 }
-                builder.build()?
+                builder.with_retry_policy(retries).build()?
             }
             Some("http/protobuf") | None => {
                 let client = match scheme.as_ref().map(Option::as_deref) {
                     Some(Some("https")) => HttpClient::secured(timeout, http_tls()?),
                     Some(Some("http")) | None => HttpClient::new(timeout),
                     Some(_) => {
-                        return Err("the endpoint must begin with http:// or https://".into());
+                        return Err(WRONG_SCHEME.into());
                     }
                 };
                 let builder = builder.with_http().with_protocol(Protocol::HttpBinary);
                 builder
+                    .with_retry_policy(retries)
                     .with_http_client(Http(client, last_request.clone()))
                     .build()?
             }
@@ -112,19 +131,41 @@ impl Exporter {
     }
 
     /// Blocks until the backend has answered, or the timeout has ended the retries.
-    pub(crate) fn send(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+    pub(crate) fn send(&self, batch: Vec<SpanData>) -> Option<Loss> {
+        let spans = batch.len();
         let sent = async { tokio::time::timeout(self.timeout, self.otlp.export(batch)).await };
-        (self.runtime.block_on(sent)).unwrap_or(Err(OTelSdkError::Timeout(self.timeout)))
-    }
-
-    /// The reason for an error of [`Exporter::send`].
-    pub(crate) fn explain(&self, error: &OTelSdkError) -> String {
+        let result = self.runtime.block_on(sent);
         let request = self.last_request.lock().ok().and_then(|mut it| it.take());
-        request.unwrap_or_else(|| error.to_string())
+        match result.unwrap_or(Err(OTelSdkError::Timeout(self.timeout))) {
+            Ok(()) => request.filter(|it| it.spans > 0),
+            Err(error) => {
+                let reason = request.map_or_else(|| error.to_string(), |it| it.reason);
+                Some(Loss { spans, reason })
+            }
+        }
     }
 
     pub(crate) fn set_resource(&mut self, resource: &Resource) {
         self.otlp.set_resource(resource);
+    }
+}
+
+/// Refuses the endpoints that OpenTelemetry's exporter accepts but cannot use.
+fn check_endpoint(endpoint: &str) -> Result<()> {
+    let (scheme, rest) = endpoint.split_once("://").unwrap_or(("http", endpoint));
+    if !["http", "https", "unix"].contains(&&*scheme.to_lowercase()) {
+        return Err(WRONG_SCHEME.into());
+    }
+    match rest
+        .split(['/', '?'])
+        .next()
+        .is_some_and(|it| it.contains('@'))
+    {
+        true => Err(
+            "the endpoint must have no user name or password: use OTEL_EXPORTER_OTLP_HEADERS"
+                .into(),
+        ),
+        false => Ok(()),
     }
 }
 
@@ -170,6 +211,17 @@ fn http_tls() -> Result<ClientConfig> {
     Ok(tls.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&key)?)?)
 }
 
+/// The number of spans that a successful answer rejects, and the reason.
+fn rejected(answer: &[u8]) -> (usize, String) {
+    let answer = ExportTraceServiceResponse::decode(answer).unwrap_or_default();
+    let partial = answer.partial_success.unwrap_or_default();
+    let spans = usize::try_from(partial.rejected_spans).unwrap_or(0);
+    (
+        spans,
+        format!("{spans} rejected: {:?}", partial.error_message),
+    )
+}
+
 struct Http(HttpClient, LastRequest);
 
 impl fmt::Debug for Http {
@@ -183,18 +235,16 @@ impl opentelemetry_http::HttpClient for Http {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let uri = request.uri().clone();
         let answer = self.0.send_truncating(request, ANSWER_BYTES_MAX).await;
-        let result =
-            (answer.as_ref()).map_or_else(|error| error.to_string(), |it| it.status.to_string());
-        // The rest of the URL can contain secrets.
-        let address = uri
-            .authority()
-            .and_then(|it| it.as_str().rsplit('@').next());
+        let (spans, result) = match &answer {
+            Ok(answer) if answer.status.is_success() => rejected(&answer.body),
+            Ok(answer) => (0, answer.status.to_string()),
+            Err(error) => (0, error.to_string()),
+        };
+        // The query of the URL can contain secrets.
+        let address = uri.authority().map_or("", |it| it.as_str());
+        let reason = format!("{address}{}: {result}", uri.path());
         if let Ok(mut last) = self.1.lock() {
-            *last = Some(format!(
-                "{}{}: {result}",
-                address.unwrap_or_default(),
-                uri.path()
-            ));
+            *last = Some(Loss { spans, reason });
         }
         let answer = answer?;
         let mut response = Response::new(answer.body);

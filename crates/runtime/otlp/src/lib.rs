@@ -10,13 +10,12 @@
 mod counted;
 mod exporter;
 mod propagation;
+mod resource;
 mod variables;
 
 use counted::Counted;
 use opentelemetry::trace::TracerProvider;
-use opentelemetry::{Key, KeyValue};
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::trace::{Config, Sampler, SdkTracerProvider, ShouldSample};
+use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider, ShouldSample};
 use propagation::{Ids, OpenTelemetry, UnlessDecided};
 use quorate_process::spans::set_propagator;
 use std::time::Duration;
@@ -41,6 +40,8 @@ pub fn propagate() -> bool {
 pub struct Options {
     /// The `service.name`, unless the variables have one.
     pub default_service: String,
+    /// Further attributes of the resource, unless the variables have them.
+    pub default_attributes: Vec<(&'static str, String)>,
     /// Further attributes of the resource, which replace those of the variables.
     pub attributes: Vec<(&'static str, String)>,
     /// The URL of a backend that takes OTLP over gRPC.
@@ -54,6 +55,7 @@ impl Options {
     pub fn new(default_service: impl Into<String>) -> Self {
         Options {
             default_service: default_service.into(),
+            default_attributes: Vec::new(),
             attributes: Vec::new(),
             grpc_endpoint: None,
             sampled_share: None,
@@ -90,22 +92,19 @@ impl Export {
         if options.grpc_endpoint.is_none() {
             variables::check_exporter().map_err(StartError)?;
         }
-        if options.sampled_share.is_none() {
-            variables::check_sampler().map_err(StartError)?;
-        }
         let exporter = exporter::Exporter::new(options.grpc_endpoint.as_deref());
         let exporter = exporter.map_err(|error| StartError(error.to_string()))?;
         let sampler: Box<dyn ShouldSample> = match options.sampled_share {
             Some(share) => Box::new(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(
                 share,
             )))),
-            None => Config::default().sampler,
+            None => Box::new(variables::sampler().map_err(StartError)?),
         };
         let provider = SdkTracerProvider::builder()
             .with_span_processor(Counted::new(exporter))
             .with_sampler(UnlessDecided(sampler.clone()))
             .with_id_generator(Ids)
-            .with_resource(resource(options))
+            .with_resource(resource::resource(options))
             .build();
         set_propagator(OpenTelemetry { sampler });
         Ok(Export(provider))
@@ -128,17 +127,9 @@ impl Export {
 
 impl Drop for Export {
     fn drop(&mut self) {
-        // The exporter has logged the failure.
-        let _ = self.0.shutdown_with_timeout(FLUSH_TIMEOUT);
+        // The exporter logs a failure only after its retries, which can take longer than this wait.
+        if self.0.shutdown_with_timeout(FLUSH_TIMEOUT).is_err() {
+            tracing::warn!("the last spans are dropped, because the backend has not accepted them");
+        }
     }
-}
-
-fn resource(options: Options) -> Resource {
-    const SERVICE: Key = Key::from_static_str("service.name");
-    let named = Resource::builder().build().get(&SERVICE);
-    let is_named = named.is_some_and(|name| !name.as_str().starts_with("unknown_service"));
-    let default = (!is_named).then(|| KeyValue::new(SERVICE, options.default_service));
-    let given = (options.attributes.into_iter()).map(|(key, value)| KeyValue::new(key, value));
-    let builder = Resource::builder().with_attributes(default);
-    builder.with_attributes(given).build()
 }

@@ -1,6 +1,6 @@
 //! OpenTelemetry's variables. Its SDK silently replaces a value that it cannot use by a default, such as sampling every request.
 
-const SAMPLERS: [&str; 3] = ["always_on", "always_off", "traceidratio"];
+use opentelemetry_sdk::trace::Sampler;
 
 /// An empty variable counts as unset, as OpenTelemetry's specification says.
 pub(crate) fn variable(name: &str) -> Option<String> {
@@ -28,22 +28,35 @@ pub(crate) fn check_exporter() -> Result<(), String> {
     })
 }
 
-pub(crate) fn check_sampler() -> Result<(), String> {
+pub(crate) fn sampler() -> Result<Sampler, String> {
     let (name, argument) = ("OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG");
-    let form = "always_on, always_off or traceidratio, each also with the prefix parentbased_";
-    require(name, form, &|it| {
-        SAMPLERS.contains(&it.strip_prefix("parentbased_").unwrap_or(it))
-    })?;
-    match (variable(name), variable(argument)) {
-        (None, Some(_)) => Err(format!("{argument} needs {name}=parentbased_traceidratio")),
-        (Some(sampler), _) if sampler.ends_with("traceidratio") => {
-            require(argument, "a number from 0 to 1, such as 0.01", &|it| {
-                it.parse()
-                    .is_ok_and(|share: f64| (0.0..=1.0).contains(&share))
-            })
+    let chosen = match (variable(name), variable(argument)) {
+        (Some(chosen), _) => chosen.to_ascii_lowercase(),
+        (None, None) => "parentbased_always_on".to_owned(),
+        (None, Some(_)) => return Err(format!("{argument} needs {name}=parentbased_traceidratio")),
+    };
+    let for_roots = chosen.strip_prefix("parentbased_");
+    let sampler = match for_roots.unwrap_or(&chosen) {
+        "always_on" => Sampler::AlwaysOn,
+        "always_off" => Sampler::AlwaysOff,
+        "traceidratio" => match variable(argument).map_or(Ok(1.0), |it| it.parse()) {
+            Ok(share) if (0.0..=1.0).contains(&share) => Sampler::TraceIdRatioBased(share),
+            _ => {
+                return Err(format!(
+                    "{argument} must be a number from 0 to 1, such as 0.01"
+                ));
+            }
+        },
+        _ => {
+            return Err(format!(
+                "{name} must be always_on, always_off or traceidratio, each also with the prefix parentbased_"
+            ));
         }
-        _ => Ok(()),
-    }
+    };
+    Ok(match for_roots {
+        Some(_) => Sampler::ParentBased(Box::new(sampler)),
+        None => sampler,
+    })
 }
 
 pub(crate) fn check_export() -> Result<(), String> {

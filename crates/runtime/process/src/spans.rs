@@ -6,12 +6,15 @@
 //!
 //! A trace continues in another process only if both have a [`Propagator`]. The crate `quorate-otlp` has one for OpenTelemetry.
 
+mod fallible;
 mod followed;
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tracing::{Level, Span};
 
+#[doc(hidden)]
+pub use fallible::{CANCELLED, Fallible};
 #[doc(hidden)]
 pub use followed::{Followed, Following};
 #[doc(hidden)]
@@ -40,7 +43,8 @@ impl TraceContext {
     /// The context with these values. `None` if `traceparent` is empty, too long or not text. Such a `tracestate` is left out.
     pub fn new(traceparent: &[u8], tracestate: &[u8]) -> Option<Self> {
         let text = |bytes: &[u8], most| {
-            let is_printable = |byte: &u8| (b' '..=b'~').contains(byte);
+            // The standard allows tabs around the entries of `tracestate`.
+            let is_printable = |byte: &u8| matches!(byte, b'\t' | b' '..=b'~');
             let is_usable = (1..=most).contains(&bytes.len()) && bytes.iter().all(is_printable);
             is_usable.then(|| String::from_utf8_lossy(bytes).into_owned())
         };
@@ -194,6 +198,12 @@ pub fn export_counters() -> impl Iterator<Item = (&'static str, &'static str, u6
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tracestate_may_contain_tabs() {
+        let context = TraceContext::new(b"00", b"a=b,\tc=d").unwrap();
+        assert_eq!(context.tracestate, "a=b,\tc=d");
+    }
 
     #[test]
     fn unusable_headers_are_left_out() {

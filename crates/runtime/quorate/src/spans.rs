@@ -11,7 +11,7 @@ pub mod rpc;
 
 #[doc(hidden)]
 pub use quorate_process::spans::{
-    Followed, Following, begin, caller, export_counters, fail, is_enabled,
+    CANCELLED, Fallible, Followed, Following, begin, caller, export_counters, fail, is_enabled,
 };
 pub use quorate_process::spans::{Propagator, TARGET, TraceContext, set_propagator};
 #[doc(hidden)]

@@ -164,9 +164,10 @@ impl Session {
     /// If the session ends first.
     pub async fn hold(&self, ask: LockRequest) -> Result<Option<Hold>, Error> {
         let span = child_span!(spans::caller(), "wait for lock", quorate.granted = Empty);
+        let span = spans::Fallible::new(span);
         let hold = Hold::ask(self, ask).instrument(span.clone()).await;
         span.record("quorate.granted", matches!(hold, Ok(Some(_))));
-        hold
+        span.end(hold)
     }
 
     /// Another number for each claim.

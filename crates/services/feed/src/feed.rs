@@ -10,6 +10,7 @@ use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::spans::{Fallible, caller, child_span};
 use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, Rejected, View, views};
 use quorate_broadcast::{Broadcast, Clock, Command, Config, ConfigError};
@@ -329,12 +330,21 @@ impl Feed {
         author: &str,
         bodies: &[Bytes],
     ) -> Result<Published, PublishError> {
-        let messages = bodies.len() as i64;
-        let _span = quorate::spans::child_span!(
-            quorate::spans::caller(),
+        let span = Fallible::new(child_span!(
+            caller(),
             "broadcast",
-            quorate.messages = messages
-        );
+            quorate.member = i64::from(self.0.node.id().0),
+            quorate.messages = bodies.len() as i64
+        ));
+        span.end(self.broadcast(request, author, bodies).await)
+    }
+
+    async fn broadcast(
+        &self,
+        request: Request,
+        author: &str,
+        bodies: &[Bytes],
+    ) -> Result<Published, PublishError> {
         let mut posts = Post::of_request(request.origin, author, bodies)?;
         self.catch_up(&request.after).await?;
         let bytes = bodies.iter().map(Bytes::len).sum();

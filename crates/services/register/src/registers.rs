@@ -20,6 +20,7 @@ use quorate_paxos::{Command, Config, ConfigError, Instance, Output, Record, Refu
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
+use tracing::Span;
 
 use crate::polls::{Polled, Polls};
 use crate::{Invalid, Key, Member, Value, listing, proto};
@@ -230,7 +231,9 @@ impl Registers {
             key: key.clone(),
             value: value.clone(),
         };
-        match self.submit(&key, command, bytes).await? {
+        let span = crate::spans::paxos(self.id());
+        let verdict = self.submit(&key, command, bytes, &span).await;
+        match span.end(verdict)? {
             Some(held) if held == proposed => Ok(Held::Proposed),
             Some(held) => Ok(Held::Other(held.into())),
             // Only a read is answered so.
@@ -249,6 +252,13 @@ impl Registers {
     /// See [`RegisterError`].
     pub async fn read(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, RegisterError> {
         let key = Key::new(key.as_ref())?;
+        let span = crate::spans::paxos(self.id());
+        let value = self.learn(key, &span).await;
+        span.end(value)
+    }
+
+    /// Polls the members for the value of `key`, and runs a ballot only if their answers are inconclusive.
+    async fn learn(&self, key: Key, span: &Span) -> Result<Option<Bytes>, RegisterError> {
         match self.0.polls.poll(&key).await? {
             Polled::Decided(value) => return Ok(Some(value.into())),
             Polled::Undecided => return Ok(None),
@@ -259,7 +269,7 @@ impl Registers {
             request,
             key: key.clone(),
         };
-        let held = self.submit(&key, command, bytes).await?;
+        let held = self.submit(&key, command, bytes, span).await?;
         Ok(held.map(Bytes::from))
     }
 
@@ -276,8 +286,9 @@ impl Registers {
         key: &Key,
         command: impl Fn(u64) -> Command<Key, Value>,
         bytes: usize,
+        span: &Span,
     ) -> Verdict {
-        let _spans = crate::spans::follow(&self.0.traced, key);
+        let _spans = crate::spans::follow(&self.0.traced, key, span);
         let waiting = &self.0.shared.waiting;
         let mut was_made = false;
         loop {

@@ -1,7 +1,8 @@
 //! The spans of Paxos: each phase of each ballot that a traced request waits for.
 
 use crate::{Key, Member};
-use quorate::spans::{Followed, Following, caller, child_span};
+use quorate::NodeId;
+use quorate::spans::{Fallible, Followed, Following, caller, child_span};
 use quorate_paxos::{Ballot, Phase};
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
@@ -15,10 +16,22 @@ pub(crate) struct Request {
     key: Key,
 }
 
-/// Follows a request for `key` until the result is dropped, if the caller has a span.
-pub(crate) fn follow(requests: &Arc<Followed<Request>>, key: &Key) -> Option<Following<Request>> {
-    let parent = child_span!(caller(), "paxos");
-    let (span, phase, key) = (Span::none(), None, key.clone());
+/// The span of a proposal or a read at `member`.
+pub(crate) fn paxos(member: NodeId) -> Fallible {
+    Fallible::new(child_span!(
+        caller(),
+        "paxos",
+        quorate.member = i64::from(member.0)
+    ))
+}
+
+/// Follows a request for `key` until the result is dropped, unless `parent` is disabled.
+pub(crate) fn follow(
+    requests: &Arc<Followed<Request>>,
+    key: &Key,
+    parent: &Span,
+) -> Option<Following<Request>> {
+    let (span, phase, parent, key) = (Span::none(), None, parent.clone(), key.clone());
     (!parent.is_disabled()).then(|| {
         requests.add(Request {
             span,

@@ -3,7 +3,7 @@
 use crate::callers::{Outcome, RunError};
 use crate::members::Members;
 use crate::participant::Running;
-use quorate::spans::{Followed, Following, caller, child_span, fail};
+use quorate::spans::{Fallible, Followed, Following, caller, child_span};
 use quorate::{Event, NodeId, views};
 use quorate_commit::{Message, Mode, RequestId, Stage, TxnId, Vote};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub(crate) struct Transaction {
     /// The spans of the votes that are missing, by the names of their participants.
     votes: Vec<(NodeId, Span)>,
     decision: Span,
-    parent: Span,
+    parent: Fallible,
     request: RequestId,
     txn: Option<TxnId>,
 }
@@ -24,12 +24,18 @@ pub(crate) fn follow(
     all: &Arc<Followed<Transaction>>,
     request: RequestId,
     mode: Mode,
+    coordinator: NodeId,
 ) -> Option<Following<Transaction>> {
     let mode = match mode {
         Mode::Blocking => "blocking",
         Mode::NonBlocking => "non-blocking",
     };
-    let parent = child_span!(caller(), "transaction", quorate.mode = mode);
+    let parent = Fallible::new(child_span!(
+        caller(),
+        "transaction",
+        quorate.member = i64::from(coordinator.0),
+        quorate.mode = mode
+    ));
     let (votes, decision, txn) = (Vec::new(), Span::none(), None);
     (!parent.is_disabled()).then(|| {
         all.add(Transaction {
@@ -115,10 +121,11 @@ impl Transaction {
     }
 
     pub(crate) fn end(&mut self, outcome: &Result<Outcome, RunError>) {
+        self.parent.failure = outcome.is_err().then_some("failed");
         match outcome {
             Ok(Outcome::Committed) => _ = self.decision.record("quorate.decision", "commit"),
             Ok(_) => _ = self.decision.record("quorate.decision", "abort"),
-            Err(_) => fail(&self.parent, "refused or unknown"),
+            Err(_) => {}
         }
     }
 }

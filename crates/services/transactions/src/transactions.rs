@@ -299,24 +299,27 @@ impl Transactions {
         if self.0.members.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
         }
-        let spans = spans::follow(&self.0.traced, id.request(), mode);
+        let spans = spans::follow(&self.0.traced, id.request(), mode, self.0.node.id());
+        let end = |outcome| {
+            if let Some(spans) = &spans {
+                spans.update(|it| it.end(&outcome));
+            }
+            outcome
+        };
         let outcome = {
             let _handing = self.0.handing.lock();
-            match self.0.callers.admit(id)? {
-                Admission::Ended(outcome) => return Ok(outcome),
-                Admission::Waiting(outcome) => outcome,
-                Admission::New(outcome) => {
+            match self.0.callers.admit(id) {
+                Err(error) => return end(Err(error)),
+                Ok(Admission::Ended(outcome)) => return end(Ok(outcome)),
+                Ok(Admission::Waiting(outcome)) => outcome,
+                Ok(Admission::New(outcome)) => {
                     self.begin(handle, id, work, mode);
                     outcome
                 }
             }
         };
         // An error means that the node has stopped.
-        let outcome = outcome.await.unwrap_or(Err(RunError::Unknown));
-        if let Some(spans) = spans {
-            spans.update(|it| it.end(&outcome));
-        }
-        outcome
+        end(outcome.await.unwrap_or(Err(RunError::Unknown)))
     }
 
     fn begin(

@@ -15,7 +15,7 @@ const NORMAL_WRITES: usize = 150;
 
 /// A command is the number of milliseconds for which `apply` blocks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Sleeper;
+pub(super) struct Sleeper;
 
 impl StateMachine for Sleeper {
     type Command = u64;
@@ -29,10 +29,7 @@ impl StateMachine for Sleeper {
     fn query(&self, (): &()) {}
 }
 
-#[simulated]
-async fn a_write_is_slowed_by_the_disks_the_links_and_apply() {
-    let collector = collector().await;
-    let export = export_to(&collector);
+pub(super) async fn replicas() -> testing::Cluster<Replica<Sleeper>> {
     let cluster = testing::Cluster::start(3, |node, _| {
         Ok(Replica::start(
             node,
@@ -41,7 +38,14 @@ async fn a_write_is_slowed_by_the_disks_the_links_and_apply() {
             Sleeper,
         )?)
     });
-    let cluster = cluster.await.unwrap();
+    cluster.await.unwrap()
+}
+
+#[simulated]
+async fn a_write_is_slowed_by_the_disks_the_links_and_apply() {
+    let collector = collector().await;
+    let export = export_to(&collector);
+    let cluster = replicas().await;
     let leader = cluster.leader().await.unwrap();
     let followers = Vec::from_iter(cluster.ids().into_iter().filter(|id| *id != leader));
     let write = async |at, milliseconds| {

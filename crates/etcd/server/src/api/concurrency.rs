@@ -22,6 +22,7 @@ use quorate_etcd_core::pb::{self, compare, watch_request};
 use std::collections::VecDeque;
 use tonic::body::Body;
 use tonic::{Request, Response, Status};
+use tracing::Instrument;
 
 /// The time to live of the lease of a contender that has brought none.
 const DEFAULT_TTL: i64 = 60;
@@ -262,11 +263,9 @@ impl Server {
             lease,
         };
         // A task, so that the key is also withdrawn if the client goes while it is created.
-        let entered = task::spawn(self.clone().enter(
-            caller.clone(),
-            contender,
-            has_value.then_some(value),
-        ));
+        let value = has_value.then_some(value);
+        let entered = self.clone().enter(caller.clone(), contender, value);
+        let entered = task::spawn(entered.instrument(quorate::spans::caller()));
         let (contender, mut withdrawal) = entered.await.map_err(|_| timed_out())??;
         let turn = tokio::select! {
             turn = self.await_turn(&caller, &contender) => turn,

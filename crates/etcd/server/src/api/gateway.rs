@@ -157,7 +157,12 @@ impl Gateway {
             );
             let wanted = wanted.or(is_passed.then_some(name.as_str()));
             if let Some(name) = wanted.and_then(|name| HeaderName::try_from(name).ok()) {
-                call.headers_mut().insert(name, value.clone());
+                match name.as_str() {
+                    "traceparent" | "tracestate" => {
+                        _ = call.headers_mut().append(name, value.clone())
+                    }
+                    _ => _ = call.headers_mut().insert(name, value.clone()),
+                }
             }
         }
         let turn = self.calls.clone().acquire_owned().await.ok();

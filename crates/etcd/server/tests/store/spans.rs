@@ -1,12 +1,13 @@
 //! etcd's flags for distributed tracing. The backend is a mock that keeps the bodies of the export's requests.
 
-use crate::members::{Client, base64, eventually, kill, start};
+use crate::members::{Client, base64, command, eventually, kill};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::task;
 use quorate::testing::simulate;
 use quorate_tests::uses_simulation;
 use serde_json::json;
+use std::process::Stdio;
 use tokio::net::TcpListener;
 
 static RECEIVED: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -31,14 +32,18 @@ fn a_put_at_a_follower_continues_its_callers_trace_at_the_leader() {
             "--distributed-tracing-address=127.0.0.1:4400",
             "--distributed-tracing-service-name=our-store",
         ];
-        let mut members = [1, 2, 3].map(|it| start(it, 3, &flags));
+        let mut members = [1, 2, 3].map(|it| {
+            let mut command = command(it, 3, &flags);
+            command.env("OTEL_RESOURCE_ATTRIBUTES", "service.instance.id=our-pod");
+            command.stderr(Stdio::null()).spawn().unwrap()
+        });
         let leader = Client(1, "").leader().await;
         let follower = Client(leader % 3 + 1, "");
         // By default, a request without a parent is not sampled.
         follower.put("secret", "secret").await;
         // The bytes of this trace id are sixteen times the letter T.
         let header = format!(
-            "traceparent: 00-{}-00f067aa0ba902b7-01\r\n",
+            "traceparent: 00-{}-00f067aa0ba902b7-01\r\ntracestate: a=1\r\ntracestate: b=2\r\n",
             "54".repeat(16)
         );
         let put = json!({ "key": base64("secret"), "value": base64("secret") });
@@ -57,6 +62,24 @@ fn a_put_at_a_follower_continues_its_callers_trace_at_the_leader() {
         eventually("both members export their spans", have_arrived).await;
         assert_eq!(names.map(occurrences), [1; 4]);
         assert!(occurrences(&"T".repeat(16)) >= 10 && occurrences("our-store") >= 2);
+        assert!(occurrences("our-pod") >= 2 && occurrences("a=1,b=2") >= 10);
+
+        // A task of its own writes the key of a lock.
+        follower
+            .call("lease/grant", json!({ "ID": 1, "TTL": 60 }))
+            .await;
+        let lock = json!({ "name": base64("secret"), "lease": 1 });
+        follower.send("POST", "/v3/lock/lock", &header, lock).await;
+        let has_write = async || occurrences("Lock/Lock") == 1 && occurrences("majority") == 2;
+        eventually("the write of the lock is exported", has_write).await;
+
+        let before = occurrences("local");
+        let range = json!({ "key": base64("secret"), "serializable": true });
+        follower.send("POST", "/v3/kv/range", &header, range).await;
+        eventually("a read shows its level", async || {
+            occurrences("local") > before
+        })
+        .await;
         assert_eq!(occurrences("secret"), 0);
         members.iter_mut().for_each(kill);
     });

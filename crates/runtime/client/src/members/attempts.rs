@@ -8,13 +8,15 @@
 //! The timeout of the whole operation must be long enough for the transfer. Uploads may occupy a connection for 5 to 10
 //! seconds without any answer, which is one value of 1 MiB at 1 Mbit/s.
 
-use quorate_process::{child_span, spans};
+use super::{named_leader, never_connected};
+use quorate_process::child_span;
+use quorate_process::spans::{self, Fallible};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::Instant;
-use tracing::Span;
+use tonic::{Code, Status};
 
 /// A member that has not answered for so many attempt timeouts gets the request again, in case it has dropped it.
 const REPEAT_TIMEOUTS: u32 = 5;
@@ -31,7 +33,7 @@ struct Attempt<F> {
     answer: Pin<Box<F>>,
 }
 
-impl<T, E, F: Future<Output = Result<T, E>>> Attempts<F> {
+impl<T, F: Future<Output = Result<T, Status>>> Attempts<F> {
     pub(super) fn new(attempt_timeout: Duration) -> Self {
         Attempts {
             attempts: Vec::new(),
@@ -58,10 +60,10 @@ impl<T, E, F: Future<Output = Result<T, E>>> Attempts<F> {
 
     /// Waits for the success of any attempt, which it returns with its member, or for the failure of the latest
     /// attempt at `member`. Other failures are dropped: those attempts already count as having timed out.
-    pub(super) async fn answer(&mut self, member: &str) -> Result<(String, T), E> {
-        let mut span = CallSpan::begin(member);
+    pub(super) async fn answer(&mut self, member: &str) -> Result<(String, T), Status> {
+        let mut span = call_span(member);
         let answer = poll_fn(|cx| {
-            let _entered = span.span.enter();
+            let _entered = span.enter();
             let mut at = 0;
             while at < self.attempts.len() {
                 let Poll::Ready(answer) = self.attempts[at].answer.as_mut().poll(cx) else {
@@ -77,7 +79,7 @@ impl<T, E, F: Future<Output = Result<T, E>>> Attempts<F> {
             Poll::Pending
         })
         .await;
-        span.failure = answer.is_err().then_some("refused or failed");
+        span.failure = answer.as_ref().err().map(error_type);
         answer
     }
 
@@ -87,23 +89,22 @@ impl<T, E, F: Future<Output = Result<T, E>>> Attempts<F> {
 }
 
 /// The span of the wait for one member. Its requests carry the span's context.
-struct CallSpan {
-    span: Span,
-    failure: Option<&'static str>,
+fn call_span(member: &str) -> Fallible {
+    Fallible::new(child_span!(
+        spans::caller(),
+        "call",
+        otel.kind = "client",
+        rpc.system = "grpc",
+        server.address = address(member).0,
+        server.port = address(member).1
+    ))
 }
 
-impl CallSpan {
-    fn begin(member: &str) -> Self {
-        let span = child_span!(
-            spans::caller(),
-            "call",
-            otel.kind = "client",
-            rpc.system = "grpc",
-            server.address = address(member).0,
-            server.port = address(member).1
-        );
-        let failure = Some("timeout");
-        CallSpan { span, failure }
+fn error_type(status: &Status) -> &'static str {
+    match status.code() {
+        Code::Unavailable if named_leader(status).is_some() => "redirected",
+        Code::Unavailable if never_connected(status) => "unreachable",
+        _ => "failed",
     }
 }
 
@@ -111,14 +112,4 @@ impl CallSpan {
 fn address(member: &str) -> (&str, Option<i64>) {
     let (host, port) = member.rsplit_once(':').unwrap_or((member, ""));
     (host, port.parse().ok())
-}
-
-impl Drop for CallSpan {
-    fn drop(&mut self) {
-        // OpenTelemetry's layer ends a span at its last exit.
-        let _entered = self.span.enter();
-        if let Some(kind) = self.failure {
-            spans::fail(&self.span, kind);
-        }
-    }
 }

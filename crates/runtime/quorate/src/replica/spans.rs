@@ -1,4 +1,4 @@
-//! The spans of a write and of an election.
+//! The spans of a write, a [read] and an election.
 //!
 //! ```text
 //! write                     at the member that was asked
@@ -13,8 +13,15 @@
 //!
 //! The machines know nothing of spans. An observer of the driver looks at each message before its step, and at the log after it.
 
+mod read;
+
+pub(crate) use read::{ReadProgress, ReadSpan};
+
+use super::SubmitError;
 use super::members::Known;
-use crate::spans::{Followed, Following, TraceContext, begin, child_span, fail, root_span};
+use crate::spans::{
+    CANCELLED, Fallible, Followed, Following, TraceContext, begin, child_span, fail, root_span,
+};
 use crate::{Consensus, Event, GroupId, Index, NodeId, RoleName, StateMachine, Term};
 use quorate_raft::{Payload, Request};
 use quorate_replicated::EntryProgress;
@@ -48,7 +55,7 @@ struct Attempt {
     is_committed: bool,
 }
 
-/// The span of a write. It ends as failed unless [`WriteSpan::answered`] was called.
+/// The span of a write. It ends as cancelled unless [`WriteSpan::answered`] was called.
 #[derive(Default)]
 pub(crate) struct WriteSpan(Option<Box<OpenWrite>>);
 
@@ -57,7 +64,7 @@ struct OpenWrite {
     forward: Span,
     span: Span,
     key: Request,
-    is_answered: bool,
+    failure: Option<&'static str>,
 }
 
 impl Writes {
@@ -159,7 +166,7 @@ impl WriteSpan {
                 forward: Span::none(),
                 span,
                 key: request,
-                is_answered: false,
+                failure: Some(CANCELLED),
             })
         }))
     }
@@ -167,30 +174,64 @@ impl WriteSpan {
     /// Begins an attempt at `leader`. Returns the context for a leader that is another member.
     #[inline]
     pub(crate) fn attempt(&mut self, writes: &Writes, leader: NodeId) -> Option<TraceContext> {
-        self.0.as_mut()?.attempt(writes, leader)
+        self.0.as_mut()?.attempt(writes, leader, true)
+    }
+
+    /// Begins an attempt at this member. One that does not lead will refuse the write, which then waits for no batch.
+    #[inline]
+    pub(crate) fn attempt_here(&mut self, writes: &Writes, leader: Option<NodeId>) {
+        if let Some(write) = &mut self.0 {
+            write.attempt(writes, writes.member, leader == Some(writes.member));
+        }
     }
 
     /// Ends the present attempt, and returns the span of the wait for the next leader.
-    pub(crate) fn wait_for_leader(&mut self) -> Span {
+    pub(crate) fn wait_for_leader(&mut self) -> Fallible {
         let Some(write) = &mut self.0 else {
-            return Span::none();
+            return Fallible::new(Span::none());
         };
-        (write.attempt, write.forward) = (None, Span::none());
-        child_span!(&write.span, "wait for leader")
+        write.end_attempt();
+        Fallible::new(child_span!(&write.span, "wait for leader"))
+    }
+
+    /// Records `error`, and returns it.
+    #[cold]
+    pub(crate) fn refused(&mut self, error: SubmitError) -> SubmitError {
+        self.answered(Some(&error));
+        error
     }
 
     #[inline]
-    pub(crate) fn answered(&mut self, is_success: bool) {
+    pub(crate) fn answered(&mut self, error: Option<&SubmitError>) {
         if let Some(write) = &mut self.0 {
-            write.is_answered = is_success;
+            write.failure = error.map(error_type);
         }
     }
 }
 
 impl OpenWrite {
-    fn attempt(&mut self, writes: &Writes, leader: NodeId) -> Option<TraceContext> {
-        let is_leader = leader == writes.member;
+    /// Ends the open stages of the present attempt, which share its failure.
+    fn end_attempt(&mut self) {
+        if let Some(kind) = self.failure.replace(CANCELLED) {
+            fail(&self.forward, kind);
+            if let Some(attempt) = &self.attempt {
+                attempt.update(|it| {
+                    fail(&it.stage, kind);
+                    fail(&it.sync, kind);
+                });
+            }
+        }
         (self.attempt, self.forward) = (None, Span::none());
+    }
+
+    fn attempt(
+        &mut self,
+        writes: &Writes,
+        leader: NodeId,
+        has_batch: bool,
+    ) -> Option<TraceContext> {
+        let is_leader = leader == writes.member;
+        self.end_attempt();
         if !is_leader {
             self.forward = child_span!(
                 &self.span,
@@ -201,7 +242,8 @@ impl OpenWrite {
         }
         self.attempt = writes.has_stages.load(Relaxed).then(|| {
             let (stage, parent) = match is_leader {
-                true => (child_span!(&self.span, "batch"), &self.span),
+                true if has_batch => (child_span!(&self.span, "batch"), &self.span),
+                true => (Span::none(), &self.span),
                 false => (Span::none(), &self.forward),
             };
             writes.attempts.add(Attempt {
@@ -221,9 +263,10 @@ impl OpenWrite {
 
 impl Drop for OpenWrite {
     fn drop(&mut self) {
-        if !self.is_answered {
-            fail(&self.span, "refused or abandoned");
+        if let Some(kind) = self.failure {
+            fail(&self.span, kind);
         }
+        self.end_attempt();
     }
 }
 
@@ -356,22 +399,17 @@ impl Election {
     }
 }
 
-/// The span of a read at `level`, if the caller has a span.
-pub(crate) fn read(level: &'static str) -> Span {
-    child_span!(crate::spans::caller(), "read", quorate.level = level)
-}
-
-/// The span of the wait until a majority has confirmed the leader, or its lease has.
-pub(crate) fn confirm_leader(read: &Span) -> Span {
-    child_span!(read, "confirm leader")
-}
-
-/// The span of the wait until this member has applied the log up to a read's index, and evaluates the query.
-pub(crate) fn catch_up(read: &Span) -> Span {
-    child_span!(read, "catch up")
+/// The `error.type` of a request's spans.
+pub(crate) fn error_type(error: &SubmitError) -> &'static str {
+    match error {
+        SubmitError::NotLeader { .. } => "not leader",
+        SubmitError::Busy => "busy",
+        SubmitError::Unknown => "outcome unknown",
+        SubmitError::Stopped => "stopped",
+    }
 }
 
 /// The span of the wait until a store on disk has applied an entry.
-pub(crate) fn apply_in_store() -> Span {
-    child_span!(crate::spans::caller(), "apply in store")
+pub(crate) fn apply_in_store() -> Fallible {
+    Fallible::new(child_span!(crate::spans::caller(), "apply in store"))
 }

@@ -1,6 +1,6 @@
 //! A server's span for a gRPC call, by OpenTelemetry's conventions for RPC.
 
-use super::{TraceContext, begin, fail, is_enabled, root_span};
+use super::{CANCELLED, TraceContext, begin, fail, is_enabled, root_span};
 use std::convert::Infallible;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, Response, header};
@@ -44,8 +44,34 @@ pub fn begin_request(path: &str, headers: &HeaderMap) -> Span {
     begin_call(path, parent.as_ref())
 }
 
-/// Records the status of a call. Only a server's own faults are errors.
-pub fn end_call(span: &Span, code: Code) {
+/// Records the status of a call in its span. A call that is dropped without one has timed out, or its client has left.
+pub struct CallStatus(Option<Span>);
+
+impl CallStatus {
+    /// The status of the call that runs in `span`.
+    pub fn of(span: &Span) -> Self {
+        CallStatus((!span.is_disabled()).then(|| span.clone()))
+    }
+
+    /// Records that the call was answered with `code`.
+    pub fn end(mut self, code: Code) {
+        if let Some(span) = self.0.take() {
+            record(&span, code);
+        }
+    }
+}
+
+impl Drop for CallStatus {
+    fn drop(&mut self) {
+        if let Some(span) = &self.0 {
+            record(span, Code::Cancelled);
+            fail(span, CANCELLED);
+        }
+    }
+}
+
+/// Of the answers, only a server's own faults are errors.
+fn record(span: &Span, code: Code) {
     span.record("rpc.grpc.status_code", code as i32);
     let kind = match code {
         Code::Unknown => "UNKNOWN",
@@ -67,14 +93,11 @@ pub fn in_span<B: 'static>(
     if span.is_disabled() {
         return call;
     }
-    let recorded = span.clone();
+    let status = CallStatus::of(&span);
     let call = async move {
         let response = call.await?;
         let code = response.headers().get(Status::GRPC_STATUS);
-        end_call(
-            &recorded,
-            code.map_or(Code::Ok, |it| Code::from_bytes(it.as_bytes())),
-        );
+        status.end(code.map_or(Code::Ok, |it| Code::from_bytes(it.as_bytes())));
         Ok(response)
     };
     Box::pin(call.instrument(span))

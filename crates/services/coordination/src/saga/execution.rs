@@ -6,14 +6,15 @@ use std::time::Duration;
 use quorate_kv::Expected;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::is_denied;
-use quorate_process::{child_span, root_span, spans};
+use quorate_process::spans::{self, Fallible};
+use quorate_process::{child_span, root_span};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
-use super::{Next, Participants, RunResult, StepResult, StoredSaga, encoded, place, read};
+use super::{End, Next, Participants, RunResult, StepResult, StoredSaga, encoded, place, read};
 use crate::hold::Retained;
 use crate::{Error, Hold};
 
@@ -193,11 +194,17 @@ pub(super) async fn execute(
     mut is_new: bool,
     mut slot: Slot,
 ) -> Result<RunResult, Error> {
-    let span = saga_span();
+    let mut span = Fallible::new(saga_span());
     loop {
         let executed = execute_stored(hold, name, participants, is_new, &mut slot);
-        if let Some(result) = executed.instrument(span.clone()).await? {
-            return Ok(result);
+        if let Some(result) = executed.instrument(span.clone()).await.transpose() {
+            span.failure = match &result {
+                Ok(RunResult::Ended(End::Undone)) => Some("undone"),
+                Ok(RunResult::Stuck(_)) => Some("stuck"),
+                Ok(_) => None,
+                Err(_) => Some("failed"),
+            };
+            return result;
         }
         is_new = false;
         tokio::select! {
@@ -345,19 +352,20 @@ async fn execute_stored(
                 }
             }
         };
-        let span = step_span(next);
+        let mut span = Fallible::new(step_span(next));
         let decision = tokio::select! {
             biased;
             () = hold.lost() => return Err(hold.why_lost()),
-            decision = requests.instrument(span.clone()) => decision?,
+            decision = requests.instrument(span.clone()) => decision,
         };
-        match decision {
-            Some(Decision::Refused(_)) => spans::fail(&span, "refused"),
-            Some(Decision::Stuck(_)) => spans::fail(&span, "stuck"),
-            _ => {}
-        }
+        span.failure = match &decision {
+            Ok(Some(Decision::Refused(_))) => Some("refused"),
+            Ok(Some(Decision::Stuck(_))) => Some("stuck"),
+            Ok(_) => None,
+            Err(_) => Some("failed"),
+        };
         drop(span);
-        let Some(decision) = decision else {
+        let Some(decision) = decision? else {
             return Ok(None);
         };
         match (decision, next) {

@@ -25,7 +25,7 @@ use crate::token::{Context, SessionToken};
 use crate::wire::{self, Invalid};
 use bytes::Bytes;
 use futures_util::future::join;
-use quorate::spans::{self, child_span};
+use quorate::spans::{self, Fallible, child_span};
 use quorate::{NodeId, Replica, StateMachine};
 use quorate_client::StatusDetails;
 use quorate_client::reason::NOT_POSSIBLE;
@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 /// The first pause of a request that waits for this member's log to catch up. It doubles.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -109,14 +109,14 @@ impl LevelsService {
         F: Future<Output = Result<Option<T>, Status>>,
     {
         let (deadline, mut pause) = (Instant::now() + TOKEN_WAIT, PAUSE);
-        let _span = child_span!(spans::caller(), "catch up");
+        let span = Fallible::new(child_span!(spans::caller(), "catch up"));
         loop {
-            if let Some(result) = attempt().await? {
-                return Ok(result);
+            if let Some(result) = attempt().await.transpose() {
+                return span.end(result);
             }
             if Instant::now() >= deadline {
-                self.spaces.check_caught_up()?;
-                return Err(behind(self.kv.replica.id()));
+                let caught_up = self.spaces.check_caught_up();
+                return span.end(caught_up.and(Err(behind(self.kv.replica.id()))));
             }
             sleep(pause).await;
             pause = PAUSE_MAX.min(2 * pause);
@@ -152,10 +152,9 @@ impl LevelsService {
                     let revision = map.revision_at(index);
                     Ok((revision >= required).then_some((map, revision)))
                 };
-                let (map, revision) = self
-                    .wait_until(caught_up)
-                    .instrument(read_span(level))
-                    .await?;
+                let span = read_span(self.kv.replica.id(), level);
+                let state = self.wait_until(caught_up).instrument(span.clone()).await;
+                let (map, revision) = span.end(state)?;
                 // The map and the durable catalog differ for a moment after a definition has changed.
                 let answer = unless_refused(map.query(&query));
                 let answer = answer.map_err(|_| self.lacks_definitions())?;
@@ -195,7 +194,6 @@ impl LevelsService {
         token: &mut SessionToken,
     ) -> Result<proto::ReadResponse, Status> {
         check_level(space, level)?;
-        let _span = read_span(level);
         self.spaces.check_serves(space).await?;
         let (available, after) = (self.spaces.available(), token.before_read(level).vector);
         let (entries, more, vector, keys) = match query {
@@ -224,8 +222,11 @@ impl LevelsService {
 }
 
 /// The replica makes this span for a linearizable read.
-fn read_span(level: Level) -> Span {
-    child_span!(spans::caller(), "read", quorate.level = %level)
+fn read_span(member: NodeId, level: Level) -> Fallible {
+    let member = i64::from(member.0);
+    Fallible::new(
+        child_span!(spans::caller(), "read", quorate.member = member, quorate.level = %level),
+    )
 }
 
 fn check_level(space: &Defined, level: Level) -> Result<(), Status> {
@@ -297,7 +298,10 @@ impl Levels for LevelsService {
             Query::Range { start, end, .. } => catalog.available_around(start, end),
         };
         let mut response = match available {
-            Some(space) => self.read_available(space, query, level, &mut token).await?,
+            Some(space) => {
+                let span = read_span(self.kv.replica.id(), level);
+                span.end(self.read_available(space, query, level, &mut token).await)?
+            }
             None => self.read_ordered(query, level, &mut token).await?,
         };
         response.token = Some((&token).into());

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
-use quorate::spans::rpc::end_call;
+use quorate::spans::rpc::CallStatus;
 use quorate::transport::SmallCodec;
 use std::convert::Infallible;
 use std::future::ready;
@@ -130,8 +130,9 @@ async fn in_span<T>(
     span: Span,
     result: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    let result = result.instrument(span.clone()).await;
-    end_call(&span, result.as_ref().err().map_or(Code::Ok, Status::code));
+    let status = CallStatus::of(&span);
+    let result = result.instrument(span).await;
+    status.end(result.as_ref().err().map_or(Code::Ok, Status::code));
     result
 }
 

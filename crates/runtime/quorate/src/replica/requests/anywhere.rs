@@ -4,7 +4,8 @@ use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Answer;
 use crate::replica::requests::relay::Relay;
 use crate::replica::requests::reminders::{self, Timer};
-use crate::replica::{Replica, RequestError, SubmitError, checked_length, spans};
+use crate::replica::spans::{ReadProgress, ReadSpan, error_type};
+use crate::replica::{Replica, RequestError, SubmitError, checked_length};
 use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::collections::VecDeque;
@@ -13,7 +14,6 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
-use tracing::Span;
 
 /// How many election timeouts a caller waits for an answer: as long as it takes to elect a leader, and another one if
 /// that crashes too.
@@ -29,15 +29,22 @@ const EVALUATION_MAX: Duration = Duration::from_millis(10);
 pub(crate) struct Query<S: StateMachine> {
     query: S::Query,
     answer: oneshot::Sender<Result<(S::Response, Index), QueryError>>,
-    /// The span of the present wait, and that of the read.
-    stage: Span,
-    span: Span,
+    progress: ReadProgress,
 }
 
 enum QueryError {
     Submit(SubmitError),
     /// The message of the panic.
     Panicked(String),
+}
+
+impl QueryError {
+    fn error_type(&self) -> &'static str {
+        match self {
+            QueryError::Submit(error) => error_type(error),
+            QueryError::Panicked(_) => "panicked",
+        }
+    }
 }
 
 impl From<SubmitError> for QueryError {
@@ -265,25 +272,29 @@ where
     ///
     /// If the replica has stopped, or the query panics.
     pub async fn query_local(&self, query: S::Query) -> Result<S::Response, RequestError> {
-        self.evaluate_here(query, spans::read("local")).await
+        self.evaluate_here(query, ReadSpan::local(self.id())).await
     }
 
     pub(super) async fn evaluate_here(
         &self,
         query: S::Query,
-        span: Span,
+        span: ReadSpan,
     ) -> Result<S::Response, RequestError> {
         let (answer, answered) = oneshot::channel();
         let query = Query::<S> {
             query,
             answer,
-            stage: Span::none(),
-            span,
+            progress: ReadProgress::default(),
         };
         let engine = &self.0.engine;
         let looked = engine.look(|it| query.answer_from(&it.replicated.state, it.commit));
-        looked.await.map_err(|_| RequestError::Stopped)?;
-        self.response(answered.await.unwrap_or(Err(SubmitError::Stopped.into())))
+        if looked.await.is_err() {
+            span.end(Some(error_type(&SubmitError::Stopped)));
+            return Err(RequestError::Stopped);
+        }
+        let answered = answered.await.unwrap_or(Err(SubmitError::Stopped.into()));
+        span.end(answered.as_ref().err().map(QueryError::error_type));
+        self.response(answered)
     }
 
     fn response(
@@ -329,19 +340,22 @@ where
     /// Passes `query` to [`answer_queries`], and waits for its answer.
     async fn enqueue(&self, query: S::Query) -> Result<(S::Response, Index), QueryError> {
         let (answer, answered) = oneshot::channel();
-        let span = spans::read("linearizable");
-        let stage = spans::confirm_leader(&span);
+        let span = ReadSpan::linearizable(self.id());
         let asked = self.0.queries.try_send(Query {
             query,
             answer,
-            stage,
-            span,
+            progress: span.progress(),
         });
-        asked.map_err(|error| match error {
+        let asked = asked.map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => SubmitError::Busy,
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
-        })?;
-        answered.await.unwrap_or(Err(SubmitError::Stopped.into()))
+        });
+        let answered = match asked {
+            Ok(()) => answered.await.unwrap_or(Err(SubmitError::Stopped.into())),
+            Err(error) => Err(error.into()),
+        };
+        span.end(answered.as_ref().err().map(QueryError::error_type));
+        answered
     }
 
     /// An index that covers every command that was answered before this call, on whichever member. This member may not
@@ -358,13 +372,17 @@ where
     ///
     /// See [`RequestError`]. The call may always be repeated.
     pub async fn latest_state(&self) -> Result<(S, Index), RequestError> {
+        let span = ReadSpan::linearizable(self.id());
         let latest = async {
-            let reached = self.0.engine.reach(self.read_index().await?).await;
+            let index = self.read_index().await?;
+            span.progress().leader_confirmed();
+            let reached = self.0.engine.reach(index).await;
             reached.map_err(|_| SubmitError::Stopped)?;
             self.state().await
         };
         let latest = timeout(self.request_timeout(), latest).await;
         let latest = latest.unwrap_or(Err(NO_LEADER));
+        span.end(latest.as_ref().err().map(error_type));
         latest.map_err(|error| self.explain(error))
     }
 
@@ -413,9 +431,8 @@ async fn evaluate<S: StateMachine<Command: Wire, Query: Wire>>(
     index: Index,
     mut queries: VecDeque<Query<S>>,
 ) -> Result<(), SubmitError> {
-    for query in queries.iter_mut().filter(|it| !it.span.is_disabled()) {
-        query.stage = Span::none();
-        query.stage = spans::catch_up(&query.span);
+    for query in &queries {
+        query.progress.leader_confirmed();
     }
     while !queries.is_empty() {
         let looked = engine.look(move |machine| {
@@ -452,7 +469,6 @@ impl<S: StateMachine> Query<S> {
             let message = literal.or_else(|| panic.downcast_ref::<String>().cloned());
             QueryError::Panicked(message.unwrap_or_else(|| "no message".to_owned()))
         });
-        drop((self.stage, self.span));
         // An error means that the caller has gone.
         let _ = self
             .answer

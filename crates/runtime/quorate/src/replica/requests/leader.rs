@@ -2,7 +2,8 @@
 
 use crate::RequestError;
 use crate::replica::outputs::Answer;
-use crate::replica::{Replica, SubmitError, WriteError, checked_length, spans};
+use crate::replica::spans::{ReadSpan, error_type};
+use crate::replica::{Replica, SubmitError, WriteError, checked_length};
 use crate::{Index, Outcome, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 
@@ -38,10 +39,11 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         let nonce = self.0.0.shared.number();
         let (open, spans) = (Command::Open { nonce }, &self.0.0.shared.spans);
         let mut span = spans.of_caller(open.request());
-        span.attempt(spans, self.0.id());
-        match self.submit(open, 0).await? {
+        span.attempt_here(spans, self.0.0.shared.leader());
+        let verdict = self.submit(open, 0).await;
+        span.answered(verdict.as_ref().err());
+        match verdict? {
             Answer::Opened(session) => {
-                span.answered(true);
                 self.warn_of_many_sessions().await;
                 Ok(session)
             }
@@ -118,11 +120,12 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         };
         let spans = &self.0.0.shared.spans;
         let mut span = spans.of_caller(command.request());
-        span.attempt(spans, self.0.id());
-        let answer = self.0.0.relay.request(command, bytes)?;
+        span.attempt_here(spans, self.0.0.shared.leader());
+        let answer = self.0.0.relay.request(command, bytes);
+        let answer = answer.map_err(|error| span.refused(error))?;
         Ok(async move {
             let verdict = answer.await.unwrap_or(Err(SubmitError::Unknown));
-            span.answered(verdict.is_ok());
+            span.answered(verdict.as_ref().err());
             match verdict? {
                 Answer::Written(outcome) => Ok(outcome),
                 _ => Err(SubmitError::Unknown),
@@ -147,9 +150,10 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     /// See [`SubmitError`].
     pub async fn read_at(self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
         let id = self.0.0.shared.number();
-        // The child keeps its parent open.
-        let _span = spans::confirm_leader(&spans::read("linearizable"));
-        match self.submit(Command::Read { id, query }, 0).await? {
+        let span = ReadSpan::linearizable(self.0.id());
+        let verdict = self.submit(Command::Read { id, query }, 0).await;
+        span.end(verdict.as_ref().err().map(error_type));
+        match verdict? {
             Answer::Read(response, applied) => Ok((response, applied)),
             _ => Err(SubmitError::Unknown),
         }
@@ -166,10 +170,12 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             return Ok(self.read(query).await?);
         }
         let id = self.0.0.shared.number();
-        let span = spans::read("linearizable");
-        let confirming = spans::confirm_leader(&span);
-        self.submit(Command::read_index(id), 0).await?;
-        drop(confirming);
+        let span = ReadSpan::linearizable(self.0.id());
+        if let Err(error) = self.submit(Command::read_index(id), 0).await {
+            span.end(Some(error_type(&error)));
+            return Err(error.into());
+        }
+        span.progress().leader_confirmed();
         self.0.evaluate_here(query, span).await
     }
 

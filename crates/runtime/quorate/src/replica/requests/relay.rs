@@ -27,7 +27,7 @@ use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::replica::spans::WriteSpan;
 use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
-use crate::spans::TraceContext;
+use crate::spans::{Fallible, TraceContext};
 use crate::{
     Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, SessionId,
     StateMachine, Wire,
@@ -229,9 +229,8 @@ where
                 false => error,
             };
             let Some(leader) = shared.leader() else {
-                Box::pin(self.next_leader(span.wait_for_leader()))
-                    .await
-                    .map_err(unless_taken)?;
+                let known = Box::pin(self.next_leader(span.wait_for_leader())).await;
+                known.map_err(|error| span.refused(unless_taken(error)))?;
                 continue;
             };
             let (receiver, timer) = match &mut answer {
@@ -243,7 +242,7 @@ where
                             Box::pin(sleep(PAUSE)).await;
                             continue;
                         }
-                        entered => entered.map_err(unless_taken)?,
+                        entered => entered.map_err(|error| span.refused(unless_taken(error)))?,
                     };
                     (answer.insert(entered), Timer::WhenReminded)
                 }
@@ -256,7 +255,7 @@ where
                 false if shared.leader() != Some(leader) => continue,
                 false => self.forward(leader, command, context),
             };
-            handed.map_err(unless_taken)?;
+            handed.map_err(|error| span.refused(unless_taken(error)))?;
             // A read has no effect, so its outcome is never unknown.
             *taken = !matches!(place.request, Request::Read { .. });
             let verdict = match own {
@@ -280,7 +279,7 @@ where
                 continue;
             };
             *taken = before;
-            span.answered(verdict.is_ok());
+            span.answered(verdict.as_ref().err());
             match verdict {
                 Err(SubmitError::NotLeader { .. }) => {}
                 // An earlier leader may have taken the request, so the caller could not repeat it.
@@ -292,12 +291,12 @@ where
     }
 
     /// Waits until a leader is known.
-    async fn next_leader(&self, _span: tracing::Span) -> Result<(), SubmitError> {
+    async fn next_leader(&self, span: Fallible) -> Result<(), SubmitError> {
         // No reminder comes meanwhile, so the caller's timer is set now.
         tokio::task::yield_now().await;
         let mut leadership = self.0.shared.leadership();
         let known = leadership.wait_for(|known| known.leader.is_some()).await;
-        known.map(drop).map_err(|_| SubmitError::Stopped)
+        span.end(known.map(drop).map_err(|_| SubmitError::Stopped))
     }
 
     /// Returns an index that covers every write that was answered before this call. If the leader needs a query for
@@ -451,10 +450,11 @@ where
         };
         let (before, spans) = (self.0.shared.applied(), &self.0.shared.spans);
         let mut span = spans.of_peer(request, context.as_ref());
-        span.attempt(spans, self.0.transport.me());
+        span.attempt_here(spans, self.0.shared.leader());
         let answer = match self.request(command, bytes) {
             Ok(answer) => answer,
             Err(error) => {
+                span.answered(Some(&error));
                 self.refuse(from, request, error);
                 return Ok(());
             }
@@ -503,7 +503,10 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Forwarded<S> {
     async fn conclude(mut self) {
         let (relay, from, request) = (self.relay, self.from, self.request);
         let verdict = self.answer.await;
-        self.span.answered(matches!(verdict, Ok(Ok(_))));
+        self.span.answered(match &verdict {
+            Ok(verdict) => verdict.as_ref().err(),
+            Err(_) => Some(&SubmitError::Unknown),
+        });
         match verdict {
             Ok(Ok(Answer::Read(_, applied) | Answer::Confirmed(applied))) => {
                 if let Request::Read { id } = request {

@@ -59,9 +59,9 @@ impl<S: Store> LocalCopy<S> {
     }
 
     pub(super) async fn reach(&self, index: Index) -> Result<(), NotReady> {
-        let _span = crate::replica::spans::apply_in_store();
+        let span = crate::replica::spans::apply_in_store();
         let reached = timeout(self.max_wait, self.progress.reach(index)).await;
-        reached.unwrap_or_else(|_| Err(self.behind(index)))
+        span.end(reached.unwrap_or_else(|_| Err(self.behind(index))))
     }
 
     /// The response to the committed command of `session` at `index`.

@@ -4,6 +4,7 @@ use super::copy::{LocalCopy, refusal};
 use super::{Encoded, Store, StoreError, StoredReplica, image};
 use crate::replica::outputs::Answer;
 use crate::replica::requests::reminders::{Timer, timeout};
+use crate::replica::spans::ReadSpan;
 use crate::{Index, Outcome, RequestError, SessionId, SubmitError};
 use quorate_raft::Command;
 use quorate_stored::Measured;
@@ -162,7 +163,8 @@ impl<S: Store> StoredReplica<S> {
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         self.catch_up().await?;
-        self.query_local(read).await
+        self.check_majority().map_err(refusal)?;
+        self.0.copy.read(read).await
     }
 
     /// Waits until this member's store reflects every command that was answered before this call.
@@ -185,7 +187,10 @@ impl<S: Store> StoredReplica<S> {
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         self.check_majority().map_err(refusal)?;
-        self.0.copy.read(read).await
+        let span = ReadSpan::local(self.log().id());
+        let result = self.0.copy.read(read).await;
+        span.end(result.is_err().then_some("failed"));
+        result
     }
 
     /// Waits until this member's store has applied a command beyond `after`, and returns its index then. Use it to follow
