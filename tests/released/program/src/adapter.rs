@@ -1,5 +1,7 @@
 //! Since commit 891f8768: a core behind the adapter, and the shortened counterexample of its simulation.
 
+pub mod logs;
+
 use crate::models::run;
 use crate::{Failure, ensure};
 use quorate::NodeId;

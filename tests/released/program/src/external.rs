@@ -1,5 +1,7 @@
 //! Since commit 891f8768: databases that outlive their members, and a reader of the feed that acknowledges.
 
+pub mod contradictions;
+
 use crate::stored::patiently;
 use crate::{Failure, cluster, ensure};
 use quorate::{Bytes, GroupId, Node, NodeId};
