@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 from pathlib import Path
 
@@ -130,4 +131,27 @@ def collectors_degraded(processes: Processes, directory: Path) -> dict:
     return counted(range(1, 11))
 
 
-ALL = (repaired, beyond_repair, tenant, collectors_degraded)
+def copy_running(running: Cluster, member: int, name: str) -> None:
+    """Copies a member's directory to `data/NAME`, like a snapshot of its volume."""
+    running.members[member].send_signal(signal.SIGSTOP)
+    wait_for("all threads are paused", lambda: all(
+        "T (stopped)" in path.read_text() for path in Path(f"/proc/{running.members[member].pid}/task").glob("*/status")))
+    do(running, f"cp -r --sparse=always data/{member} data/{name}")
+    running.members[member].send_signal(signal.SIGCONT)
+
+
+def starts(processes: Processes, directory: Path) -> dict[str, str]:
+    """Member 3 has raised the number of its start without a restart. Of two copies from before that, one was refused already."""
+    running = started(processes, directory, 2149)
+    do(running, "quorate kv put before yes; " + EVERYWHERE.format(key="before"))
+    for name in ("older", "refused"):
+        copy_running(running, 3, name)
+    # A member raises its number at most every five seconds, and only after a peer has confirmed the present one.
+    do(running, "for i in $(seq 17); do quorate kv put after $i; sleep 1; done; " + EVERYWHERE.format(key="after"))
+    running.stop(3)
+    do(running, "sed 's|data/3|data/refused|' n3.toml >refused; timeout 60 quorate node --config refused || [ $? = 4 ]")
+    running.stop()
+    return {}
+
+
+ALL = (repaired, beyond_repair, tenant, collectors_degraded, starts)
