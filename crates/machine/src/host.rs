@@ -48,7 +48,7 @@ pub trait Environment<M: Machine> {
 /// 3. the records of the step go to the disk, together unless it has separated them,
 /// 4. promises leave once the records before them are durable.
 ///
-/// A message of the node to itself does not leave: it waits in [`EffectQueue::next_own`], and is the node's next event.
+/// A message of the node to itself does not leave: it waits in [`EffectQueue::next_own`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct EffectQueue<M: Machine> {
     id: NodeId,

@@ -31,12 +31,8 @@
 //! accident. [`Effects::send_before_sync`] and [`Effects::output_before_sync`] are the exception, named so that they
 //! can be searched for; they are right only for what claims nothing about the sender's disk.
 //!
-//! The records of one step become durable together or not at all, and in the order of the steps. The model of a
-//! storage without such batches calls [`Effects::persist_separately`].
-//!
-//! A message that a node sends to itself is delivered to it as the next event once its promise is
-//! due. That is how a machine learns that its own write is durable: it promises itself an
-//! acknowledgement, and counts itself when the acknowledgement arrives.
+//! A machine learns that its own write is durable in the same way: it promises itself an acknowledgement, and counts
+//! itself when that message arrives. [`Machine`] lists [all that a driver guarantees](Machine#what-a-driver-guarantees).
 //!
 //! A node that has lost its disk does not start from nothing: it would break promises that it has forgotten. It
 //! [learns](Machine::restore) from all others first.
@@ -176,6 +172,42 @@ pub enum Checkpoint {
 }
 
 /// A deterministic state machine of one node of a protocol. See the [crate's introduction](crate).
+///
+/// # What a driver guarantees
+///
+/// A machine may rely on these rules, and a driver of your own must keep them. [`Host`], [`Timers`] and [`Turn`] do most
+/// of that work. A driver works in *turns*: it takes the events that have arrived, **then** reads its clock, steps those
+/// events, and steps what [`Turn`] yields.
+///
+/// The disk:
+///
+/// 1. The records of a step become durable together or not at all, and in the order of the steps. The model of a storage
+///    without such batches calls [`Effects::persist_separately`].
+/// 2. Promises leave in their order, and only once all earlier records are durable. After a failed write, none leaves that
+///    was waiting for it.
+/// 3. [`Machine::start`] gets the fold of all durable records. Records are deleted only once the
+///    [checkpoint](Machine::checkpoint) or [compaction](Machine::compact) that replaces them is durable.
+///
+/// Events:
+///
+/// 4. A command is stepped at most once. A peer's message names its true sender, but may be lost, repeated or reordered.
+/// 5. A running node receives each of its messages to itself once, in their order. Other events may come first; only the
+///    exhaustive search delivers such a message at once.
+/// 6. Each turn [has time for](Effects::has_time_for) at least one call of each kind. Work that the machine postpones
+///    with a timer of zero ticks does not keep its messages and outputs from leaving.
+///
+/// Time:
+///
+/// 7. A timer fires once. Arming it again replaces it, and a disarmed timer does not fire.
+/// 8. A timer counts from a moment after the arrival of the event that has armed it, and before the messages of that step
+///    leave. It does not fire early, unless the machine's owner asks for that.
+/// 9. The commands and peers' messages of a turn are stepped before the timers that are due. A node that is late thus
+///    calls no election while a heartbeat is in its inbox.
+/// 10. A timer of zero ticks fires after the events of its turn, and after every timer that was due when the last of them
+///     arrived. A machine that checks a lease at that moment never uses an expired one, however long its process was
+///     paused. On Linux, the time in which the computer was suspended counts too.
+/// 11. A deadline is postponed only if its timer [waits for](Machine::waits_for) slow nodes, or if the machine's owner
+///     lets an idle machine rest. A machine with a lease must do neither with the lease's timer.
 pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The configuration, fixed while the node runs. Passed to every call, never hashed.
     type Config: Send + Sync + 'static;

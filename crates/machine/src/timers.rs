@@ -126,7 +126,7 @@ enum Phase {
 }
 
 impl<I: Copy + Ord> Turn<I> {
-    /// The rest of a turn at `now`.
+    /// The rest of a turn at `now`, which must be read from the clock after the turn's last event was taken.
     pub fn new<T>(now: I, timers: &Timers<T, I>) -> Self {
         Turn {
             now,

@@ -126,6 +126,8 @@ mod scenario;
 mod scramble;
 mod simulated;
 mod subject;
+#[cfg(test)]
+mod tests;
 mod time;
 mod world;
 

@@ -432,18 +432,7 @@ where
             .begin_turn(self.turn.now, delayed, records, &self.host, config, timers);
         self.synced(records);
 
-        // Whatever woke the driver, the events that wait are part of this turn.
-        if self.has_room() {
-            self.inbox.take_more(&mut self.events, self.config.turn);
-        }
-        // The clock is read after the events have come: timers that they arm last from their arrival at the earliest, and timers
-        // that are due by now fire before the turn ends.
-        self.turn.now = Instant::now();
-        let suspended = self.suspension.added();
-        if !suspended.is_zero() {
-            let earlier = |due: Instant| due.checked_sub(suspended).unwrap_or(due);
-            self.turn.timers.shift(earlier);
-        }
+        self.take_events();
         let mut events = std::mem::take(&mut self.events);
         for waiting in events.drain(..) {
             match waiting {
@@ -496,6 +485,24 @@ where
             self.network.notify_delay(peer);
         }
         self.consider_rest();
+    }
+
+    /// Takes all events of this turn, and then reads the clock. Leases depend on that order: see rules 8 and 10 of
+    /// [`Machine`](quorate_machine::Machine). The rest of the turn must not take anything from the inbox.
+    fn take_events(&mut self) {
+        if self.has_room() {
+            self.inbox.take_more(&mut self.events, self.config.turn);
+        }
+        let is_batch = |waiting: &Waiting<M>| matches!(waiting, Waiting::Commands);
+        if self.events.iter().any(is_batch) {
+            self.inbox.commands.take(&mut self.commands);
+        }
+        self.turn.now = Instant::now();
+        let suspended = self.suspension.added();
+        if !suspended.is_zero() {
+            let earlier = |due: Instant| due.checked_sub(suspended).unwrap_or(due);
+            self.turn.timers.shift(earlier);
+        }
     }
 
     /// The new deadline of a timer that is due, if it waits for a slow link.
@@ -605,10 +612,9 @@ where
         filters.all(|filter| filter(&self.host.machine, *from, message))
     }
 
-    /// Steps the commands of the inbox's batch.
+    /// Steps the batch of commands that this turn has taken.
     fn step_commands(&mut self) {
         let mut commands = std::mem::take(&mut self.commands);
-        self.inbox.commands.take(&mut commands);
         for command in commands.drain(..) {
             self.step(Event::Command(command));
         }

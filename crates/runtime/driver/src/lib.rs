@@ -13,9 +13,8 @@
 //! ```
 //!
 //! 1. Promises whose records have become durable since the last turn are released.
-//! 2. Up to [`DriverConfig::turn`] events from peers and clients are stepped, then the timers that
-//!    are due. Events go first: a node that was late must not call an election because the
-//!    heartbeat that it has already received was still in its inbox.
+//! 2. Up to [`DriverConfig::turn`] events from peers and clients are taken, and the clock is read. The events are
+//!    stepped, then the timers that are due. Machines [rely on](quorate_machine::Machine#what-a-driver-guarantees) this order.
 //! 3. Messages that the machine sends to itself are stepped, and timers of zero ticks fire, until
 //!    there are none; but only so often, so that a machine which never stops cannot keep the turn.
 //! 4. The messages and outputs that are due are released. If there are messages, the driver lets the connections write

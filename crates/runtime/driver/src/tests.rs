@@ -5,6 +5,7 @@ mod formats;
 mod network;
 mod replaying;
 mod resting;
+mod rules;
 mod sending;
 mod storing;
 mod toy;
@@ -169,6 +170,8 @@ struct Tapped {
     notified: Vec<NodeId>,
     delayed: Vec<NodeId>,
     groups: BTreeMap<GroupId, Arc<dyn Inbound>>,
+    /// Runs early in the next turn, before the driver takes the waiting events.
+    at_next_turn: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl Wiretap {
@@ -207,6 +210,8 @@ impl Network for Wiretap {
         self.0.lock().unwrap().notified.push(to);
     }
     fn delayed(&self, _valid: Duration) -> Vec<NodeId> {
+        let hook = self.0.lock().unwrap().at_next_turn.take();
+        hook.into_iter().for_each(|hook| hook());
         self.0.lock().unwrap().delayed.clone()
     }
 }

@@ -35,6 +35,8 @@ pub(super) enum Command {
     Panic,
     /// Writes the sum anew: earlier records are not needed.
     Compact,
+    /// Adds 0 durably, then sends the message to the node.
+    AddAndSend(Message, u32),
 }
 
 /// Beyond any number that tests add: the rest is the sum.
@@ -52,6 +54,10 @@ pub(super) const FILLINGS: u64 = 3;
 pub(super) enum Message {
     Ping(u64),
     Pong(u64),
+    /// Like [`Command::Gather`].
+    Gather(u64),
+    /// Like [`Command::Arm`].
+    Arm(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -121,6 +127,8 @@ impl Machine for Toy {
                     fx.send(from, Message::Pong(number));
                 }
                 Message::Pong(number) => fx.output(Output::Ponged(from, number)),
+                Message::Gather(number) => self.command(Command::Gather(number), fx),
+                Message::Arm(ticks) => self.command(Command::Arm(ticks), fx),
             },
             Event::Timeout(Timer::Gather) => {
                 fx.output(Output::Gathered(self.gathered.len()));
@@ -167,6 +175,10 @@ impl Toy {
             Command::AddAndPing(number, to) => {
                 self.add(number, fx);
                 fx.send(NodeId(to), Message::Ping(number));
+            }
+            Command::AddAndSend(message, to) => {
+                self.add(0, fx);
+                fx.send(NodeId(to), message);
             }
             Command::PingNow(to) => fx.send_before_sync(NodeId(to), Message::Ping(0)),
             Command::TellNow => fx.output_before_sync(Output::Sum(self.sum)),
