@@ -145,11 +145,11 @@ impl Allowance {
         &self.denied
     }
 
-    /// Whether the time for some work has run out in this turn.
-    pub(crate) fn is_used_up(&self) -> bool {
+    /// Whether the time for `work` has run out in this turn.
+    pub(crate) fn is_used_up(&self, work: Work) -> bool {
         match &self.source {
-            Source::Clock { slices, .. } => slices.iter().any(|slice| slice.is_used_up),
-            Source::Simulated { calls, asked, .. } => asked.iter().any(|asked| asked > calls),
+            Source::Clock { slices, .. } => slices[work as usize].is_used_up,
+            Source::Simulated { calls, asked, .. } => asked[work as usize] > *calls,
             Source::Recorded(_) => false,
         }
     }
@@ -219,7 +219,7 @@ mod tests {
             allowance.begin_turn();
             assert_eq!(granted(&mut allowance, Work::Command, 200), expected);
             assert_eq!(granted(&mut allowance, Work::Query, 0), 100);
-            assert!(allowance.is_used_up() && !allowance.grants(Work::Command));
+            assert!(allowance.is_used_up(Work::Command) && !allowance.grants(Work::Command));
         }
     }
 

@@ -172,8 +172,14 @@ impl<M: Machine> Effects<M> {
     /// Whether the time for some work has run out in this turn.
     #[doc(hidden)]
     pub fn is_out_of_time(&self) -> bool {
+        self.is_out_of_time_for(Work::Command) || self.is_out_of_time_for(Work::Query)
+    }
+
+    /// Whether the time for `work` has run out in this turn.
+    #[doc(hidden)]
+    pub fn is_out_of_time_for(&self, work: Work) -> bool {
         let allowance = self.allowance.0.as_deref();
-        allowance.is_some_and(Allowance::is_used_up)
+        allowance.is_some_and(|allowance| allowance.is_used_up(work))
     }
 
     /// The calls of [`Effects::has_time_for`] that returned false in this step, numbered from 0.

@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
     Allowance, Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Outline,
-    Retransmissions, Ticks, Timers, Turn,
+    Retransmissions, Ticks, Timers, Turn, Work,
 };
 use quorate_transport::Wire;
 use rand::rngs::StdRng;
@@ -479,8 +479,10 @@ where
         }
         self.compact();
         self.leave();
+        let is_behind = self.fx.is_out_of_time_for(Work::Command);
+        let overrun = is_behind.then(|| self.turn.now.elapsed());
         self.waiters
-            .retain_mut(|waiter| !waiter(&self.host.machine));
+            .retain_mut(|waiter| !waiter(&self.host.machine, overrun));
         for peer in self.delays.notices(self.turn.now, &self.host) {
             self.network.notify_delay(peer);
         }

@@ -267,8 +267,8 @@ pub(crate) type StepObserver<M> = Box<dyn FnMut(&M, Option<&Event<M>>) + Send>;
 #[doc(hidden)]
 pub type AdmitRecord<M> = fn(&<M as Machine>::Record) -> Result<(), Malformed>;
 
-/// Called at the end of each turn, until it returns true.
-pub(crate) type Waiter<M> = Box<dyn FnMut(&M) -> bool + Send>;
+/// Called at the end of each turn, until it returns true. See [`Handle::observe_turns`](crate::Handle::observe_turns).
+pub(crate) type Waiter<M> = Box<dyn FnMut(&M, Option<Duration>) -> bool + Send>;
 
 /// Chooses a timer of a machine, or none.
 pub(crate) type Choice<M> = Box<dyn FnOnce(&M) -> Option<<M as Machine>::Timer> + Send>;

@@ -311,7 +311,7 @@ impl<M: Machine> Handle<M> {
     ) -> Result<(), Closed> {
         let (sender, reached) = oneshot::channel();
         let mut sender = Some(sender);
-        let waiter = Box::new(move |machine: &M| {
+        let waiter = Box::new(move |machine: &M, _| {
             let sender = sender.take_if(|sender| sender.is_closed() || condition(machine));
             // The send fails if the caller has gone.
             sender.map(|sender| sender.send(())).is_some()
@@ -366,6 +366,16 @@ impl<M: Machine> Handle<M> {
     #[doc(hidden)]
     pub fn observe_steps(&self, observe: impl FnMut(&M, Option<&Event<M>>) + Send + 'static) {
         let _ = self.offer(Waiting::Observe(Box::new(observe)));
+    }
+
+    /// Calls `observe` at the end of each later turn. Its second argument is the duration of the turn, if the machine had
+    /// to postpone commands in it. It runs on the driver's task. Has no effect if the inbox is full.
+    #[doc(hidden)]
+    pub fn observe_turns(&self, mut observe: impl FnMut(&M, Option<Duration>) + Send + 'static) {
+        let _ = self.offer(Waiting::Until(Box::new(move |machine, overrun| {
+            observe(machine, overrun);
+            false
+        })));
     }
 
     /// Lets the machine's timers stand still whenever `policy` says so. Has no effect if the inbox is full.

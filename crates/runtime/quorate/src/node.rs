@@ -87,7 +87,7 @@ use tokio::time::timeout;
 use tonic::service::Routes;
 
 /// How long requests that wait may hold up the end of a node. A majority that is there answers in milliseconds.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a shutdown waits for a group whose write needs space on a full disk.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -714,8 +714,8 @@ impl Node {
         }
     }
 
-    /// Stops all groups gracefully. Replicas accept no more requests and answer the pending ones; without a majority
-    /// they give up after a second. Disk writes in flight complete, and the messages and outputs that waited for them
+    /// Stops all groups gracefully. Replicas accept no more requests, answer the pending ones, and hand over the
+    /// leadership. They give up after a second, for example without a majority. Disk writes in flight complete, and the messages and outputs that waited for them
     /// are released. Then the connections are closed and the data directory is unlocked.
     ///
     /// # Errors

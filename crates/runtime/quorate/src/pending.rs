@@ -7,7 +7,8 @@
 use parking_lot::Mutex;
 use std::collections::hash_map::{Entry, HashMap};
 use std::hash::Hash;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::Waker;
 use tokio::sync::{Notify, oneshot};
 
@@ -17,7 +18,11 @@ pub struct Pending<R, A> {
     limit: usize,
     limit_bytes: usize,
     waiting: Mutex<Waiting<R, A>>,
-    /// Notified when nothing waits any more.
+    /// Whether [`Pending::finish`] was called. It is set under the lock.
+    is_finishing: AtomicBool,
+    /// The number of [`Retrying`] callers.
+    retrying: AtomicUsize,
+    /// Notified when `finish` may be able to return.
     finished: Notify,
     /// False only if nothing waits. Most members have no callers, and then need no lock for each output.
     is_used: AtomicBool,
@@ -58,6 +63,17 @@ pub struct Entered<A> {
     pub new: bool,
 }
 
+/// A caller that enters its request again if it is abandoned. [`Pending::finish`] waits until this is dropped.
+pub(crate) struct Retrying<'a, R, A>(&'a Pending<R, A>);
+
+impl<R, A> Drop for Retrying<'_, R, A> {
+    fn drop(&mut self) {
+        if self.0.retrying.fetch_sub(1, SeqCst) == 1 && self.0.is_finishing.load(SeqCst) {
+            self.0.finished.notify_waiters();
+        }
+    }
+}
+
 /// Why a request was rejected. It had no effect and will have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
@@ -83,6 +99,8 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 is_paused: false,
                 has_reminders: false,
             }),
+            is_finishing: AtomicBool::new(false),
+            retrying: AtomicUsize::new(0),
             finished: Notify::new(),
             is_used: AtomicBool::new(false),
             needs_reminders: Notify::new(),
@@ -97,20 +115,22 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     ///
     /// See [`Rejected`].
     pub fn enter(&self, request: R, bytes: usize) -> Result<Entered<A>, Rejected> {
-        self.enter_with(request, bytes, None)
+        self.enter_with(request, bytes, None, false)
     }
 
     /// Like [`Pending::enter`]. `reminder` is woken once if the request is still pending at the second call of [`Pending::remind`].
+    /// With `helps_finish`, the request is accepted also during [`Pending::finish`].
     #[inline]
     pub(crate) fn enter_with(
         &self,
         request: R,
         bytes: usize,
         reminder: Option<Waker>,
+        helps_finish: bool,
     ) -> Result<Entered<A>, Rejected> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
-        if waiting.stopped {
+        if waiting.stopped || (self.is_finishing.load(Relaxed) && !helps_finish) {
             return Err(Rejected::Stopped);
         }
         if waiting.is_paused {
@@ -142,6 +162,13 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 Ok(Entered { answer, new: true })
             }
         }
+    }
+
+    /// Registers a caller whose request may take effect even while it is not pending.
+    #[inline]
+    pub(crate) fn retrying(&self) -> Retrying<'_, R, A> {
+        self.retrying.fetch_add(1, SeqCst);
+        Retrying(self)
     }
 
     /// Whether a caller still waits for the answer to `request`.
@@ -216,8 +243,8 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         let mut waiting = self.waiting.lock();
         let sender = waiting.take(request);
         self.is_used.store(!waiting.requests.is_empty(), Relaxed);
-        if waiting.stopped && waiting.requests.is_empty() {
-            self.finished.notify_one();
+        if self.is_finishing.load(Relaxed) && waiting.requests.is_empty() {
+            self.finished.notify_waiters();
         }
         sender
     }
@@ -228,14 +255,23 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         waiting.bytes = 0;
         // Their receivers learn of it when the senders are dropped.
         waiting.requests.clear();
-        self.finished.notify_one();
+        self.finished.notify_waiters();
     }
 
     /// Rejects new requests, and returns once all pending ones are answered or abandoned.
     pub async fn finish(&self) {
-        self.waiting.lock().stopped = true;
-        while !self.is_empty() {
-            self.finished.notified().await;
+        loop {
+            // This sees every notification from now on, even before it is polled.
+            let changed = self.finished.notified();
+            {
+                let waiting = self.waiting.lock();
+                self.is_finishing.store(true, SeqCst);
+                let is_done = waiting.requests.is_empty() && self.retrying.load(SeqCst) == 0;
+                if is_done || waiting.stopped {
+                    return;
+                }
+            }
+            changed.await;
         }
     }
 
@@ -329,7 +365,7 @@ mod tests {
             std::sync::Arc::new(Wakes(Mutex::new(0))),
         );
         let _answers =
-            [1, 2].map(|request: u8| pending.enter_with(request, 0, Some(wakes.clone().into())));
+            [1, 2].map(|request: u8| pending.enter_with(request, 0, Some(wakes.clone().into()), false));
         assert!(pending.needs_reminders().await);
         pending.remind();
         pending.answer(&1, 'a');

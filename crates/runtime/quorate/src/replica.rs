@@ -83,7 +83,8 @@
 //!
 //! # What is bounded
 //!
-//! The requests that wait, in number and in bytes of their commands (beyond it: [`SubmitError::Busy`]); the changes
+//! The requests that wait, in number, in bytes of their commands, and in the time that applying them will take (beyond it:
+//! [`SubmitError::Busy`]); the changes
 //! that a subscriber may be behind (beyond it: [`Lagged`]); and what the driver, the transport and the record log bound
 //! themselves. Bytes are as [`StateMachine::size_bytes`] reports them. That function is optional: without it, a command
 //! that owns memory is measured by encoding it.
@@ -124,6 +125,7 @@
 //! }
 //! ```
 
+mod backlog;
 mod engine;
 mod error;
 mod groups;
@@ -177,6 +179,7 @@ use members::Known;
 use members::roster::RosterUpdates;
 use outputs::Shared;
 use parking_lot::Mutex;
+use quorate_process::task::Boxed;
 use requests::anywhere::Query;
 use requests::relay::Relay;
 use requests::sessions::Sessions;
@@ -204,15 +207,16 @@ fn declared_length<S: StateMachine>(command: &S::Command) -> Option<usize> {
     (is_whole || bytes != size_of_val(command)).then_some(bytes)
 }
 
-/// The [`length`] of a new command, if the other members can decode it. One encoding serves both purposes.
+/// The [`length`] of a new command, if the other members can decode it. One encoding serves both purposes. The result is at
+/// least 1, because requests without bytes are never refused for a backlog.
 fn checked_length<S: StateMachine<Command: Wire>>(
     command: &S::Command,
 ) -> Result<usize, Unreadable> {
     if !S::Command::READ_BACK {
-        return Ok(length::<_, S>(command));
+        return Ok(length::<_, S>(command).max(1));
     }
     let encoded = quorate_wire::read_back::encode_command(command)?;
-    Ok(declared_length::<S>(command).unwrap_or(encoded.len()))
+    Ok(declared_length::<S>(command).unwrap_or(encoded.len()).max(1))
 }
 
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.
@@ -236,6 +240,10 @@ struct Inner<S: StateMachine> {
     queries: mpsc::Sender<Query<S>>,
     /// Whether [`Replica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
+    /// Whether the state is known to reflect all that was committed before the start, and so all that this member has ever shown.
+    is_past_start: AtomicBool,
+    /// [`Replica::read_index`], for the methods that have no bounds on the commands and queries.
+    read_index: fn(&Replica<S>) -> Boxed<'_, Result<Index, SubmitError>>,
     position: Arc<integrity::position::Distance>,
     test_entry: Mutex<Option<integrity::health::TestEntry>>,
     checksums: Checksums,
@@ -362,7 +370,7 @@ impl<S: StateMachine> Replica<S> {
     /// The changes that this member applies from now on, in the order of the log.
     ///
     /// After a restart a member applies its log from its last snapshot on, and reports those changes here: a subscriber
-    /// at that time sees old changes again, with their old indices. A member that is far behind installs a snapshot
+    /// at that time sees old changes again, with their old indices. To skip them, subscribe after [`Replica::ready`]. A member that is far behind installs a snapshot
     /// from its leader; the stream then has [`Lagged`] in place of the changes.
     pub fn subscribe(&self) -> Changes<S> {
         self.0.shared.subscribe()

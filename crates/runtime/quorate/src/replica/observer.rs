@@ -21,7 +21,7 @@ pub(super) use store::{KeptStore, ObservedStore, StoreFacts, Transfers};
 use super::Changes;
 use super::outputs::News;
 use super::requests::sessions::Sessions;
-use crate::node::PeerTls;
+use crate::node::{FINISH_TIMEOUT, PeerTls};
 use crate::{
     GroupId, Index, NodeId, NotReady, Outcome, Pending, RequestError, SessionId, StateMachine, Wire,
 };
@@ -34,6 +34,7 @@ use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 
 /// The longest time for which a member holds a pull when it has nothing new.
 const HOLD: Duration = Duration::from_secs(1);
@@ -252,7 +253,8 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
 
 impl<S: StateMachine> Observer<S> {
     /// Answers `query` from the observer's current state, without any network traffic. The answer can be outdated by any
-    /// amount, but is never older than an earlier answer of this observer.
+    /// amount, but is never older than an earlier answer of this observer. A new observer begins with the initial state,
+    /// until [`Observer::ready`] has succeeded.
     ///
     /// # Errors
     ///
@@ -309,8 +311,20 @@ impl<S: StateMachine> Observer<S> {
         self.0.shared.client.members()
     }
 
-    /// Stops the observer for all its clones, and ends its subscriptions.
+    /// Stops the observer for all its clones, and ends its subscriptions. Commands in progress get up to a second for
+    /// their responses.
     pub async fn shutdown(self) {
+        let _ = timeout(FINISH_TIMEOUT, self.finish()).await;
+        self.abort().await;
+    }
+
+    /// Refuses new commands, and waits until those in progress are applied.
+    pub(super) async fn finish(&self) {
+        self.0.shared.writes.finish().await;
+    }
+
+    /// Stops the observer without waiting for any command.
+    pub(super) async fn abort(&self) {
         self.0.task.abort();
         self.stopped().await;
     }

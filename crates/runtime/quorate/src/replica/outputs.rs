@@ -101,6 +101,8 @@ pub(crate) struct Shared<S: StateMachine> {
     id: NodeId,
     /// The requests that wait.
     pub(crate) waiting: Pending<Request, Verdict<S>>,
+    /// Whether new commands wait before they enter; see [`Admission::Delay`](super::backlog::Admission::Delay).
+    pub(super) delays_commands: AtomicBool,
     /// Numbers of sessions to open and of reads.
     next: AtomicU64,
     leadership: watch::Receiver<Leadership>,
@@ -257,6 +259,7 @@ impl<S: StateMachine> Outputs<S> {
         let shared = Shared {
             id,
             waiting: Pending::new(tuning.max_waiting, tuning.max_waiting_bytes),
+            delays_commands: AtomicBool::new(false),
             // Members tell of the sessions that others open, now and before their restarts; a random
             // beginning keeps this node's numbers apart from those. The nonces that change the version have the highest bit.
             next: AtomicU64::new(rand::random::<u64>() >> 1),
@@ -412,6 +415,7 @@ impl<S: StateMachine> Drop for Outputs<S> {
         self.shared.commits.notify_one();
         self.shared.batches.end();
         self.shared.waiting.stop();
+        self.shared.delays_commands.store(false, Ordering::Relaxed);
     }
 }
 

@@ -13,9 +13,9 @@ use super::requests::sessions::Sessions;
 use super::requests::{announce, anywhere, reminders};
 use super::snapshots::{Growth, Rooms, Snapshots};
 use super::versions::{self, Versions};
-use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
+use super::{backlog, ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
 use crate::checksums::Checksums;
-use crate::node::{RAFT, record_check};
+use crate::node::{FINISH_TIMEOUT, RAFT, record_check};
 use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, Filter, Handle};
@@ -24,6 +24,7 @@ use std::any::Any;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// The members that a cluster may grow to before each has too large a share of the sessions.
 const GROWN: usize = 5;
@@ -179,6 +180,10 @@ where
         if BUILT_IN.contains(&M::NAME) {
             handle.observe_steps(shared.spans.observer::<S, M>(shared.members()));
         }
+        if !has_store {
+            let mut observe = backlog::watch(shared.clone());
+            handle.observe_turns(move |it, overrun| observe(it.commit(), it.last_index(), overrun));
+        }
         let raft = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>();
         let raft = raft.filter(|_| M::NAME == RAFT).cloned();
         let may_rest = raft.as_ref().filter(|_| !has_leases);
@@ -263,11 +268,15 @@ where
         node.finish_first(group, move || {
             let (node, relay) = (finishing.0(), finishing.1.clone());
             Box::pin(async move {
+                // A hand-over abandons the pending requests, and not all their callers can follow to the next leader. Half
+                // of the time is kept for it, because the group would otherwise need an election.
+                let waiting = &relay.shared().waiting;
+                let _ = timeout(FINISH_TIMEOUT / 2, waiting.finish()).await;
                 if let Some(node) = node {
                     // An error means that this member does not lead, or that no other one can take over.
                     let _ = relay.hand_over_to_fit(&node, None).await;
                 }
-                relay.shared().waiting.finish().await;
+                waiting.finish().await;
             })
         });
         // Members open sessions without regard to each other, and none of them may expire another's.
@@ -292,6 +301,8 @@ where
             sessions: Sessions::new(sessions.min(tuning.max_waiting)),
             queries,
             caught_up: AtomicBool::new(false),
+            is_past_start: AtomicBool::new(false),
+            read_index: |replica| Box::pin(replica.read_index()),
             election_timeout: tick * *tuning.election_ticks.end(),
             max_sessions: tuning.max_sessions as usize,
             many_sessions: Once::new(),

@@ -257,6 +257,7 @@ impl<S: Store> StoredReplica<S> {
             let last = self.last_command().await?;
             let reached = timeout(left(), progress.reach(last)).await;
             reached.unwrap_or_else(|_| Err(copy.behind(last)))?;
+            copy.is_past_start.store(true, Ordering::Release);
             self.0.caught_up.store(true, Ordering::Relaxed);
         }
         Ok(())

@@ -18,6 +18,9 @@ const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The failures in a row after which the job logs a warning. A change of leader causes a few.
 const FAILURES_LOGGED: u32 = 20;
 
+/// A tick counts as no bytes, so that it is accepted while a backlog refuses other commands. A job has one tick at a time.
+const TICK_BYTES: usize = 0;
+
 type Condition = Box<dyn Fn(&Outlook) -> bool + Send>;
 
 /// A replica of either kind, with the user's two functions.
@@ -61,10 +64,12 @@ where
         (session, sequence): (SessionId, u64),
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>> {
-        let outcome = self
-            .replica
-            .apply_in(session, sequence, (self.command)(tick));
-        Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
+        let command = (self.command)(tick);
+        Box::pin(async move {
+            self.replica.measure(&command)?;
+            let outcome = (self.replica).apply_measured(session, sequence, command, TICK_BYTES);
+            Ok(!matches!(outcome.await?, Outcome::Expired))
+        })
     }
 }
 
@@ -84,9 +89,8 @@ impl<S: Store, K: Ord + 'static> Timed for Bound<StoredReplica<S>, S::Reader, K,
         (session, sequence): (SessionId, u64),
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>> {
-        let outcome = self
-            .replica
-            .apply_in(session, sequence, (self.command)(tick));
+        let command = (self.command)(tick);
+        let outcome = (self.replica).apply_measured(session, sequence, command, Some(TICK_BYTES));
         Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
     }
 }

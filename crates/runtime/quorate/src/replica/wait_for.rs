@@ -1,12 +1,18 @@
 //! Waiting for a condition on the local state, for every kind of replica.
 
-use super::{Observer, Replica, RequestError, StoredObserver, StoredReplica};
+use super::{Observer, Replica, RequestError, StoredObserver, StoredReplica, SubmitError};
 use crate::replica::stored::panic_text;
 use crate::stored::Store;
 use crate::{Index, StateMachine};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+/// The pause after a failed attempt to catch up.
+const PAUSE: Duration = Duration::from_millis(50);
 
 impl<S: StateMachine> Replica<S> {
     /// Waits until `find` returns a value for this member's state, and returns that value. Use it for a long poll, or for a job
@@ -16,6 +22,9 @@ impl<S: StateMachine> Replica<S> {
     /// again. Like [`Replica::query_local`], it can see an outdated state. It runs on the node's own task without a copy of the
     /// state, so keep it short.
     ///
+    /// A restart never takes it back to a state before one that this member has shown. So after a start, `find` is not called
+    /// until the member has caught up once, which needs a majority. [`Replica::ready`] does that too.
+    ///
     /// # Errors
     ///
     /// If the replica has stopped, or `find` panics.
@@ -23,6 +32,9 @@ impl<S: StateMachine> Replica<S> {
         &self,
         find: impl FnMut(&S) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
+        while !self.0.is_past_start.load(Ordering::Acquire) {
+            pause_if_retryable(self.catch_up().await).await?;
+        }
         let (sender, found) = oneshot::channel();
         let waiter = Mutex::new((find, Some(sender), None));
         let has_found = move |state: &S, applied: Index| {
@@ -43,6 +55,22 @@ impl<S: StateMachine> Replica<S> {
             message: panic_text(&*panic),
         })
     }
+
+    /// [`Replica::has_caught_up`] would not do, because a deposed leader can make it true.
+    async fn catch_up(&self) -> Result<(), RequestError> {
+        let reached = async {
+            let index = (self.0.read_index)(self).await?;
+            let reached = self.0.engine.reach(index).await;
+            reached.map_err(|_| SubmitError::Stopped)
+        };
+        tokio::select! {
+            biased;
+            () = self.stopped() => return Err(RequestError::Stopped),
+            reached = reached => reached?,
+        }
+        self.0.is_past_start.store(true, Ordering::Release);
+        Ok(())
+    }
 }
 
 impl<S: StateMachine> Observer<S> {
@@ -55,6 +83,9 @@ impl<S: StateMachine> Observer<S> {
         &self,
         mut find: impl FnMut(&S) -> Option<T>,
     ) -> Result<T, RequestError> {
+        while !self.is_past_start() {
+            pause_if_retryable(self.catch_up().await).await?;
+        }
         loop {
             match self.look(&mut find)? {
                 (Some(found), _) => return Ok(found),
@@ -74,6 +105,9 @@ impl<S: Store> StoredReplica<S> {
         &self,
         mut find: impl FnMut(&S::Reader) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
+        while !self.is_past_start()? {
+            pause_if_retryable(self.catch_up().await).await?;
+        }
         loop {
             // The index is read first, so that a command which the reader lacks ends the wait below.
             let (applied, found) = (self.store_status().applied, self.query_local(lend(find)));
@@ -96,6 +130,9 @@ impl<S: Store> StoredObserver<S> {
         &self,
         mut find: impl FnMut(&S::Reader) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
+        while !self.is_past_start()? {
+            pause_if_retryable(self.catch_up().await).await?;
+        }
         loop {
             let (applied, found) = (self.store_status().applied, self.query_local(lend(find)));
             find = match found.await? {
@@ -105,6 +142,15 @@ impl<S: Store> StoredObserver<S> {
             self.changed(applied).await?;
         }
     }
+}
+
+/// Fails only if another attempt cannot succeed.
+async fn pause_if_retryable(attempt: Result<(), RequestError>) -> Result<(), RequestError> {
+    match attempt {
+        Err(error) if error.is_retryable() => sleep(PAUSE).await,
+        attempt => attempt?,
+    }
+    Ok(())
 }
 
 /// A read that calls `find` on another thread, and gives it back if it has found nothing.

@@ -13,7 +13,9 @@ mod following;
 mod founding;
 mod groups;
 mod internals;
+mod lifecycle;
 mod long_commands;
+mod overload;
 #[cfg(feature = "check")]
 mod primary_backup;
 mod protocols;

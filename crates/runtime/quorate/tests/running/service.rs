@@ -23,14 +23,14 @@ use quorate::{GroupId, Node, NodeId, Reads, Replica, Tuning};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_zab::Zab;
 
-const GROUP: GroupId = GroupId(1);
+pub(crate) const GROUP: GroupId = GroupId(1);
 
-type Shop = Replica<Inventory>;
-type Protocol = fn(&Node) -> Result<Shop, StartFailure>;
+pub(crate) type Shop = Replica<Inventory>;
+pub(crate) type Protocol = fn(&Node) -> Result<Shop, StartFailure>;
 
-const RAFT: Protocol = start::<Raft<Inventory>>;
-const MULTI_PAXOS: Protocol = start::<MultiPaxos<Inventory>>;
-const ZAB: Protocol = start::<Zab<Inventory>>;
+pub(crate) const RAFT: Protocol = start::<Raft<Inventory>>;
+pub(crate) const MULTI_PAXOS: Protocol = start::<MultiPaxos<Inventory>>;
+pub(crate) const ZAB: Protocol = start::<Zab<Inventory>>;
 
 fn start<M>(node: &Node) -> Result<Shop, StartFailure>
 where
@@ -41,24 +41,24 @@ where
     Ok(shop?)
 }
 
-async fn cluster(protocol: Protocol) -> Cluster<Shop> {
+pub(crate) async fn cluster(protocol: Protocol) -> Cluster<Shop> {
     quorate_test_dir::reserve_descriptors();
     let cluster = Cluster::start(3, move |node, _| protocol(node));
     cluster.await.unwrap()
 }
 
-fn others<T>(cluster: &Cluster<T>, id: NodeId) -> Vec<NodeId> {
+pub(crate) fn others<T>(cluster: &Cluster<T>, id: NodeId) -> Vec<NodeId> {
     let ids = cluster.ids().into_iter();
     ids.filter(|other| *other != id).collect()
 }
 
-fn receive(pieces: u32) -> Command {
+pub(crate) fn receive(pieces: u32) -> Command {
     let item = "apples".to_owned();
     Command::Receive(Goods { item, pieces })
 }
 
 /// Waits until a linearizable query of `shop` is answered, and returns the number of apples.
-async fn apples<T>(cluster: &Cluster<T>, shop: &Shop) -> i64 {
+pub(crate) async fn apples<T>(cluster: &Cluster<T>, shop: &Shop) -> i64 {
     let query = async || shop.query("apples".to_owned()).await.ok();
     match cluster.wait_for("a query is answered", query).await {
         Ok(Response::InStock(pieces)) => pieces,

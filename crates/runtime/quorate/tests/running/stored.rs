@@ -11,8 +11,8 @@ mod checking;
 mod damage;
 mod images;
 mod leaders;
-mod list;
-mod observers;
+pub(crate) mod list;
+pub(crate) mod observers;
 mod rejection;
 mod repair;
 mod reports;
@@ -35,12 +35,13 @@ use std::time::Duration;
 const GROUP: GroupId = GroupId(1);
 
 /// The limit of each wait, in virtual time.
-const DEADLINE: Duration = Duration::from_secs(30);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-type Replica = StoredReplica<List>;
-type Protocol = fn(&Node, GroupId, StoreOptions, List) -> Result<Replica, StoreStartError>;
+pub(crate) type Replica = StoredReplica<List>;
+pub(crate) type Protocol =
+    fn(&Node, GroupId, StoreOptions, List) -> Result<Replica, StoreStartError>;
 
-const RAFT: Protocol = Replica::start_on::<Raft<Ordered>>;
+pub(crate) const RAFT: Protocol = Replica::start_on::<Raft<Ordered>>;
 const MULTI_PAXOS: Protocol = Replica::start_on::<MultiPaxos<Ordered>>;
 const ZAB: Protocol = Replica::start_on::<Zab<Ordered>>;
 
@@ -51,7 +52,10 @@ fn short_log() -> StoreOptions {
     options
 }
 
-async fn cluster(protocol: Protocol, options: StoreOptions) -> (Cluster<Replica>, Arc<Controls>) {
+pub(crate) async fn cluster(
+    protocol: Protocol,
+    options: StoreOptions,
+) -> (Cluster<Replica>, Arc<Controls>) {
     cluster_of(3, protocol, options).await
 }
 
@@ -86,21 +90,21 @@ async fn cluster_with(
 }
 
 /// The leader and a follower.
-async fn roles(cluster: &Cluster<Replica>) -> (NodeId, NodeId) {
+pub(crate) async fn roles(cluster: &Cluster<Replica>) -> (NodeId, NodeId) {
     let leader = cluster.leader().await.unwrap();
     let follower = cluster.ids().into_iter().find(|id| *id != leader);
     (leader, follower.unwrap())
 }
 
 /// Appends the numbers one after the other at member `id`.
-async fn append(cluster: &Cluster<Replica>, id: NodeId, numbers: std::ops::Range<u64>) {
+pub(crate) async fn append(cluster: &Cluster<Replica>, id: NodeId, numbers: std::ops::Range<u64>) {
     for number in numbers {
         cluster[id].apply(number).await.unwrap();
     }
 }
 
 /// Waits until a linearizable read at member `id` is answered.
-async fn numbers(cluster: &Cluster<Replica>, id: NodeId) -> Vec<u64> {
+pub(crate) async fn numbers(cluster: &Cluster<Replica>, id: NodeId) -> Vec<u64> {
     let read = async || cluster[id].query(|it| it.state.numbers.clone()).await.ok();
     cluster.wait_for("a read is answered", read).await.unwrap()
 }

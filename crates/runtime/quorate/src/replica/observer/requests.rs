@@ -9,7 +9,7 @@ use crate::replica::requests::sessions::Lent;
 use crate::{Bytes, Index, Outcome, Rejected, RequestError, SessionId, StateMachine, Wire};
 use quorate_replicated::versions::{FIRST, check_command};
 use quorate_transport::{Limits, ObserveError};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -24,6 +24,8 @@ pub(super) struct ReadIndices {
     begun: AtomicU64,
     /// The number of the latest answered request, and its index. Locked while a request is in flight.
     latest: Mutex<(u64, Index)>,
+    /// Whether the observer has reached one of them.
+    is_reached: AtomicBool,
 }
 
 /// What the attempts of one request have left behind, for its error.
@@ -35,21 +37,6 @@ struct Attempts {
 }
 
 impl<S: StateMachine<Command: Wire>> Observer<S> {
-    /// Waits until the observer's state reflects every command that was answered before this call.
-    ///
-    /// # Errors
-    ///
-    /// [`ObserverError::Unavailable`] with the reason, if that takes longer than `max_wait`.
-    pub async fn ready(&self, max_wait: Duration) -> Result<(), ObserverError> {
-        let mut attempts = Attempts::default();
-        let caught_up = async {
-            let index = self.read_index(&mut attempts).await?;
-            self.wait_for_index(index).await
-        };
-        let caught_up = timeout(max_wait, caught_up).await;
-        caught_up.unwrap_or_else(|_| Err(self.unavailable(attempts)))
-    }
-
     /// Answers `query` from the observer's state, once that reflects every command that was answered before this call,
     /// on any member or observer. The query itself is not sent to the cluster.
     ///
@@ -199,20 +186,55 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
             (SessionId(write.session), write.sequence),
         );
         let entered = writes.enter(key, write.command.len());
-        let mut outcome = entered.map_err(|_: Rejected| ObserverError::Busy)?.answer;
+        let entered = entered.map_err(|rejected| match rejected {
+            Rejected::Busy => ObserverError::Busy,
+            Rejected::Stopped => ObserverError::Stopped,
+        });
+        let mut outcome = entered?.answer;
         let _forget = OnDrop(|| writes.forget(&key));
         let request = Request::Write(write).into_bytes();
         loop {
-            match self.attempt(&request, attempts).await? {
-                Some(Reply::Done(index)) => self.wait_for_index(Index(index)).await?,
-                Some(Reply::Expired(_)) => return Ok(Outcome::Expired),
-                _ => {}
-            }
-            // Otherwise the attempt has failed, or a snapshot has covered the entry. The session then repeats its response.
+            let attempted = match self.attempt(&request, attempts).await {
+                Ok(Some(Reply::Done(index))) => self.wait_for_index(Index(index)).await,
+                Ok(Some(Reply::Expired(_))) => return Ok(Outcome::Expired),
+                other => other.map(drop),
+            };
+            // The observer may have applied the entry just before it was stopped.
             if let Ok(outcome) = outcome.try_recv() {
                 return Ok(outcome);
             }
+            // The attempt has failed, or a snapshot has covered the entry. The session then repeats its response.
+            attempted?;
         }
+    }
+}
+
+impl<S: StateMachine> Observer<S> {
+    /// Waits until the observer's state reflects every command that was answered before this call.
+    ///
+    /// # Errors
+    ///
+    /// [`ObserverError::Unavailable`] with the reason, if that takes longer than `max_wait`.
+    pub async fn ready(&self, max_wait: Duration) -> Result<(), ObserverError> {
+        let mut attempts = Attempts::default();
+        let caught_up = async {
+            let index = self.read_index(&mut attempts).await?;
+            self.wait_for_index(index).await?;
+            (self.0.read_indices.is_reached).store(true, Ordering::Release);
+            Ok(())
+        };
+        let caught_up = timeout(max_wait, caught_up).await;
+        caught_up.unwrap_or_else(|_| Err(self.unavailable(attempts)))
+    }
+
+    /// [`Observer::ready`] within the timeout of a request.
+    pub(in crate::replica) async fn catch_up(&self) -> Result<(), RequestError> {
+        Ok(self.ready(self.0.request_timeout).await?)
+    }
+
+    /// Whether the state is known to reflect all that was committed before the start.
+    pub(in crate::replica) fn is_past_start(&self) -> bool {
+        self.0.read_indices.is_reached.load(Ordering::Acquire)
     }
 
     async fn read_index(&self, attempts: &mut Attempts) -> Result<Index, ObserverError> {

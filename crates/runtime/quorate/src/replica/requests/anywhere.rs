@@ -6,11 +6,12 @@ use crate::replica::requests::relay::Relay;
 use crate::replica::requests::reminders::{self, Timer};
 use crate::replica::spans::{ReadProgress, ReadSpan, error_type};
 use crate::replica::{Replica, RequestError, SubmitError, checked_length};
-use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
+use crate::{Index, NotReady, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -66,7 +67,9 @@ where
     /// The response comes from this member's own state machine, after a majority has the command on disk. If the leader
     /// changes meanwhile, the next one is asked, and the command is still applied once. That takes up to five
     /// [election timeouts](Replica::election_timeout), unless the caller gives up before. A command that is queued
-    /// behind slow ones waits for as long as this member has a leader and keeps applying commands.
+    /// behind slow ones waits for as long as this member has a leader and keeps applying commands. New commands get
+    /// [`RequestError::Busy`] while those that wait will take more than two seconds, unless that is only a short burst.
+    /// Dropping the future does not withdraw a command, which usually still takes effect.
     ///
     /// A process that crashes forgets its pending commands. To retry a command safely after any error, use
     /// [`Replica::apply_in`].
@@ -121,7 +124,19 @@ where
         sequence: u64,
         command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
-        let (bytes, mut taken) = (self.measure(&command)?, false);
+        let bytes = self.measure(&command)?;
+        self.apply_measured(session, sequence, command, bytes).await
+    }
+
+    /// [`Replica::apply_in`] for a command that counts as `bytes`; see [`Relay::settle`].
+    pub(in crate::replica) async fn apply_measured(
+        &self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+        bytes: usize,
+    ) -> Result<Outcome<S::Response>, RequestError> {
+        let mut taken = false;
         self.require_version(S::required_version(&command), self)
             .await?;
         let write = Command::Write {
@@ -141,7 +156,7 @@ where
     }
 
     /// The length of `command`, if it can be replicated.
-    fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
+    pub(in crate::replica) fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
         let (bytes, most) = (checked_length::<S>(command)?, self.command_bytes_max());
         match bytes > most {
             true => Err(RequestError::TooLong { bytes, most }),
@@ -193,8 +208,12 @@ where
             } => RequestError::Upgrading { leader },
             SubmitError::Busy => RequestError::Busy,
             SubmitError::Unknown => {
-                let has_leader = self.status().leader.is_some();
-                RequestError::Unknown((!has_leader).then(|| self.why_no_leader()))
+                // The other members only seem to be silent if this one has closed its connections.
+                let why = || match self.node().is_shutting_down() {
+                    true => NotReady::Stopped,
+                    false => self.why_no_leader(),
+                };
+                RequestError::Unknown(self.status().leader.is_none().then(why))
             }
             SubmitError::Stopped => RequestError::Stopped,
         }
@@ -240,7 +259,11 @@ where
         let nonce = self.0.relay.number();
         let open = Command::Open { nonce };
         match self.0.relay.settle(&open, 0, &mut false).await? {
-            Answer::Opened(session) => Ok(session),
+            Answer::Opened(session) => {
+                // This member has applied an entry that was appended after its start.
+                self.0.is_past_start.store(true, Ordering::Release);
+                Ok(session)
+            }
             _ => Err(SubmitError::Unknown),
         }
     }
@@ -266,7 +289,8 @@ where
     }
 
     /// Like [`Replica::query`], without asking the leader. It works without a majority, but may miss any number of recent
-    /// commands.
+    /// commands. After a restart it begins with the last snapshot or the initial state, and so may be older than this
+    /// member's earlier answers until [`Replica::ready`] has succeeded.
     ///
     /// # Errors
     ///

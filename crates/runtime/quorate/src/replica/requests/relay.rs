@@ -189,7 +189,8 @@ where
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
         let request = command.request();
         let waiting = &self.0.shared.waiting;
-        let entered = waiting.enter(request, bytes)?;
+        // A leader that stops hands over after it has begun to refuse other requests.
+        let entered = waiting.enter_with(request, bytes, None, request == Request::HandOver)?;
         // A request that waits already is not submitted twice: what becomes of the first answers it.
         if entered.new {
             let submitted = self.submit(command);
@@ -203,6 +204,9 @@ where
     ///
     /// `taken` says after an error, or if this future is dropped, whether the request may take effect all the same; after
     /// an answer, whether it may do so a second time.
+    ///
+    /// A request of zero `bytes` passes even while the replica has a [backlog](crate::replica::backlog), so a caller's
+    /// command must count at least one.
     ///
     /// The task is woken soon if the request waits, so a [`timeout`] around this call needs no timer at first.
     ///
@@ -222,6 +226,11 @@ where
             state: State::Outside,
         };
         let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
+        // A command that is abandoned here never reaches the log.
+        while bytes > 0 && shared.delays_commands.load(Ordering::Relaxed) {
+            Box::pin(sleep(PAUSE)).await;
+        }
+        let mut retrying = None;
         loop {
             let before = *taken;
             let unless_taken = |error| match before {
@@ -237,7 +246,10 @@ where
                 Some(receiver) => (receiver, Timer::AtOnce),
                 None => {
                     let reminder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-                    let entered = match place.enter(bytes, reminder) {
+                    if let Request::Write { .. } = place.request {
+                        retrying.get_or_insert_with(|| shared.waiting.retrying());
+                    }
+                    let entered = match place.enter(bytes, reminder, before) {
                         Err(SubmitError::Busy) if before => {
                             Box::pin(sleep(PAUSE)).await;
                             continue;
@@ -429,7 +441,7 @@ where
                         "{error}; a new command must be declared in `required_version`"
                     ))
                 })?;
-                bytes = content_bytes;
+                bytes = content_bytes.max(1);
                 Command::Write {
                     session,
                     sequence,
@@ -541,15 +553,16 @@ enum State {
 }
 
 impl<A> Place<'_, A> {
-    /// Where the answer will be.
+    /// Returns the receiver of the answer. A retry of a request that `may_be_taken` is accepted during a graceful stop too.
     fn enter(
         &mut self,
         bytes: usize,
         reminder: Waker,
+        may_be_taken: bool,
     ) -> Result<oneshot::Receiver<A>, SubmitError> {
         let entered = self
             .waiting
-            .enter_with(self.request, bytes, Some(reminder))?;
+            .enter_with(self.request, bytes, Some(reminder), may_be_taken)?;
         self.state = State::Entered;
         Ok(entered.answer)
     }

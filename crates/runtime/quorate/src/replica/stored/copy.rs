@@ -6,6 +6,7 @@ use super::readers::Readers;
 use super::store::decode_response;
 use crate::{Index, NodeId, NotReady, RequestError, SessionId};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -17,6 +18,8 @@ pub(super) struct LocalCopy<S: Store> {
     pub(super) readers: Arc<Readers<S>>,
     pub(super) max_wait: Duration,
     pub(super) stall_timeout: Duration,
+    /// Whether the store is known to reflect all that was committed before the start, and so all that it has ever shown.
+    pub(super) is_past_start: AtomicBool,
 }
 
 pub(super) fn refusal(why: NotReady) -> RequestError {
@@ -44,6 +47,12 @@ impl<S: Store> LocalCopy<S> {
         }
         let needed = self.progress.needed_image();
         needed.map_or(Ok(()), |needed| Err(self.behind(needed)))
+    }
+
+    /// Fails if the store cannot be read.
+    pub(super) fn is_past_start(&self) -> Result<bool, RequestError> {
+        self.check_readable().map_err(refusal)?;
+        Ok(self.is_past_start.load(Ordering::Acquire))
     }
 
     pub(super) fn behind(&self, needed: Index) -> NotReady {

@@ -12,6 +12,7 @@ use super::requests::with_response;
 use super::start::StopOnDrop;
 use super::worker::Worker;
 use super::{Damaged, Encoded, Ordered, Store, StoreOptions, StoreStartError, StoreStatus};
+use crate::node::FINISH_TIMEOUT;
 use crate::replica::observer::{KeptStore, StoreFacts, Transfers};
 use crate::{
     Index, NodeId, NotReady, Observer, ObserverError, ObserverOptions, ObserverStatus, Outcome,
@@ -27,6 +28,7 @@ use quorate_stored::origin::Origin;
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -188,6 +190,7 @@ impl<S: Store> StoredObserver<S> {
             readers,
             max_wait: store_options.max_wait,
             stall_timeout,
+            is_past_start: AtomicBool::new(false),
         });
         let (shared, transfers, dir) =
             (copy.clone(), log.transfers(), images.into().join("fetched"));
@@ -241,7 +244,19 @@ impl<S: Store> StoredObserver<S> {
             copy.check_readable()
         };
         let reached = timeout(max_wait.saturating_sub(began.elapsed()), reached).await;
-        reached.unwrap_or_else(|_| Err(copy.behind(last)))
+        reached.unwrap_or_else(|_| Err(copy.behind(last)))?;
+        copy.is_past_start.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// [`StoredObserver::ready`] within the timeout of a request.
+    pub(in crate::replica) async fn catch_up(&self) -> Result<(), RequestError> {
+        self.ready(self.0.request_timeout).await.map_err(refusal)
+    }
+
+    /// Whether the store is known to reflect all that was committed before the start. Fails if it cannot be read.
+    pub(in crate::replica) fn is_past_start(&self) -> Result<bool, RequestError> {
+        self.0.copy.is_past_start()
     }
 
     fn explain(&self, error: ObserverError) -> NotReady {
@@ -263,11 +278,12 @@ impl<S: Store> StoredObserver<S> {
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        self.ready(self.0.request_timeout).await.map_err(refusal)?;
+        self.catch_up().await?;
         self.query_local(read).await
     }
 
     /// Like [`StoredObserver::query`], without any network traffic. The store may miss any number of recent commands.
+    /// After a crash it may also be older than earlier answers, until [`StoredObserver::ready`] has succeeded.
     ///
     /// # Errors
     ///
@@ -285,7 +301,7 @@ impl<S: Store> StoredObserver<S> {
     ///
     /// See [`RequestError`]. The call may always be repeated.
     pub async fn version(&self) -> Result<u16, RequestError> {
-        self.ready(self.0.request_timeout).await.map_err(refusal)?;
+        self.catch_up().await?;
         Ok(self.0.copy.progress.version())
     }
 
@@ -370,9 +386,19 @@ impl<S: Store> StoredObserver<S> {
         }
     }
 
-    /// Stops the observer for all its clones, and syncs and drops the store.
+    /// Stops the observer for all its clones, and syncs and drops the store. Commands in progress get up to a second for
+    /// their responses.
     pub async fn shutdown(self) {
-        self.0.log.clone().shutdown().await;
+        let Inner { log, copy, .. } = &*self.0;
+        let answered = async {
+            log.finish().await;
+            if let Ok((last, _)) = log.look(Ordered::last) {
+                // An error means that the store has failed.
+                let _ = copy.progress.reach(last).await;
+            }
+        };
+        let _ = timeout(FINISH_TIMEOUT, answered).await;
+        log.abort().await;
         self.stopped().await;
     }
 

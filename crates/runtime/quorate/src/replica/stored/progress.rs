@@ -4,6 +4,7 @@ use super::hold::Holds;
 use super::origin::WAITING;
 use super::rejection::Rejection;
 use super::{Checksum, Encoded, StoreError, StoreStatus};
+use crate::replica::backlog::{Admission, Backlog};
 use crate::{Bytes, Index, NotReady};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use quorate_process::task::Tasks;
@@ -97,6 +98,11 @@ pub(super) struct State {
     /// The store's own error, if that is the fault.
     pub(super) error: Option<Arc<dyn Error + Send + Sync>>,
     pub(super) failed_command: Option<Index>,
+    /// The last command of the batch that the store's thread is applying.
+    batch_end: Option<Index>,
+    backlog: Backlog,
+    /// Whether the store needs too long for the commands that wait.
+    is_behind: bool,
     is_congested: bool,
     report_congestion: Box<dyn Fn(bool) + Send>,
 }
@@ -164,6 +170,27 @@ impl State {
         }
         self.checksum_at = Some((index, sender));
         None
+    }
+
+    /// Estimates the backlog after a task of the store's thread. A sync between two batches leaves the estimate as it is.
+    fn end_task(&mut self) {
+        let (began, batch_end) = (self.busy_since.take(), self.batch_end.take());
+        let (applied, last) = (self.applied(), self.applier.backlog_end());
+        if batch_end.is_some() || applied.is_none() || last.is_none() {
+            let is_cut_short = applied.zip(batch_end).is_some_and(|(it, end)| it < end);
+            let overrun = began.filter(|_| is_cut_short).map(|began| began.elapsed());
+            let (applied, last) = (applied.unwrap_or_default(), last.unwrap_or_default());
+            // The callers of a store repeat a refused command, so they need no delay of another kind.
+            self.is_behind = self.backlog.note(applied, last, overrun) != Admission::Accept;
+            self.update_congestion();
+        }
+    }
+
+    fn update_congestion(&mut self) {
+        if (self.is_behind || self.applier.is_congested()) != self.is_congested {
+            self.is_congested = !self.is_congested;
+            (self.report_congestion)(self.is_congested);
+        }
     }
 
     /// See [`Progress::stop`].
@@ -245,6 +272,9 @@ impl Progress {
             fault: None,
             error: None,
             failed_command: None,
+            batch_end: None,
+            backlog: Backlog::default(),
+            is_behind: false,
             is_congested: false,
             report_congestion: Box::new(drop),
         };
@@ -277,10 +307,7 @@ impl Progress {
     }
 
     fn wake(&self, mut state: MutexGuard<'_, State>) {
-        if state.applier.is_congested() != state.is_congested {
-            state.is_congested = !state.is_congested;
-            (state.report_congestion)(state.is_congested);
-        }
+        state.update_congestion();
         if state.applier.has_commands() {
             self.has_commands.notify_one();
         }
@@ -312,11 +339,14 @@ impl Progress {
     /// Blocks until the store's thread has a task.
     pub(super) fn next_task(&self) -> Task {
         let mut state = self.state.lock();
-        state.busy_since = None;
+        state.end_task();
         loop {
             if let Some(task) = state.task() {
                 let is_timed = !matches!(task, Task::Import(_) | Task::Begin(_) | Task::Stop);
                 state.busy_since = is_timed.then(Instant::now);
+                if let Task::Work(Work::Apply(batch)) = &task {
+                    state.batch_end = Some(batch.through);
+                }
                 return task;
             }
             if state.rejection.undecided().is_some() {

@@ -10,6 +10,7 @@ use quorate_raft::Command;
 use quorate_stored::Measured;
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +56,7 @@ impl<S: Store> StoredReplica<S> {
                 continue;
             };
             let mut taken = false;
-            match self.commit(session, sequence, &command, &mut taken).await? {
+            match self.commit((session, sequence), &command, None, &mut taken).await? {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
                     return match self.0.copy.response(session, index).await {
                         // Callers of release 0.4 take every other error for a command without effect.
@@ -94,10 +95,21 @@ impl<S: Store> StoredReplica<S> {
         sequence: u64,
         command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
+        self.apply_measured(session, sequence, command, None).await
+    }
+
+    /// [`StoredReplica::apply_in`] for a command that counts as `bytes`, by default as its length.
+    pub(in crate::replica) async fn apply_measured(
+        &self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+        bytes: Option<usize>,
+    ) -> Result<Outcome<S::Response>, RequestError> {
         let (needed, command) = (S::required_version(&command), self.encode(&command)?);
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
-        let outcome = self.commit(session, sequence, &command, &mut false).await?;
+        let outcome = self.commit((session, sequence), &command, bytes, &mut false).await?;
         with_response(&self.0.copy, session, outcome).await
     }
 
@@ -114,13 +126,13 @@ impl<S: Store> StoredReplica<S> {
     /// Gets a command into the log. `taken` is set if an earlier attempt may have done so too.
     async fn commit(
         &self,
-        session: SessionId,
-        sequence: u64,
+        (session, sequence): (SessionId, u64),
         command: &Encoded,
+        bytes: Option<usize>,
         taken: &mut bool,
     ) -> Result<Outcome<Index>, RequestError> {
-        let (log, began, bytes) = (self.log(), Instant::now(), command.size_bytes());
-        let copy = &self.0.copy;
+        let (log, copy, began) = (self.log(), &self.0.copy, Instant::now());
+        let bytes = bytes.unwrap_or(command.size_bytes().max(1));
         let write = Command::Write {
             session,
             sequence,
@@ -168,15 +180,23 @@ impl<S: Store> StoredReplica<S> {
     }
 
     /// Waits until this member's store reflects every command that was answered before this call.
-    pub(super) async fn catch_up(&self) -> Result<(), RequestError> {
+    pub(in crate::replica) async fn catch_up(&self) -> Result<(), RequestError> {
         self.check_store().map_err(refusal)?;
         self.check_log().await?;
         let last = self.log().query(()).await?;
-        self.0.copy.reach(last).await.map_err(refusal)
+        self.0.copy.reach(last).await.map_err(refusal)?;
+        self.0.copy.is_past_start.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Whether the store is known to reflect all that was committed before the start. Fails if it cannot be read.
+    pub(in crate::replica) fn is_past_start(&self) -> Result<bool, RequestError> {
+        self.0.copy.is_past_start()
     }
 
     /// Like [`StoredReplica::query`], without asking the leader. It works without a majority, but may miss any number of
-    /// recent commands.
+    /// recent commands. After a crash it begins with the store's last sync, and so may be older than this member's earlier
+    /// answers until [`StoredReplica::ready`] has succeeded.
     ///
     /// # Errors
     ///

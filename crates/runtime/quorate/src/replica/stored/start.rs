@@ -224,6 +224,7 @@ impl<S: Store> StoredReplica<S> {
                 readers,
                 max_wait: options.max_wait,
                 stall_timeout: options.stall_timeout,
+                is_past_start: AtomicBool::new(false),
             },
             has_checksum,
             observers,

@@ -64,6 +64,7 @@ impl<S: Store> StoredReplica<S> {
         node.finish_first(group, move || {
             let replica = replica.clone();
             Box::pin(async move {
+                replica.log().0.shared.waiting.finish().await;
                 // Answers the callers whose commands are committed. An error means that the store has failed.
                 let _ = replica.drain().await;
             })

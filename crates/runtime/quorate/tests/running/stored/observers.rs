@@ -19,13 +19,13 @@ use tokio::time::{sleep, timeout};
 /// The number by which the controls know an observer's store.
 const OBSERVER: NodeId = NodeId(9);
 
-fn allow(cluster: &Cluster<Replica>, access: &ObserverAccess) {
+pub(crate) fn allow(cluster: &Cluster<Replica>, access: &ObserverAccess) {
     for (_, replica) in cluster.running() {
         replica.allow_observers(access.clone());
     }
 }
 
-fn observe(
+pub(crate) fn observe(
     cluster: &Cluster<Replica>,
     dir: &Path,
     controls: &Arc<Controls>,

@@ -1,0 +1,86 @@
+//! The limit on the time that a replica needs for the commands that it has accepted.
+//!
+//! A limit on their number does not bound that time, and a command stays in the log when its caller gives up. Callers with
+//! timeouts could therefore queue minutes of work, and timers would wait behind it.
+//!
+//! The time is estimated from the latest commands. Later ones may be much quicker, so a long estimate at first only makes
+//! new callers wait. They are refused once the replica has really been behind for a second.
+
+use super::outputs::Shared;
+use crate::{Index, StateMachine};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// New commands are not accepted while the waiting ones are expected to take longer than this.
+const ESTIMATE_MAX: Duration = Duration::from_secs(2);
+
+/// Callers are refused only after the replica has been behind for this time without a break.
+const BURST_MAX: Duration = Duration::from_secs(1);
+
+/// What becomes of a new command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Admission {
+    #[default]
+    Accept,
+    /// The caller waits. A call that cannot wait is accepted.
+    Delay,
+    Refuse,
+}
+
+/// The recent work of a replica or a store.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    /// The last entry that was applied.
+    applied: Index,
+    /// The total time of the consecutive batches that have run out of time.
+    behind_for: Duration,
+    /// The estimate after the previous one of them.
+    estimate: Duration,
+}
+
+impl Backlog {
+    /// Notes that a batch has ended at `applied`, while the entries up to `last` wait. `overrun` is the duration of the
+    /// batch if it has run out of time.
+    pub(crate) fn note(
+        &mut self,
+        applied: Index,
+        last: Index,
+        overrun: Option<Duration>,
+    ) -> Admission {
+        let before = std::mem::replace(&mut self.applied, applied);
+        let Some(duration) = overrun else {
+            (self.behind_for, self.estimate) = (Duration::ZERO, Duration::ZERO);
+            return Admission::Accept;
+        };
+        let count = |from: Index, to: Index| {
+            u32::try_from(to.0.saturating_sub(from.0)).unwrap_or(u32::MAX)
+        };
+        let each = duration / count(before, applied).max(1);
+        let estimate = each.saturating_mul(count(applied, last));
+        let previous = std::mem::replace(&mut self.estimate, estimate);
+        self.behind_for += duration;
+        // One slow batch refuses nothing, because the process may only have been paused.
+        match estimate > ESTIMATE_MAX {
+            true if previous > ESTIMATE_MAX && self.behind_for > BURST_MAX => Admission::Refuse,
+            true => Admission::Delay,
+            false => Admission::Accept,
+        }
+    }
+}
+
+/// Returns the function that gets the arguments of [`Backlog::note`] after each turn of a replica in memory.
+pub(super) fn watch<S: StateMachine>(
+    shared: Arc<Shared<S>>,
+) -> impl FnMut(Index, Index, Option<Duration>) + Send + 'static {
+    let (mut backlog, mut present) = (Backlog::default(), Admission::Accept);
+    move |applied, last, overrun| {
+        let admission = backlog.note(applied, last, overrun);
+        if std::mem::replace(&mut present, admission) != admission {
+            // First, so that a caller that has waited is refused.
+            shared.waiting.set_congested(admission == Admission::Refuse);
+            let delays = admission == Admission::Delay;
+            shared.delays_commands.store(delays, Ordering::SeqCst);
+        }
+    }
+}
