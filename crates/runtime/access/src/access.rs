@@ -83,8 +83,9 @@ impl Access {
         loop {
             tokio::time::sleep(WATCH_EVERY).await;
             let access = self.clone();
-            // An error means that the runtime stops.
-            let _ = task::spawn_blocking(move || access.refresh()).await;
+            task::spawn_blocking(move || access.refresh())
+                .finish()
+                .await;
         }
     }
 
@@ -96,8 +97,10 @@ impl Access {
         if *seen == text {
             return;
         }
-        *seen = text.clone();
-        let rules = text.and_then(|text| parse(&shared.path, &text).map_err(|it| it.to_string()));
+        let rules = text.clone();
+        let rules = rules.and_then(|text| parse(&shared.path, &text).map_err(|it| it.to_string()));
+        // After a panic of the parser, the file must not count as applied.
+        *seen = text;
         shared.is_stale.store(rules.is_err(), Ordering::Relaxed);
         match rules {
             Ok(rules) => {

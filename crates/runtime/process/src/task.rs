@@ -4,7 +4,10 @@
 //! |---|---|---|
 //! | lasts as long as a node, a server or a client | [`Tasks::spawn`] | is kept by its owner, and a server exits |
 //! | serves one request, stream or cleanup | [`spawn_for_request`] | fails only that request |
-//! | has a result that its caller awaits | [`spawn`] | is that result |
+//! | has a result that its caller awaits | [`spawn`], [`spawn_blocking`] | is that result |
+//!
+//! A lasting task must not drop the panic of work that it has started, or continue with the values that this work has changed.
+//! [`Blocking::finish`] and [`resume_panic`] pass the panic on to its owner. A lasting thread starts with [`Tasks::spawn_thread`].
 //!
 //! The compiler generates tokio's task code again for each type of future or closure that is spawned. These functions box
 //! the work first, so that all tasks with the same output share one copy. That costs one allocation for each task.
@@ -98,12 +101,19 @@ pub struct Blocking<T> {
     result: PhantomData<fn() -> T>,
 }
 
-impl Blocking<()> {
-    /// Waits for the work. Its panic continues in the caller, so that the owner of that task learns of it.
-    pub async fn finish(self) {
-        if let Err(Ok(panic)) = self.await.map_err(JoinError::try_into_panic) {
-            std::panic::resume_unwind(panic);
-        }
+impl<T: 'static> Blocking<T> {
+    /// Waits for the work, and treats its result like [`resume_panic`].
+    pub async fn finish(self) -> Option<T> {
+        resume_panic(self.await)
+    }
+}
+
+/// Returns the output of a task, or `None` if the task was cancelled, as when the runtime shuts down. The task's panic
+/// continues in the caller, so that the caller's owner learns of it.
+pub fn resume_panic<T>(result: Result<T, JoinError>) -> Option<T> {
+    match result.map_err(JoinError::try_into_panic) {
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        result => result.ok(),
     }
 }
 
@@ -131,6 +141,20 @@ mod tests {
         assert_eq!(spawn_blocking(|| vec![1, 2]).await.unwrap(), [1, 2]);
         let panicked = spawn_blocking::<()>(|| panic!("on purpose")).await;
         assert!(panicked.unwrap_err().is_panic());
+    }
+
+    #[tokio::test]
+    async fn panic_of_finished_work_reaches_the_owner_and_a_cancellation_does_not() {
+        assert_eq!(spawn_blocking(|| 7).finish().await, Some(7));
+        let cancelled = spawn(std::future::pending::<u8>());
+        cancelled.abort();
+        assert_eq!(resume_panic(cancelled.await), None);
+
+        let tasks = Tasks::default();
+        tasks.spawn("scrub", spawn_blocking::<u8>(|| panic!("a bug")).finish());
+        tasks.finished().await;
+        let failure = tasks.failure().unwrap().to_string();
+        assert_eq!(failure, "the task \"scrub\" has panicked: a bug");
     }
 
     #[tokio::test]

@@ -376,9 +376,8 @@ impl Members {
             }
             let members = self.clone();
             // On a thread for blocking work, since a new stage is written to the disk.
-            let advanced = task::spawn_blocking(move || members.advance()).await;
-            if let Err(error) = advanced {
-                tracing::error!(%error, "the founding of the cluster has stopped");
+            let advanced = task::spawn_blocking(move || members.advance());
+            if advanced.finish().await.is_none() {
                 return;
             }
         }

@@ -91,7 +91,8 @@ impl Exchange {
 
     fn open(&self, client: &NodeClient<Channel>) -> Arc<Calls> {
         let mut open = self.0.lock();
-        open.take_if(|open| open.calls.state.lock().has_ended);
+        // A task that has panicked has not ended its calls.
+        open.take_if(|open| open.task.is_finished() || open.calls.state.lock().has_ended);
         let open = open.get_or_insert_with(|| {
             let calls = Arc::<Calls>::default();
             let (own, client) = (Arc::clone(&calls), client.clone());

@@ -303,10 +303,9 @@ impl Shared {
 
 /// Runs work that blocks on a thread of its own. A panic in it continues in the caller.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+    match task::spawn_blocking(work).finish().await {
+        Some(result) => result,
         // The runtime is shutting down, and will drop the caller.
-        Err(_) => std::future::pending().await,
+        None => std::future::pending().await,
     }
 }

@@ -84,19 +84,19 @@ async fn move_unused(node: &Node, group: GroupId, held_back_bytes: u64, postpone
     let log = node.0.log.clone();
     let bytes_max = bytes_max.min(log.free_bytes().unwrap_or(u64::MAX) / 2);
     let moved = task::spawn_blocking(move || log.move_if_unused(group, bytes_max));
-    match moved.await {
-        Ok(Ok(Move::Done(bytes))) => {
+    match moved.finish().await {
+        Some(Ok(Move::Done(bytes))) => {
             tracing::warn!(%group, bytes, "the group has records but does not run, so they were moved to the end of the log: start the group, or remove it with Node::remove_group");
             postponed.insert(group, bytes * HELD_BACK_PER_MOVED);
             return;
         }
-        Ok(Ok(Move::TooLarge)) => {
+        Some(Ok(Move::TooLarge)) => {
             tracing::warn!(%group, held_back_bytes, bytes_max, "the group does not run and has too many records to move now, so it keeps the later files of the log: start the group, or remove it with Node::remove_group");
         }
-        Ok(Err(error)) => {
+        Some(Err(error)) => {
             tracing::error!(%group, %error, "cannot move the records of a group that does not run")
         }
-        Ok(Ok(Move::Skipped)) | Err(_) => return,
+        Some(Ok(Move::Skipped)) | None => return,
     }
     postponed.insert(group, held_back_bytes.saturating_mul(2));
 }

@@ -19,6 +19,9 @@ use crate::backoff::Backoff;
 use crate::queue::{Queue, Record};
 use crate::reference::Source;
 
+/// The reason why blocking work has no result.
+const RUNTIME_STOPS: &str = "the runtime is shutting down";
+
 /// How often an internal error of the backend is believed to pass.
 const INTERNAL_ATTEMPTS: u32 = 5;
 
@@ -99,9 +102,7 @@ impl Sender {
                 tokio::select! {
                     Some(ended) = under_way.join_next() => {
                         // The records of a request that has panicked would never be sent again.
-                        if let Err(Ok(panic)) = ended.map_err(|error| error.try_into_panic()) {
-                            std::panic::resume_unwind(panic);
-                        }
+                        task::resume_panic(ended);
                     }
                     () = self.queue.news() => {}
                     _ = stopped.wait_for(|stopped| *stopped) => break,
@@ -111,7 +112,9 @@ impl Sender {
                 break;
             }
         }
-        while under_way.join_next().await.is_some() {}
+        while let Some(ended) = under_way.join_next().await {
+            task::resume_panic(ended);
+        }
     }
 
     fn is_stopped(&self) -> bool {
@@ -128,10 +131,10 @@ impl Sender {
 
     async fn load(&self) {
         let queue = Arc::clone(&self.queue);
-        let problem = match task::spawn_blocking(move || queue.load()).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(error) => error.to_string(),
+        let problem = match task::spawn_blocking(move || queue.load()).finish().await {
+            Some(Ok(())) => return,
+            Some(Err(error)) => error.to_string(),
+            None => RUNTIME_STOPS.to_owned(),
         };
         self.note(format!("the queue cannot be read: {problem}"));
         self.rest(DISK_PAUSE).await;
@@ -279,11 +282,8 @@ impl Sender {
         while !self.is_stopped() {
             let (sender, message) = (Arc::clone(self), message.clone());
             let put = move || sender.refused.put(&message);
-            match task::spawn_blocking(put)
-                .await
-                .map_err(std::io::Error::other)
-                .flatten()
-            {
+            let kept = task::spawn_blocking(put).finish().await;
+            match kept.unwrap_or_else(|| Err(std::io::Error::other(RUNTIME_STOPS))) {
                 Ok(file) => {
                     tracing::warn!(reason, file = %file.display(), "the OTLP backend refused a trace");
                     let problem = format!("the backend has refused the latest trace: {reason}");

@@ -264,7 +264,7 @@ pub(in crate::node) async fn scrub(node: Weak<Inner>, lifecycle: Lifecycle) {
         }
         let rate = limit.max(node.0.log.retained_bytes() / PASS_MAX.as_secs());
         let burst = task::spawn_blocking(move || (node.scrub_burst(&mut pass), pass));
-        let Ok(((bytes, is_complete), rest)) = burst.await else {
+        let Some(((bytes, is_complete), rest)) = burst.finish().await else {
             return;
         };
         // A burst that has ended for its time counts as a full one, which bounds the share of a core too.

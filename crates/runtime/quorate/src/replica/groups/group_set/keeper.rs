@@ -35,7 +35,6 @@ impl<R: Send + Sync + 'static> Keeper<R> {
         loop {
             let mut changes = self.catalog.subscribe();
             let (catalog, _) = self.catalog.state().await.ok()?;
-            while running.try_join_next().is_some() {}
             self.adopt(&catalog, &mut stored, &mut running);
             loop {
                 let is_waiting = self.follow(&catalog).await;
@@ -43,6 +42,9 @@ impl<R: Send + Sync + 'static> Keeper<R> {
                     change = changes.next() => break drop(change?),
                     changed = self.target.changed() => changed.ok()?,
                     () = sleep(REPEAT_AFTER), if is_waiting => {}
+                    Some(ended) = running.join_next() => {
+                        task::resume_panic(ended);
+                    }
                 }
             }
         }
@@ -62,10 +64,8 @@ impl<R: Send + Sync + 'static> Keeper<R> {
             sleep(REPEAT_AFTER).await;
         }
         let (node, numbers) = (self.tasks.node.clone(), &self.tasks.numbers);
-        let stored = task::spawn_blocking(move || node.stored_groups())
-            .await
-            .ok()?;
-        let mut stored = stored.unwrap_or_else(|error| {
+        let stored = task::spawn_blocking(move || node.stored_groups());
+        let mut stored = stored.finish().await?.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot look for groups that were removed while this member was down");
             BTreeSet::new()
         });
