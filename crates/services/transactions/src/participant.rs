@@ -416,13 +416,13 @@ impl Instructed {
     }
 }
 
-/// Runs `participant` on a thread until the machine has stopped; what is returned closes when it has ended.
+/// Runs `participant` on a thread until the machine has stopped. The returned channel closes when the participant is dropped.
 #[expect(
     clippy::too_many_arguments,
     reason = "each is a separate part of a member"
 )]
 pub(crate) fn run(
-    mut participant: impl Participant,
+    participant: impl Participant,
     instructions: Instructed,
     handle: Option<Handle<Running>>,
     reasons: Arc<Reasons>,
@@ -444,9 +444,10 @@ pub(crate) fn run(
         let (answers, reasons) = (answers.clone(), reasons.clone());
         Box::new(move |txn| Voter::new(txn, &answers, &reasons).no(OVERLOADED))
     });
-    let thread = std::thread::Builder::new().name("participant".to_owned());
-    thread.spawn(move || {
+    let work = Box::new(move || {
+        // The participant is dropped first, also after a panic, so its files are closed when the channel is.
         let _running = running;
+        let mut participant = participant;
         let mut list = || participant.try_in_doubt();
         if listing
             .run(&mut list, &instructions, &answers, &reasons)
@@ -455,9 +456,8 @@ pub(crate) fn run(
         {
             tracing::error!(error, "the participant has stopped after an error");
         }
-        // First: a file that it has open is free once it has ended.
-        drop(participant);
-    })?;
+    });
+    tasks.spawn_thread("participant", work)?;
     Ok(ended)
 }
 

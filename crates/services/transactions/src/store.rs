@@ -217,7 +217,7 @@ impl Store {
             journal_writes: Arc::default(),
         };
         let embedded = EmbeddedStore {
-            _scrub: Scrub::start(files.clone()).map_err(fjall::Error::from)?,
+            _scrub: Scrub::start(files.clone(), node.tasks()).map_err(fjall::Error::from)?,
             files,
             store: store.clone(),
             db,

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use fjall::Keyspace;
 use quorate::storage::lsm::{self, Pace};
+use quorate_process::task::Tasks;
 
 use super::{Shared, damage};
 
@@ -30,24 +31,23 @@ pub(super) struct Scrub {
 }
 
 impl Scrub {
-    pub(super) fn start(files: Files) -> io::Result<Self> {
+    pub(super) fn start(files: Files, tasks: &Tasks) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let pause = move |time| match stopped.recv_timeout(time) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
             _ => Err(ErrorKind::Interrupted.into()),
         };
-        let thread = std::thread::Builder::new().name("store-scrub".to_owned());
-        let thread = thread.spawn(move || {
+        let work = Box::new(move || {
             let mut latest_pass = Duration::ZERO;
             while pause((latest_pass * PAUSE_PER_PASS).clamp(PAUSE_MIN, PAUSE_MAX)).is_ok() {
                 let began = Instant::now();
                 files.scrub(&|| pause(PIECE_PAUSE));
                 latest_pass = began.elapsed();
             }
-        })?;
+        });
         Ok(Scrub {
             stop: Some(stop),
-            thread: Some(thread),
+            thread: Some(tasks.spawn_thread("store-scrub", work)?),
         })
     }
 }
@@ -56,7 +56,7 @@ impl Drop for Scrub {
     /// Waits for the thread, whose handles keep the database locked.
     fn drop(&mut self) {
         self.stop = None;
-        // A panic was reported where it happened.
+        // The node's tasks report a panic, so there is no error.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
