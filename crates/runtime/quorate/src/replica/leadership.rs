@@ -208,7 +208,8 @@ where
     ///
     /// - The job starts once in each term in which this member leads, after the member has applied all commands of
     ///   earlier terms. A job that returns is not started again in the same term. One that panics is, after a pause that
-    ///   grows from a second to a minute.
+    ///   grows from a second to a minute. Its future is dropped, but `job` itself is called again, so keep state that a
+    ///   panic could leave inconsistent inside the future.
     /// - The job's future is dropped when the member steps down or the replica stops, and always before the next job
     ///   starts. Tasks that the job has spawned are not cancelled, unless it owns them, as with a
     ///   [`JoinSet`](tokio::task::JoinSet).

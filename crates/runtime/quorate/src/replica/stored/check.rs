@@ -42,20 +42,36 @@ impl Debug for CheckStoreError {
     }
 }
 
+/// Runs after the last command of a batch, before the store commits.
+type End = fn() -> Result<(), StoreError>;
+
+fn fail() -> Result<(), StoreError> {
+    Err("a failure that the test has caused".into())
+}
+
+/// Unwinds like a command that panics, but without the panic hook, which would print a message.
+fn panic() -> Result<(), StoreError> {
+    if cfg!(panic = "unwind") {
+        std::panic::resume_unwind(Box::new("a panic that the test has caused"));
+    }
+    fail()
+}
+
 /// What happens to the store around each batch.
 #[derive(Clone, Copy)]
 enum Interruption {
     Nothing,
     Reopen,
     ReopenWithoutSync,
-    FailedBatch,
+    /// The function ends the first attempt at each batch.
+    FailedBatch(End),
     Transfer,
     ConcurrentExport,
     ConcurrentRead,
 }
 
 /// Each interruption with its description, and the requirement that a failure most likely violates.
-const INTERRUPTIONS: [(Interruption, &str, &str); 7] = [
+const INTERRUPTIONS: [(Interruption, &str, &str); 8] = [
     (
         Interruption::Nothing,
         "in another store",
@@ -72,9 +88,14 @@ const INTERRUPTIONS: [(Interruption, &str, &str); 7] = [
         "`apply` must write the commands and the notes in one transaction",
     ),
     (
-        Interruption::FailedBatch,
+        Interruption::FailedBatch(fail),
         "after a first attempt that fails",
         "`apply` must undo the whole batch if `Batch::run` fails",
+    ),
+    (
+        Interruption::FailedBatch(panic),
+        "after a first attempt that panics",
+        "`Batch::run` returns a panic as an error, and `apply` must undo the whole batch after every error",
     ),
     (
         Interruption::Transfer,
@@ -108,13 +129,16 @@ const ENCODING_HINT: &str =
 /// without the notes, in a form that can be compared.
 ///
 /// The commands are first applied one by one. Then other stores apply them in batches of several sizes, and must have the
-/// same responses, contents and notes. Between the batches, these stores crash with and without a sync, fail in the
-/// middle of a batch, and are exported and imported. They are also read and exported while a batch is applied.
+/// same responses, contents and notes. Between the batches, these stores crash with and without a sync, have a batch
+/// fail with an error and with a panic, and are exported and imported. They are also read and exported while a batch is applied.
 ///
 /// A store with a later [version](Store::version) is migrated among the commands, as late as their
 /// [required versions](Store::required_version) allow, and each migration counts as a command in errors. It is also migrated at
 /// every earlier point, where the migration must succeed. So `contents` must work in each version. If the store has a
 /// [checksum](Store::checksum), equal states must have equal ones.
+///
+/// Only the trial of a migration is checked in the open store. After any other failed batch the store is opened again, so the test
+/// does not notice a change that stays in memory, although [`reject`](super::StoreOptions::reject) would save it.
 ///
 /// The test cannot cut the power, so it does not notice a [`Store::sync`] that leaves data in the operating system's cache,
 /// and it cannot stop a store between two transactions that should have been one.
@@ -253,7 +277,7 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         self.states.push((self.contents)(&store.reader()?)?);
         for applied in 0..self.commands.len() {
             self.responses
-                .extend(self.apply(&mut store, applied, applied + 1, false)?);
+                .extend(self.apply(&mut store, applied, applied + 1)?);
             self.states.push((self.contents)(&store.reader()?)?);
             self.expect(&mut store, applied + 1)?;
         }
@@ -263,24 +287,14 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         }
     }
 
-    /// Applies the commands after `from` and up to `to` as one batch, which `fails` after its last command if asked to.
-    fn apply(
-        &self,
-        store: &mut S,
-        from: usize,
-        to: usize,
-        fails: bool,
-    ) -> Result<Vec<Bytes>, StoreError> {
-        let end = || match fails {
-            true => Err("a failure that the test has caused".into()),
-            false => Ok(()),
-        };
-        apply_batch(store, &self.commands[from..to], from, end)
+    /// Applies the commands after `from` and up to `to` as one batch.
+    fn apply(&self, store: &mut S, from: usize, to: usize) -> Result<Vec<Bytes>, StoreError> {
+        apply_batch(store, &self.commands[from..to], from, || Ok(()))
     }
 
     /// Like [`Test::apply`], and compares the results with the recorded ones.
     fn advance(&self, store: &mut S, from: usize, to: usize) -> Result<(), StoreError> {
-        let responses = self.apply(store, from, to, false)?;
+        let responses = self.apply(store, from, to)?;
         let mut compared = (from..to).zip(responses);
         if let Some((at, _)) = compared.find(|(at, response)| self.responses[*at] != response) {
             return Err(format!(
@@ -400,10 +414,10 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
                     self.advance(&mut store, applied, to)?;
                     store.sync()?;
                 }
-                Interruption::FailedBatch => {
+                Interruption::FailedBatch(end) => {
                     store.sync()?;
                     // The result is an error in any case.
-                    let _ = self.apply(&mut store, from, to, true);
+                    let _ = apply_batch(&mut store, &self.commands[from..to], from, end);
                     drop(store);
                     store = self.open(&dir)?;
                     self.expect(&mut store, from)?;

@@ -110,10 +110,7 @@ impl<S: Store> LocalCopy<S> {
         let turn = turn.map_err(|_| RequestError::Busy)?;
         let turn = turn.ok_or_else(|| refusal(self.progress.why_stopped()))?;
         let result = turn.run(read).await;
-        result.map_err(|it| match it.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            Err(_) => RequestError::Stopped,
-        })
+        result.ok_or_else(|| refusal(self.progress.why_stopped()))
     }
 
     pub(super) async fn changed(&self, after: Index) -> Result<Index, RequestError> {

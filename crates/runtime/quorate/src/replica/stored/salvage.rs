@@ -3,9 +3,8 @@
 use super::notes::{self, Recorded};
 use super::progress::Applier;
 use super::start::bound_name;
-use super::store::transact;
+use super::store::{Panicked, transact};
 use super::versions::apply_entry;
-use super::worker::panic_text;
 use super::{Ordered, Store, StoreError, ahead, image};
 use crate::node::StoppedMember;
 use crate::{Bytes, Consensus, GroupId, Index, SalvageError, Wire};
@@ -13,7 +12,6 @@ use quorate_process::disk;
 use quorate_raft::Raft;
 use quorate_replicated::versions::check_program;
 use quorate_stored::{Limits, Work};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 /// Makes a [backup](super::StoredReplica::backup) from one stopped member, when a majority of the disks is lost.
@@ -190,12 +188,11 @@ impl Salvage {
                         responses.push(Bytes::new());
                         continue;
                     }
-                    let applied = catch_unwind(AssertUnwindSafe(|| {
+                    // The error of a panic names the command too.
+                    let applied = Panicked::catch(|| {
                         apply_entry::<S>(apply, committed.index, &committed.command, &mut version)
-                    }));
-                    let applied = applied.unwrap_or_else(|it| {
-                        Err(format!("it panicked: {}", panic_text(&*it)).into())
                     });
+                    let applied = applied.unwrap_or_else(|panic| Err(panic.into()));
                     responses
                         .push(applied.map_err(|error| format!("{error} (command at index {at})"))?);
                 }

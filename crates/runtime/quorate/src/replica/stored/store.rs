@@ -1,11 +1,13 @@
 //! The trait that an application implements for its database.
 
+use super::panic_text;
 use crate::{Bytes, BytesMut, Index, Malformed, Unreadable, Wire};
 use prost::bytes::BufMut;
 use quorate_replicated::versions::FIRST;
 use quorate_stored::Measured;
 use quorate_wire::read_back;
 use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 /// A failure of the database, such as a full disk. It stops this member's replica, unless it is [`Damaged`].
@@ -29,6 +31,18 @@ impl Damaged {
     }
 }
 
+/// The error that replaces a panic, with its text.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("it panicked: {0}")]
+pub(super) struct Panicked(pub(super) String);
+
+impl Panicked {
+    /// Calls `code`. After an error, the caller must undo or drop everything that `code` can change.
+    pub(super) fn catch<T>(code: impl FnOnce() -> T) -> Result<T, Panicked> {
+        catch_unwind(AssertUnwindSafe(code)).map_err(|panic| Panicked(panic_text(&*panic)))
+    }
+}
+
 /// The result of [`Store::checksum`]: a function that computes the checksum on another thread.
 pub type Checksum = Box<dyn FnOnce() -> Result<u32, StoreError> + Send>;
 
@@ -41,8 +55,13 @@ pub type NoteChange = (u64, Option<Vec<u8>>);
 /// answers for retries, so they must change in the same transaction as the state, and must be part of an image.
 ///
 /// All methods may block. Those with `&mut self` run on the store's own thread, apart from the first calls during
-/// [`StoredReplica::start`](super::StoredReplica::start). An error or a panic in them stops this member's replica,
-/// except in the trial of a [migration](Store::migration). After the error [`Damaged`] the replica repairs the store.
+/// [`StoredReplica::start`](super::StoredReplica::start). An error in them stops this member's replica, except in the trial
+/// of a [migration](Store::migration) and in the last attempt at a command that is to be
+/// [rejected](super::StoreOptions::reject). After the error [`Damaged`] the replica repairs the store.
+///
+/// [`Batch::run`] returns the panic of a command as an error. Any other panic in these methods stops the replica, also in a
+/// trial. Reads and exports that are in progress then fail, and the store is dropped without a [sync](Store::sync), so its
+/// destructor must not save an unfinished batch. A panic in code that only has a [reader](Store::Reader) does not stop the store.
 pub trait Store: Send + Sized + 'static {
     /// Changes the state. Goes through the log.
     type Command: Wire + Send;
@@ -180,7 +199,8 @@ impl<S: Store> Batch<'_, S> {
     ///
     /// # Errors
     ///
-    /// The error of `apply`, or a command that this version of the program cannot decode.
+    /// The error of `apply`, or a command that this version of the program cannot decode. A panic in `apply` is returned as an
+    /// error too, so the store must also undo the part of a command that has run before the panic.
     pub fn run(
         self,
         mut apply: impl FnMut(Index, S::Command) -> Result<S::Response, StoreError>,
@@ -222,19 +242,24 @@ pub(super) fn decode_response<S: Store>(bytes: Bytes) -> Result<S::Response, Unr
 }
 
 /// Has `store` apply a batch. `run` applies the commands, and returns the changes of the notes and a result.
+///
+/// A panic in `run` is caught before it unwinds through the store, which gets an error and so undoes the batch. The error is
+/// then [`Panicked`], however the store has wrapped it.
 pub(super) fn transact<S: Store, T>(
     store: &mut S,
     mut run: impl FnMut(Apply<'_>) -> Result<(Vec<NoteChange>, T), StoreError>,
 ) -> Result<T, StoreError> {
-    let mut result = None;
-    store.apply(Batch {
+    let (mut result, mut panic) = (None, None);
+    let applied = store.apply(Batch {
         run: &mut |apply| {
-            let (notes, done) = run(apply)?;
+            let ran = Panicked::catch(|| run(apply));
+            let (notes, done) = ran.inspect_err(|it| panic = Some(it.clone()))??;
             result = Some(done);
             Ok(notes)
         },
         store: PhantomData,
-    })?;
+    });
+    panic.map_or(applied, |panic| Err(panic.into()))?;
     let ignored = "`Store::apply` succeeded although it did not run its batch, or the batch failed";
     result.ok_or_else(|| ignored.into())
 }

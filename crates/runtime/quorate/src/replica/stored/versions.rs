@@ -4,7 +4,7 @@
 //! and the migration shares a transaction with the note that records the version. The log does not decode commands, so a
 //! program that is too old cannot alter them.
 
-use super::store::{Apply, transact};
+use super::store::{Apply, Panicked, transact};
 use super::{Encoded, Store, StoreError, StoredReplica};
 use crate::replica::versions::{VersionStatus, Versioned};
 use crate::{Bytes, Index, RequestError};
@@ -30,6 +30,11 @@ pub(super) fn apply_entry<S: Store>(
     Ok(Bytes::new())
 }
 
+/// Whether the change from the version `from` to `to` passes any command to the store.
+pub(super) fn has_migration<S: Store>(from: u16, to: u16) -> bool {
+    migrations(from, to).any(|next| S::migration(next).is_some())
+}
+
 /// Migrates `store` from the version `from` to `to`, in a batch that then fails and so has no effect.
 pub(super) fn try_migration<S: Store>(
     store: &mut S,
@@ -37,7 +42,8 @@ pub(super) fn try_migration<S: Store>(
     from: u16,
     to: u16,
 ) -> Result<(), StoreError> {
-    if migrations(from, to).all(|next| S::migration(next).is_none()) {
+    // `Store::migration` has no access to the store, so its panic only fails the trial.
+    if !Panicked::catch(|| has_migration::<S>(from, to))? {
         return Ok(());
     }
     let mut has_migrated = false;

@@ -7,7 +7,7 @@ use super::progress::{BegunChecksum, Import, Progress, Task, Trial};
 use super::readers::Readers;
 use super::rejection::Promise;
 use super::replay::{Replay, Trail};
-use super::store::transact;
+use super::store::{Panicked, transact};
 use super::versions::{apply_entry, try_migration};
 use super::{Damaged, Encoded, NoteChange, Store, StoreError};
 use crate::replica::versions::Versions;
@@ -16,7 +16,6 @@ use quorate_replicated::versions::check_program;
 use quorate_stored::origin::Origin;
 use quorate_stored::{Batch, Notes, Update, Work};
 use std::any::Any;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -60,14 +59,23 @@ pub(super) struct Worker<S: Store> {
 enum Failure {
     /// The action that has failed, and the store's error.
     Error(&'static str, StoreError),
-    Panic(String),
+    Panic(Panicked),
+}
+
+impl Failure {
+    fn of(action: &'static str, error: StoreError) -> Self {
+        match error.downcast() {
+            Ok(panic) => Failure::Panic(*panic),
+            Err(error) => Failure::Error(action, error),
+        }
+    }
 }
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Failure::Error(action, error) => write!(f, "the store failed to {action}: {error}"),
-            Failure::Panic(text) => write!(f, "the store panicked: {text}"),
+            Failure::Panic(Panicked(text)) => write!(f, "the store panicked: {text}"),
         }
     }
 }
@@ -106,9 +114,12 @@ impl<S: Store> Worker<S> {
         thread.spawn(move || self.run())
     }
 
-    /// Works until the replica stops or the store fails.
+    /// Works until the replica stops or the store fails. A panic that unwinds through the store is caught only here, so that no
+    /// task can continue with that store.
     fn run(mut self) {
-        let failure = self.work().err();
+        let worked = Panicked::catch(|| self.work());
+        let is_intact = worked.is_ok();
+        let failure = worked.map_err(Failure::Panic).flatten().err();
         let at = (self.applying).map(|Index(at)| format!(" (command at index {at})"));
         let fault = (failure.as_ref()).map(|it| format!("{it}{}", at.unwrap_or_default()));
         self.progress.change(|state| {
@@ -117,6 +128,10 @@ impl<S: Store> Worker<S> {
             }
             state.failed_command = self.applying.or(state.failed_command);
             state.stop(fault);
+            // This happens under the lock, so that a read that fails finds the fault.
+            if !is_intact {
+                self.readers.poison();
+            }
         });
         if let Some(fault) = self.progress.status().fault {
             tracing::error!(node = self.name, group = %self.owner.group, fault, "the replica stops");
@@ -127,11 +142,11 @@ impl<S: Store> Worker<S> {
     fn work(&mut self) -> Result<(), Failure> {
         loop {
             let done = match self.progress.next_task() {
-                Task::Work(Work::Apply(batch)) => self.guarded("apply", |it| it.apply(&batch)),
-                Task::Work(_) => self.guarded("sync", Self::sync),
+                Task::Work(Work::Apply(batch)) => self.perform("apply", |it| it.apply(&batch)),
+                Task::Work(_) => self.perform("sync", Self::sync),
                 Task::Attempt(batch) => self.attempt(&batch),
-                Task::Reject(batch) => self.guarded("reject a command", |it| it.reject(&batch)),
-                Task::Checksum(sender) => self.guarded("checksum", |it| it.checksum(sender)),
+                Task::Reject(batch) => self.perform("reject a command", |it| it.reject(&batch)),
+                Task::Checksum(sender) => self.perform("checksum", |it| it.checksum(sender)),
                 Task::TryMigration(trial) => {
                     self.try_migration(trial);
                     Ok(())
@@ -142,15 +157,15 @@ impl<S: Store> Worker<S> {
                 }
                 // Another image would not help against these failures.
                 Task::Import(import) => {
-                    self.guarded("import an image", |it| it.import(import))?;
+                    self.perform("import an image", |it| it.import(import))?;
                     Ok(())
                 }
                 Task::Begin(origin) => {
-                    self.guarded("write its first notes", |it| it.begin(origin))?;
+                    self.perform("write its first notes", |it| it.begin(origin))?;
                     Ok(())
                 }
                 Task::Stop if self.progress.inspect(|it| it.damage.is_some()) => return Ok(()),
-                Task::Stop => return self.guarded("sync", Self::sync),
+                Task::Stop => return self.perform("sync", Self::sync),
             };
             match done {
                 Err(Failure::Error(_, error)) if Damaged::is_cause_of(&error) => {
@@ -161,16 +176,13 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// Runs one task, and catches its panic.
-    fn guarded(
+    /// Runs one task, and names `action` in its failure.
+    fn perform(
         &mut self,
         action: &'static str,
         task: impl FnOnce(&mut Self) -> Result<(), StoreError>,
     ) -> Result<(), Failure> {
-        match catch_unwind(AssertUnwindSafe(|| task(self))) {
-            Ok(result) => result.map_err(|error| Failure::Error(action, error)),
-            Err(panic) => Err(Failure::Panic(panic_text(&*panic))),
-        }
+        task(self).map_err(|error| Failure::of(action, error))
     }
 
     /// The owner of the log. A cluster gets its id when it is founded, which is before the first command.
@@ -227,7 +239,7 @@ impl<S: Store> Worker<S> {
     fn try_migration(&mut self, (version, result): Trial) {
         let (applied, from) = self.progress.inspect(|it| (it.applied(), it.version));
         let Some(applied) = applied else { return };
-        let tried = self.guarded("migrate", |it| {
+        let tried = self.perform("migrate", |it| {
             try_migration(&mut it.store, applied.next(), from, version)
         });
         // The receiver may have stopped waiting.
@@ -254,11 +266,11 @@ impl<S: Store> Worker<S> {
     /// Tries the one command of `batch`. If it fails, the member promises not to apply it.
     fn attempt(&mut self, batch: &Batch<Encoded>) -> Result<(), Failure> {
         let index = batch.through;
-        self.guarded("record an attempt", |it| Ok(it.promise()?.write(index)?))?;
-        let failure = match self.guarded("apply", |it| it.commit(batch)) {
+        self.perform("record an attempt", |it| Ok(it.promise()?.write(index)?))?;
+        let failure = match self.perform("apply", |it| it.commit(batch)) {
             // No caller may get the answer while a restart would still find the promise.
             Ok(()) => {
-                return self.guarded("sync", |it| {
+                return self.perform("sync", |it| {
                     it.sync()?;
                     it.promise()?.remove()?;
                     it.publish()

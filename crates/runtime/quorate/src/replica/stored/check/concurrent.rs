@@ -80,7 +80,7 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
                 let _ = has_applied.recv_timeout(READ_WAIT);
                 checksum()
             });
-            let advanced = self.apply(store, from, from + 1, false);
+            let advanced = self.apply(store, from, from + 1);
             drop(applied);
             advanced.and(join(computed))
         })
@@ -117,7 +117,7 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
             if let point @ 0.25.. = rand::random::<f64>() {
                 sleep(duration.mul_f64(point.powi(3)));
             }
-            let applied = self.apply(store, from, to, false);
+            let applied = self.apply(store, from, to);
             is_committed.store(true, SeqCst);
             join(exports).and(applied)
         })?;

@@ -1,7 +1,7 @@
 //! The steps of [`check_store`](super::check_store) that change the store's version.
 
-use super::super::versions::try_migration;
-use super::{Encoded, Store, StoreError, Test, apply_batch};
+use super::super::versions::{has_migration, try_migration};
+use super::{Encoded, Store, StoreError, Test, apply_batch, panic};
 use crate::Index;
 use quorate_replicated::versions::{FIRST, migrations};
 use std::fmt::Debug;
@@ -26,7 +26,7 @@ pub(super) fn entries<S: Store>(commands: &[S::Command]) -> Result<Vec<Encoded>,
 }
 
 impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
-    /// Changes to the latest version after the first `before` entries, as a member does: with a trial, and then with effect.
+    /// Changes to the latest version after the first `before` entries, as a member does: with trials, and then with effect.
     pub(super) fn migrate_after(&self, before: usize) -> Result<(), StoreError> {
         let (earlier, later) = self.commands.split_at(before);
         let from = earlier.iter().filter_map(Encoded::version).max();
@@ -39,6 +39,12 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         undone.map_err(|why| format!("after the trial of the migration, {why}"))?;
 
         let mut rest = Vec::from_iter(migrations(from, S::version()).map(Encoded::change_to));
+        if has_migration::<S>(from, S::version()) {
+            // The result is an error in any case.
+            let _ = apply_batch(&mut store, &rest, before, panic);
+            let undone = self.expect(&mut store, before);
+            undone.map_err(|why| format!("after a panic in the trial of the migration, {why}"))?;
+        }
         rest.extend(later.iter().filter(|it| it.version().is_none()).cloned());
         apply_batch(&mut store, &rest, before, || Ok(())).map(drop)
     }
