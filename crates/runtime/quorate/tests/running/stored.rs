@@ -13,6 +13,7 @@ mod images;
 mod leaders;
 pub(crate) mod list;
 pub(crate) mod observers;
+mod panics;
 mod rejection;
 mod repair;
 mod reports;

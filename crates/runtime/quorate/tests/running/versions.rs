@@ -45,6 +45,11 @@ trait Release: StateMachine<Command: Wire, Query = (), Response = u64> + Wire + 
         Ok(())
     }
 
+    /// Whether a store that has this queue undoes a batch after `error`.
+    fn undoes(&self, _error: &StoreError) -> bool {
+        true
+    }
+
     /// The option `reject` of the store.
     fn reject() -> Option<Index> {
         None

@@ -1,7 +1,7 @@
 //! `check_store` passes a correct store, and finds each mistake in the step that is meant for it. A simulated power
 //! failure finds a lost sync.
 
-use crate::stored::list::{Controls, List, Mistake, Reader};
+use crate::stored::list::{Controls, List, Mistake, Reader, Undo};
 use crate::stored::{RAFT, cluster_with, outrun, roles, short_log};
 use quorate::NodeId;
 use quorate::stored::check_store;
@@ -34,6 +34,10 @@ fn each_mistake_is_found() {
             Some(Mistake::AppliesOutsideTheTransaction),
             "but the contents are",
         ),
+        (
+            Some(Mistake::SavesBatchThatHasPanicked),
+            "attempt that panics",
+        ),
         (Some(Mistake::ExportsNoNotes), "with an import"),
         (Some(Mistake::MergesNotes), "with an import"),
         (Some(Mistake::ImportsIntoMemoryOnly), "with an import"),
@@ -51,6 +55,19 @@ fn mistakes_that_need_a_concurrent_batch_are_found() {
     ] {
         let verdict = check(Some(mistake), 5, |it| it.latest.lock().numbers.clone());
         assert!(verdict.contains(expected), "{mistake:?}: {verdict}");
+    }
+}
+
+/// Release 0.7 asks only a store with a migration to undo a batch in memory.
+#[test]
+fn store_that_changes_its_state_in_place_passes() {
+    for undo in [Undo::Restores, Undo::Nothing] {
+        let controls = Arc::new(Controls {
+            undo: Some(undo),
+            ..Controls::default()
+        });
+        let open = |dir: &_| List::open(dir, NodeId(1), controls.clone());
+        check_store(open, 0..5, |it| Ok(it.state.numbers.clone())).unwrap();
     }
 }
 

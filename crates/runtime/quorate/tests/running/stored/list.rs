@@ -34,6 +34,16 @@ pub(crate) enum Mistake {
     IgnoresTheBatch,
     ShowsPartsOfBatches,
     ExportsInTwoSteps,
+    SavesBatchThatHasPanicked,
+}
+
+/// What a store that changes its state in place does after a failed batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Undo {
+    Restores,
+    Panics,
+    /// The store relies on being dropped.
+    Nothing,
 }
 
 /// The behaviour of all stores of a test, and their counters.
@@ -66,6 +76,10 @@ pub(crate) struct Controls {
     pub(crate) skewed: AtomicU64,
     /// The members at which the command [`POISON`] fails.
     pub(crate) poisoned: Mutex<BTreeSet<NodeId>>,
+    /// Whether that command panics after it has appended its number, instead of returning an error.
+    pub(crate) poison_panics: bool,
+    /// If this is set, commands change the state in place.
+    pub(crate) undo: Option<Undo>,
     /// The option `reject` of each member's next start.
     pub(crate) reject: Mutex<BTreeMap<NodeId, Index>>,
     pub(crate) image_bytes: AtomicU64,
@@ -143,7 +157,7 @@ impl Store for List {
     }
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
-        let (controls, me) = (&self.controls, u64::from(self.member.0));
+        let (controls, me) = (self.controls.clone(), u64::from(self.member.0));
         while controls.blocked.load(Relaxed) == me {
             sleep(Duration::from_millis(5));
         }
@@ -154,16 +168,21 @@ impl Store for List {
         if self.makes(Mistake::IgnoresTheBatch) {
             return Ok(());
         }
-        let mut next = self.state.clone();
+        let (mut next, length) = (self.state.clone(), self.state.numbers.len());
         let notes = batch.run(|_, number| {
             if [0, me].contains(&controls.slow.load(Relaxed)) {
                 sleep(Duration::from_millis(controls.apply_millis.load(Relaxed)));
             }
             *controls.applied.lock().entry(self.member).or_default() += 1;
             if number == POISON && controls.poisoned.lock().contains(&self.member) {
+                if controls.poison_panics {
+                    self.state.numbers.extend(controls.undo.map(|_| number));
+                    panic!("division by zero");
+                }
                 return Err("division by zero".into());
             }
             next.numbers.push(number);
+            self.state.numbers.extend(controls.undo.map(|_| number));
             if me != 0
                 && controls
                     .skewed
@@ -179,11 +198,23 @@ impl Store for List {
                 save(&self.file, &next)?;
             }
             Ok(match self.makes(Mistake::AnswersWithTheSizeOfTheBatch) {
-                true => next.numbers.len() - self.state.numbers.len(),
+                true => next.numbers.len() - length,
                 false => next.numbers.len(),
             } as u64)
-        })?;
-        for (key, value) in notes {
+        });
+        if let Err(error) = &notes {
+            if self.makes(Mistake::SavesBatchThatHasPanicked)
+                && error.to_string().contains("panicked")
+            {
+                save(&self.file, &next)?;
+            }
+            match controls.undo {
+                Some(Undo::Restores) => self.state.numbers.truncate(length),
+                Some(Undo::Panics) => panic!("the undo log is empty"),
+                Some(Undo::Nothing) | None => {}
+            }
+        }
+        for (key, value) in notes? {
             match value {
                 Some(value) => next.notes.insert(key, value),
                 None if self.makes(Mistake::IgnoresDeletions) => None,

@@ -120,6 +120,18 @@ fn check_store_finds_a_migration_that_fails_or_is_refused() {
     }
 }
 
+#[test]
+fn check_store_finds_a_trial_that_is_not_undone_after_a_panic() {
+    let error = checked_store(["a", "b", faulty::UNDO_SKIPS_PANICS]).unwrap_err();
+    assert!(error.problem.contains("a panic in the trial"), "{error}");
+}
+
+#[test]
+fn check_store_reports_a_migration_that_panics() {
+    let error = checked_store(["a", "b", faulty::PANICS]).unwrap_err();
+    assert!(error.problem.contains("a job has no owner"), "{error}");
+}
+
 /// The names of the methods of the trait `name` in `source`.
 fn methods<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
     let header = format!("pub trait {name}:");

@@ -50,6 +50,15 @@ fn failure(cluster: &Cluster, id: NodeId) -> Option<Finding> {
         .find(|it| it.kind == "migration_failed")
 }
 
+async fn first_store_fault(cluster: &Cluster) -> String {
+    let fault = |id| match cluster[id].as_new() {
+        Service::OnDisk(replica) => replica.store_status().fault,
+        Service::InMemory(_) => None,
+    };
+    let find = async || IDS.into_iter().find_map(fault);
+    cluster.wait_for("a fault", find).await.unwrap()
+}
+
 async fn assert_serves_version_1(cluster: &Cluster, reason: &str) {
     let find = async || IDS.into_iter().find_map(|id| failure(cluster, id));
     let finding = cluster.wait_for("a finding", find).await.unwrap();
@@ -85,6 +94,23 @@ async fn failed_migration_leaves_version_1_serving_and_the_way_back_open() {
             cluster.ready(id).await.unwrap();
         }
         assert_eq!(cluster[ONE].as_old().queue().await.unwrap().jobs.len(), 4);
+    }
+}
+
+#[simulated(flavor = "current_thread")]
+async fn store_that_panics_in_the_undo_of_a_trial_stops_and_keeps_its_data() {
+    let mut cluster = with_jobs(Kind::OnDisk, &[faulty::UNDO_PANICS]).await;
+    for id in IDS {
+        cluster.upgrade(id).await.unwrap();
+    }
+    let fault = first_store_fault(&cluster).await;
+    assert_eq!(fault, "the store panicked: the undo log is empty");
+    for id in IDS {
+        cluster.downgrade(id).await.unwrap();
+    }
+    for id in IDS {
+        cluster.ready(id).await.unwrap();
+        assert_eq!(cluster[id].as_old().queue().await.unwrap().jobs.len(), 1);
     }
 }
 
@@ -125,12 +151,7 @@ async fn rejected_change_is_not_proposed_again() {
     for id in IDS {
         cluster.upgrade(id).await.unwrap();
     }
-    let has_stopped = |id| match cluster[id].as_new() {
-        Service::OnDisk(replica) => replica.store_status().fault.is_some(),
-        Service::InMemory(_) => false,
-    };
-    let has_failed = async || IDS.into_iter().any(has_stopped);
-    cluster.wait_until("a fault", has_failed).await.unwrap();
+    first_store_fault(&cluster).await;
 
     *REJECT.lock() = *MIGRATED_AT.lock();
     for id in IDS {

@@ -13,6 +13,8 @@ use std::hash::{Hash, Hasher};
 pub(super) const MIGRATE_LOSES: &str = "`migrate` loses all jobs";
 pub(super) const RULE_LOSES: &str = "the new rule loses all jobs";
 pub(super) const PANICS: &str = "the migration panics";
+pub(super) const UNDO_PANICS: &str = "the store panics when it undoes a batch";
+pub(super) const UNDO_SKIPS_PANICS: &str = "the store does not undo a batch that has panicked";
 pub(super) const MIGRATES_AGAIN: &str = "`migrate` changes a migrated state";
 pub(super) const EARLY_RULE: &str = "the rule against duplicates does not wait for `migrate`";
 pub(super) const UNDECLARED: &str = "`required_version` omits the field `urgent`";
@@ -165,6 +167,11 @@ impl Release for Faulty {
             true => Err("no such column".into()),
             false => Ok(()),
         }
+    }
+
+    fn undoes(&self, error: &StoreError) -> bool {
+        assert!(!self.has(UNDO_PANICS), "the undo log is empty");
+        !(self.has(UNDO_SKIPS_PANICS) && error.to_string().contains("panicked"))
     }
 
     fn reject() -> Option<Index> {

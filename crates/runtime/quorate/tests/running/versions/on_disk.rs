@@ -103,12 +103,17 @@ impl<Q: Release> Store for OnDisk<Q> {
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
         Q::note("apply");
         let mut queue: Q = self.contents.queue();
+        // Like a store that changes its data in place, this one is intact only after a commit or an undo.
+        let before = std::mem::take(&mut self.contents.queue);
         let notes = batch.run(|index, command| {
             let response = queue.apply(index, &command);
             queue.check(false).map(|()| response)
-        })?;
-        queue.check(true)?;
-        for (key, value) in notes {
+        });
+        let notes = notes.and_then(|notes| queue.check(true).map(|()| notes));
+        if notes.as_ref().is_err_and(|error| queue.undoes(error)) {
+            self.contents.queue = before;
+        }
+        for (key, value) in notes? {
             match value {
                 Some(value) => self.contents.notes.insert(key, value),
                 None => self.contents.notes.remove(&key),
