@@ -1,6 +1,7 @@
 //! Maintenance tasks of the workspace. Each task has its own module:
 //!
-//! - `tidy` checks the rules that the compiler cannot check, including those in `crate_lists`, `layers`, `systems` and `test_rules`.
+//! - `tidy` checks the rules that the compiler cannot check, including those in `crate_lists`, `layers`, `systems`, `test_rules`
+//!   and `threads`.
 //! - `mutants` inserts known bugs and checks that each is detected.
 //! - `link_mutants` (`mutants --link`) counts the bugs that the proved rules detect alone.
 //! - `mutant_pages` (`mutants --pages`) writes lists of these bugs into `target`.
@@ -18,6 +19,7 @@ mod mutants;
 mod simulate;
 mod systems;
 mod test_rules;
+mod threads;
 mod tidy;
 
 use std::fs;

@@ -40,12 +40,7 @@ fn misplaced(file: &Path, source: &str) -> Vec<String> {
     if HOMES.iter().any(|home| file.starts_with(home)) || file == Path::new(file!()) {
         return complaints;
     }
-    let is_test_file = file.with_extension("").iter().any(|part| {
-        ["tests", "benches", "examples"]
-            .iter()
-            .any(|name| part == *name)
-    });
-    let mut test = Scope::new(&["cfg(test)", "cfg(all(test,"]);
+    let (is_test_file, mut test) = (is_test_file(file), Scope::of_tests());
     let mut linux = Scope::new(&[
         "cfg(target_os = \"linux\"",
         "cfg(all(target_os = \"linux\"",
@@ -73,8 +68,17 @@ fn misplaced(file: &Path, source: &str) -> Vec<String> {
     complaints
 }
 
+/// Whether `file` belongs to a test, a benchmark or an example.
+pub(crate) fn is_test_file(file: &Path) -> bool {
+    file.with_extension("").iter().any(|part| {
+        ["tests", "benches", "examples"]
+            .iter()
+            .any(|name| part == *name)
+    })
+}
+
 /// Finds the lines to which one of some attributes applies, by the indentation that rustfmt gives them.
-struct Scope {
+pub(crate) struct Scope {
     /// The beginnings of the attributes.
     attributes: &'static [&'static str],
     is_whole_file: bool,
@@ -83,6 +87,10 @@ struct Scope {
 }
 
 impl Scope {
+    pub(crate) fn of_tests() -> Self {
+        Scope::new(&["cfg(test)", "cfg(all(test,"])
+    }
+
     fn new(attributes: &'static [&'static str]) -> Self {
         Scope {
             attributes,
@@ -92,7 +100,7 @@ impl Scope {
     }
 
     /// Must be called for each line of code, in order.
-    fn covers(&mut self, line: &str) -> bool {
+    pub(crate) fn covers(&mut self, line: &str) -> bool {
         let code = line.trim_start();
         let indentation = line.len() - code.len();
         let follows = |opening| {

@@ -1,6 +1,6 @@
 //! `cargo xtask tidy`: checks the rules of the workspace that the compiler cannot check.
 
-use crate::{children, crate_lists, layers, mutants, systems, test_rules};
+use crate::{children, crate_lists, layers, mutants, systems, test_rules, threads};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -61,6 +61,7 @@ pub(crate) fn run(root: &Path) -> ExitCode {
     layers::check(root, &sources, &mut complaints);
     systems::check(root, &sources, &mut complaints);
     test_rules::check(root, &sources, &mut complaints);
+    threads::check(root, &sources, &mut complaints);
     for file in sources {
         readable(root, &file, &mut complaints);
         pure_source(root, &file, &mut complaints);
