@@ -39,6 +39,7 @@
 
 mod file;
 mod keys;
+mod mark;
 mod records;
 mod restore;
 mod save;

@@ -27,7 +27,7 @@ use std::io::Write;
 #[doc(hidden)]
 pub const RESTORING: &str = "saga/.restoring";
 
-/// The value of [`RESTORING`], and the reason in the cluster's status.
+/// The value of [`RESTORING`], and the reason in the cluster's status. A restore appends the name of the data that it is importing.
 #[doc(hidden)]
 pub const HALF_RESTORED: &str = "a restore of a backup is running or was interrupted, and sagas wait for it: if it \
     was interrupted, run it again, or give it up with quorate kv delete saga/.restoring";

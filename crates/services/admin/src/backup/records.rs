@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 use tonic::Streaming;
 
 use super::file::{self, Entry, FileReader};
+use super::mark::{Import, Mark};
 use super::restore::entries;
 use super::{BackupError, Conflict, survey};
 use crate::proto::records_client::RecordsClient;
@@ -236,11 +237,15 @@ struct Hashed {
     version: Option<u16>,
     /// Whether this is the state of a new cluster.
     is_initial: bool,
+    /// Unlike the hashes, this is the same in each run of a restore. Only the file's data has it.
+    checksum: crc32fast::Hasher,
 }
 
 /// One kind of data of the file that the cluster has too.
 struct Planned {
     owners: Owners,
+    /// See [`Import::checksum`].
+    checksum: u32,
     /// The state that the cluster must get.
     target: Hashed,
     /// The last records of the target, from the first one that the migration has changed. The file has the others.
@@ -269,6 +274,7 @@ impl<'r> SavedRecords<'r> {
         path: &'r Path,
         replace: bool,
         named: &BTreeMap<String, u16>,
+        mark: &Mark<'_>,
     ) -> Result<Self, BackupError> {
         let mut saved = SavedRecords {
             path,
@@ -305,6 +311,11 @@ impl<'r> SavedRecords<'r> {
                 }
                 continue;
             };
+            let checksum = data.checksum.clone().finalize();
+            let is_half_restored = mark.was_interrupted_in(&Import {
+                name: &name,
+                checksum,
+            });
             let current = saved.current(&owners).await?;
             let (target, migrated) = match current.version {
                 Some(in_effect) => saved.migrate(&owners, &data, in_effect).await?,
@@ -328,14 +339,15 @@ impl<'r> SavedRecords<'r> {
                     )
                 }
             };
-            // An interrupted restore leaves a prefix of the records.
+            // An import continues after a prefix of the records. Otherwise it begins again, which discards the present state.
             let done = match target.hashes.starts_with(&current.hashes) {
                 true => current.hashes.len(),
-                false if current.is_initial || replace => 0,
+                false if current.is_initial || is_half_restored || replace => 0,
                 false => return Err(BackupError::Differs(Conflict::Data(name))),
             };
             saved.planned.push(Planned {
                 owners,
+                checksum,
                 target,
                 migrated,
                 done,
@@ -353,6 +365,8 @@ impl<'r> SavedRecords<'r> {
                 Entry::Record(name, record) => {
                     let data = in_file.entry(name).or_default();
                     data.version = version.take().or(data.version);
+                    data.checksum.update(&(record.len() as u64).to_le_bytes());
+                    data.checksum.update(&record);
                     data.hashes.push(self.hasher.hash_one(record));
                 }
                 _ => {}
@@ -411,15 +425,22 @@ impl<'r> SavedRecords<'r> {
     }
 
     /// Imports the missing records, and checks that the cluster then has the file's state.
-    pub(super) async fn restore(&self) -> Result<(), BackupError> {
+    pub(super) async fn restore(&self, mark: &Mark<'_>) -> Result<(), BackupError> {
         for Planned {
             owners,
+            checksum,
             target,
             migrated,
             done,
         } in &self.planned
         {
             owners.pause_jobs().await;
+            // Complete data must not take the mark from data whose import was interrupted.
+            let is_incomplete = *done < target.hashes.len();
+            if is_incomplete {
+                let (name, checksum) = (&owners.name, *checksum);
+                mark.begin_import(&Import { name, checksum }).await?;
+            }
             let unchanged = target.hashes.len() - migrated.len();
             for record in records_of(self.path, &owners.name)?
                 .take(unchanged)
@@ -431,6 +452,9 @@ impl<'r> SavedRecords<'r> {
             for record in &migrated[done.saturating_sub(unchanged)..] {
                 let imported = owners.import(record).await;
                 imported.map_err(BackupError::Incomplete)?;
+            }
+            if is_incomplete {
+                mark.end_import().await?;
             }
             let current = self.current(owners).await.map_err(|error| match error {
                 BackupError::Records { source, .. } => BackupError::Incomplete(source),

@@ -10,12 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use quorate_feed::{BODY_BYTES_MAX, Message, REQUEST_BYTES_MAX};
-use quorate_kv::backup::{HALF_RESTORED, RESTORING};
 use quorate_kv::client::{ClientError, is_not_upgraded};
 use quorate_process::deadline::Deadline;
 use quorate_register::Held;
 
 use super::file::{self, Entry, unreadable};
+use super::mark::Mark;
 use super::records::SavedRecords;
 use super::spaces::SavedSpaces;
 use super::{BackupError, Conflict, Contents, Report, Scope, connect, inspect, keys};
@@ -126,19 +126,20 @@ impl<'r> Restore<'r> {
         if let Some((_, conflict)) = differing.first().filter(|_| !self.replace) {
             return Err(BackupError::Differs(conflict.clone()));
         }
+        let mark = Mark::read(self.store).await?;
         let mut records = SavedRecords::plan(
             self.cluster,
             self.timeout,
             path,
             self.replace,
             &self.versions,
+            &mark,
         )
         .await?;
         skipped.append(&mut records.skipped);
 
         let not_raised = self.continue_above(&contents).await?;
-        let marked = self.store.put(RESTORING, HALF_RESTORED).await;
-        marked.map_err(BackupError::Incomplete)?;
+        mark.set().await?;
         let differing = differing.into_iter().map(|(space, _)| space);
         spaces.remove(differing.collect()).await?;
         let report = |done| report(done, contents.store.keys);
@@ -159,9 +160,8 @@ impl<'r> Restore<'r> {
             skipped.extend(differing);
             publish(feed, &unpublished).await?;
         }
-        records.restore().await?;
-        let unmarked = self.store.delete(RESTORING).await;
-        unmarked.map_err(BackupError::Incomplete)?;
+        records.restore(&mark).await?;
+        mark.remove().await?;
         Ok(Restored {
             contents,
             written,
