@@ -9,6 +9,7 @@ mod guides;
 mod leadership;
 mod observers;
 mod read_back;
+mod sessions;
 mod simulated_faults;
 mod verbs;
 
