@@ -8,6 +8,7 @@ mod race;
 #[allow(unreachable_pub)]
 mod scheduler;
 mod store;
+mod two_leaders;
 mod value;
 
 use parking_lot::Mutex;
