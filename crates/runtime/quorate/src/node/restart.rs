@@ -1,6 +1,6 @@
 //! Stopping one group of a node, so that it can start again while the others run.
 
-use super::{HELPER_BITS, Node};
+use super::{Groups, HELPER_BITS, Node};
 use crate::{GroupError, GroupId};
 use quorate_process::task;
 
@@ -26,6 +26,18 @@ impl Node {
         });
         let stopped = stopped.await.ok().and_then(Result::ok);
         stopped.ok_or(GroupError::Stopped)
+    }
+
+    /// Forgets all groups without stopping them, for a node whose runtime has ended. The callbacks that a shutdown would have
+    /// run hold their replicas, which hold the node, so its files would otherwise stay open.
+    pub(crate) fn abandon_groups(&self) {
+        let stopped = Groups {
+            stopped: true,
+            ..Groups::default()
+        };
+        let groups = std::mem::replace(&mut *self.0.groups.lock(), stopped);
+        // A callback's destructor may use the node, so the lock is released first.
+        drop(groups);
     }
 
     pub(crate) fn check_not_running(&self, group: GroupId) -> Result<(), GroupError> {

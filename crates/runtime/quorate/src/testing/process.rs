@@ -145,7 +145,7 @@ fn release_disk(host: Host) {
     }
 }
 
-/// Stops a node's writes on drop. A node that wrote to a deleted directory would end the whole test program.
+/// Stops a node's writes on drop, and lets it be freed. A node that wrote to a deleted directory would end the whole test program.
 struct Closer(Node, Host);
 
 impl Drop for Closer {
@@ -155,6 +155,7 @@ impl Drop for Closer {
         self.0.transport().release_identity();
         // These files are never read again.
         let _ = self.0.log().clone().close();
+        self.0.abandon_groups();
     }
 }
 

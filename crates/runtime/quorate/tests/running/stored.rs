@@ -1,7 +1,4 @@
 //! Replicas with a state on disk, on a `testing::Cluster`.
-//!
-//! A dropped cluster of stored replicas keeps five descriptors for each member. So most of these tests need a process of their
-//! own, which the simulation gives them, and cannot have `or_real_time`.
 
 // A failed `unwrap` in a helper fails the test, as it should.
 #![allow(clippy::unwrap_used)]
@@ -9,6 +6,7 @@
 mod ahead;
 mod checking;
 mod damage;
+mod dropped;
 mod images;
 mod leaders;
 pub(crate) mod list;

@@ -91,7 +91,7 @@ async fn no_request_is_served_if_all_logs_were_rolled_back(protocol: Protocol) {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_store_stops_if_the_others_have_reused_its_indices() {
     let mut cluster = rolled_back(3, RAFT, |id| id == FIRST).await;
     let others = [NodeId(2), NodeId(3)];

@@ -6,7 +6,10 @@ use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-on_each_protocol!(a_member_that_is_behind_gets_an_image_with_the_answers);
+on_each_protocol!(
+    a_member_that_is_behind_gets_an_image_with_the_answers,
+    or_real_time
+);
 async fn a_member_that_is_behind_gets_an_image_with_the_answers(protocol: Protocol) {
     let (mut cluster, _) = cluster(protocol, short_log()).await;
     let (leader, behind) = roles(&cluster).await;
@@ -90,7 +93,10 @@ async fn a_transfer_resumes_after_a_crash_and_a_damaged_image_is_fetched_again()
     }
 }
 
-on_any_protocol!(a_member_that_cannot_get_an_image_does_not_block_commands);
+on_any_protocol!(
+    a_member_that_cannot_get_an_image_does_not_block_commands,
+    or_real_time
+);
 async fn a_member_that_cannot_get_an_image_does_not_block_commands(protocol: Protocol) {
     let mut options = short_log();
     options.log_bytes_max = 8 * options.log_bytes;
@@ -116,7 +122,7 @@ async fn a_member_that_cannot_get_an_image_does_not_block_commands(protocol: Pro
     );
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_new_member_votes_only_after_its_import() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let next = outrun(&cluster, 0).await;

@@ -90,7 +90,7 @@ async fn a_command_that_any_member_has_applied_is_kept() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_wrong_index_skips_nothing() {
     let (mut cluster, controls) = with_two_numbers(1, RAFT).await;
     let (ids, (_, index)) = (cluster.ids(), poison(&cluster).await);

@@ -108,7 +108,7 @@ async fn no_store_is_replaced_unless_a_majority_agrees() {
     assert_eq!(controls.imports.load(Relaxed), 0);
 }
 
-on_any_protocol!(damage_is_repaired_wherever_it_is_found);
+on_any_protocol!(damage_is_repaired_wherever_it_is_found, or_real_time);
 async fn damage_is_repaired_wherever_it_is_found(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let (leader, follower) = roles(&cluster).await;
@@ -133,7 +133,7 @@ async fn damage_is_repaired_wherever_it_is_found(protocol: Protocol) {
     assert_eq!(numbers(&cluster, follower).await, Vec::from_iter(0..=next));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn the_last_copies_are_never_overwritten() {
     for members in [1, 3] {
         let (mut cluster, controls) = cluster_of(members, RAFT, StoreOptions::default()).await;
@@ -159,7 +159,7 @@ async fn the_last_copies_are_never_overwritten() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_failed_group_starts_again_on_its_running_node() {
     quorate_test_dir::reserve_descriptors();
     let controls = Arc::new(Controls::default());
@@ -206,7 +206,7 @@ async fn a_failed_group_starts_again_on_its_running_node() {
     assert!(failing.apply(4).await.is_err());
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn an_export_neither_fills_the_disk_nor_holds_up_a_shutdown() {
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;

@@ -193,7 +193,7 @@ async fn block_first_export(
     (behind, source, next)
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn another_source_is_asked_while_an_export_is_stuck() {
     let mut options = short_log();
     options.stall_timeout = impatient().stall_timeout;
@@ -261,7 +261,7 @@ async fn replace_stuck_leader(protocol: Protocol, options: StoreOptions) {
     assert_eq!(numbers(&cluster, stuck).await, Vec::from_iter(0..30));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_follower_with_a_stuck_store_does_not_block_commands() {
     let (cluster, controls) = cluster(RAFT, impatient()).await;
     let (leader, stuck) = roles(&cluster).await;
@@ -347,7 +347,7 @@ async fn end_import_during<T>(controls: &Controls, stop: impl Future<Output = T>
     timeout(DEADLINE, stop).await.unwrap()
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_shutdown_waits_for_an_import() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, next) = leave_behind(&mut cluster).await;
@@ -359,7 +359,7 @@ async fn a_shutdown_waits_for_an_import() {
     assert_eq!(controls.imports.load(Relaxed), 1);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn removing_a_group_waits_for_an_import_and_deletes_the_image() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, _) = leave_behind(&mut cluster).await;
@@ -373,7 +373,7 @@ async fn removing_a_group_waits_for_an_import_and_deletes_the_image() {
     assert!(!images.exists());
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_failed_backup_leaves_no_files() {
     let (cluster, controls) = cluster_of(1, RAFT, StoreOptions::default()).await;
     let dir = tempfile::tempdir().unwrap();
@@ -383,7 +383,7 @@ async fn a_failed_backup_leaves_no_files() {
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_backup_replaces_the_files_of_a_crashed_one_but_not_of_a_running_one() {
     let (cluster, controls) = cluster_of(1, RAFT, StoreOptions::default()).await;
     let (replica, dir) = (cluster[NodeId(1)].clone(), tempfile::tempdir().unwrap());

@@ -130,7 +130,7 @@ async fn commands_wait_while_the_store_of_the_leader_is_stuck() {
     assert_eq!(cluster[follower].apply(0).await, Ok(before + 1));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_failing_store_stops_only_its_member_and_a_panicking_read_stops_nothing() {
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;

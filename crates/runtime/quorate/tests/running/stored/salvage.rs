@@ -155,7 +155,7 @@ async fn a_salvage_names_a_failing_command_and_a_store_that_does_not_fit() {
     );
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn members_that_change_their_backups_wait_for_one_that_may_have_begun() {
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
     let [first, second, third] = [1, 2, 3].map(NodeId);

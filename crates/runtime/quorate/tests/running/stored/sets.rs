@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The controls of all stores, and the members at which the start of the group "slow" waits and that of "broken" fails.
 #[derive(Default)]
-struct Faults {
+pub(super) struct Faults {
     stores: Arc<Controls>,
     slow_start: AtomicU64,
     failing_start: AtomicU64,
@@ -21,7 +21,7 @@ struct Faults {
 
 type Member = (quorate::Replica<Ordered>, GroupSet<Replica>);
 
-async fn tenants() -> (Cluster<Member>, Arc<Faults>) {
+pub(super) async fn tenants() -> (Cluster<Member>, Arc<Faults>) {
     quorate_test_dir::reserve_descriptors();
     let faults = Arc::new(Faults::default());
     let shared = faults.clone();
@@ -117,7 +117,7 @@ async fn a_change_of_members_names_the_group_that_has_failed_at_the_leader() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
     let (cluster, faults) = tenants().await;
     let (lists, controls) = (&cluster[NodeId(1)].1, faults.stores.clone());
@@ -141,7 +141,7 @@ async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
         .unwrap();
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_failed_group_is_restarted_and_then_follows_a_change_of_members() {
     let (mut cluster, faults) = tenants().await;
     let id = cluster.leader_of(|it| &it.0).await.unwrap();

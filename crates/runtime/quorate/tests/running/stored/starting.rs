@@ -30,7 +30,7 @@ async fn from(
     cluster.await
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_backup_seeds_a_new_cluster_only_on_request_and_reaches_its_new_members() {
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
     append(&old, FIRST, 0..5).await;
@@ -55,7 +55,7 @@ async fn a_backup_seeds_a_new_cluster_only_on_request_and_reaches_its_new_member
     assert_eq!(numbers(&new, second).await, Vec::from_iter(0..6));
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn first_members_never_begin_with_different_data() {
     quorate_test_dir::reserve_descriptors();
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
@@ -97,7 +97,7 @@ async fn first_members_never_begin_with_different_data() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_backup_may_be_imported_until_the_group_has_data() {
     quorate_test_dir::reserve_descriptors();
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
@@ -129,7 +129,7 @@ async fn a_backup_may_be_imported_until_the_group_has_data() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn the_store_of_another_cluster_is_refused_even_without_any_command() {
     let (other, _) = cluster(RAFT, StoreOptions::default()).await;
     let (mut cluster, _) = cluster(RAFT, StoreOptions::default()).await;
@@ -143,7 +143,7 @@ async fn the_store_of_another_cluster_is_refused_even_without_any_command() {
     assert!(format!("{refused:?}").contains("Foreign"), "{refused:?}");
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_store_that_is_older_than_the_log_is_replaced_by_an_image() {
     let (mut cluster, _) = cluster(RAFT, short_log()).await;
     let older = fs::read(cluster.dir(FIRST).join("list")).unwrap();
@@ -164,7 +164,7 @@ async fn a_store_that_is_older_than_the_log_is_replaced_by_an_image() {
     }
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn a_sole_member_with_an_older_store_stops() {
     let mut cluster = from(None, short_log()).await.unwrap();
     let older = fs::read(cluster.dir(FIRST).join("list")).unwrap();
@@ -179,7 +179,7 @@ async fn a_sole_member_with_an_older_store_stops() {
     );
 }
 
-#[simulated(flavor = "current_thread")]
+#[simulated(flavor = "current_thread", or_real_time)]
 async fn invalid_options_are_refused() {
     let mut options = StoreOptions::default();
     options.log_bytes_max = 2 * options.log_bytes;
