@@ -158,14 +158,17 @@ proptest! {
         }
     }
 
-    /// The source has any part of the same log, or another leader's entries at the same indices.
+    /// The source of the copy has any range of the same log, or another leader's entries at the same indices. Half of the
+    /// logs have only one term, because the comparison of terms would otherwise hide a wrong offset.
     #[test]
     fn copied_entries_have_the_bytes_of_encoded_ones(
-        halves in [entries(), entries()], ends in [0..4_usize, 0..4, 0..4, 0..4], is_other_log: bool,
+        halves in [entries(), entries()], only_term in proptest::option::of(numbers()), ends in [0..4_usize, 0..4, 0..4],
     ) {
-        let log = halves.concat();
-        let other = log.iter().map(|it| Entry { term: Term(it.term.0 ^ 1), payload: Payload::Noop });
-        let source_log = if is_other_log { other.collect() } else { log.clone() };
+        let mut log = halves.concat();
+        if let Some(term) = only_term {
+            log.iter_mut().for_each(|it| it.term = Term(term));
+        }
+        let other_log = Vec::from_iter(log.iter().map(|it| Entry { term: Term(it.term.0 ^ 1), payload: Payload::Noop }));
         let append = |log: &[Entry<Bytes>], skipped: usize, cut: usize| {
             let entries = log.get(skipped..log.len().saturating_sub(cut)).unwrap_or_default().to_vec();
             let prev = Position { term: Term(1), index: Index(100 + skipped as u64) };
@@ -173,12 +176,16 @@ proptest! {
             (record, Message::Append { term: Term(2), prev, entries, commit: Index(3), round: 4 })
         };
         let (record, message) = append(&log, ends[0], ends[1]);
-        let (source_record, source_message) = append(&source_log, ends[2], ends[3]);
-        let mut copied = BytesMut::new();
-        record.encode_from(&encode(&source_message), &mut copied);
-        prop_assert_eq!(copied.split(), encode(&record));
-        message.encode_from(&encode(&source_record), &mut copied);
-        prop_assert_eq!(copied, encode(&message));
+        for source_log in [&log, &other_log] {
+            for skipped in 0..4 {
+                let (source_record, source_message) = append(source_log, skipped, ends[2]);
+                let mut copied = BytesMut::new();
+                record.encode_from(&encode(&source_message), &mut copied);
+                prop_assert_eq!(copied.split(), encode(&record));
+                message.encode_from(&encode(&source_record), &mut copied);
+                prop_assert_eq!(copied, encode(&message));
+            }
+        }
     }
 
     #[test]
