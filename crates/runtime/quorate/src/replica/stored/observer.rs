@@ -273,7 +273,7 @@ impl<S: Store> StoredObserver<S> {
     ///
     /// # Errors
     ///
-    /// See [`RequestError`]. `read` was not called, and the call may always be repeated.
+    /// See [`RequestError`]. `read` was not called, unless the store has panicked meanwhile. The call may always be repeated.
     pub async fn query<T: Send + 'static>(
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,

@@ -169,7 +169,7 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// # Errors
     ///
-    /// See [`RequestError`]. `read` was not called, and the call may always be repeated.
+    /// See [`RequestError`]. `read` was not called, unless the store has panicked meanwhile. The call may always be repeated.
     pub async fn query<T: Send + 'static>(
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
@@ -233,8 +233,15 @@ impl<S: Store> StoredReplica<S> {
     /// with the suffix `.partial` first.
     pub async fn backup(&self, dir: impl Into<PathBuf>) -> Result<(), StoreError> {
         let dir: PathBuf = dir.into().components().collect();
-        let export =
-            move |reader: &S::Reader| image::back_up(&dir, |files| S::export(reader, files));
+        let progress = self.0.copy.progress.clone();
+        let export = move |reader: &S::Reader| {
+            image::back_up(&dir, |files| {
+                S::export(reader, files)?;
+                // After a panic in the store, the reader may have seen a part of a batch.
+                let fault = progress.status().fault;
+                fault.map_or(Ok(()), |fault| Err(fault.into()))
+            })
+        };
         self.query(export).await?
     }
 }
