@@ -445,8 +445,6 @@ pub(crate) fn run(
         Box::new(move |txn| Voter::new(txn, &answers, &reasons).no(OVERLOADED))
     });
     let work = Box::new(move || {
-        // The participant is dropped first, also after a panic, so its files are closed when the channel is.
-        let _running = running;
         let mut participant = participant;
         let mut list = || participant.try_in_doubt();
         if listing
@@ -457,7 +455,7 @@ pub(crate) fn run(
             tracing::error!(error, "the participant has stopped after an error");
         }
     });
-    tasks.spawn_thread("participant", work)?;
+    tasks.spawn_thread_holding("participant", work, Box::new(running))?;
     Ok(ended)
 }
 

@@ -99,6 +99,20 @@ impl Tasks {
         name: &'static str,
         work: Box<dyn FnOnce() + Send>,
     ) -> io::Result<thread::JoinHandle<()>> {
+        self.spawn_thread_holding(name, work, Box::new(()))
+    }
+
+    /// Like [`Tasks::spawn_thread`], and drops `guard` last, so that its observers already find the failure.
+    ///
+    /// # Errors
+    ///
+    /// If the operating system refuses the thread.
+    pub fn spawn_thread_holding(
+        &self,
+        name: &'static str,
+        work: Box<dyn FnOnce() + Send>,
+        guard: Box<dyn Send>,
+    ) -> io::Result<thread::JoinHandle<()>> {
         tracing::debug!(name, "a thread starts");
         let failure = self.0.failure.clone();
         thread::Builder::new().name(name.to_owned()).spawn(move || {
@@ -109,6 +123,7 @@ impl Tasks {
             if let Err(panic) = panic::catch_unwind(AssertUnwindSafe(run)) {
                 failure.report_panic(name, &*panic);
             }
+            drop(guard);
         })
     }
 

@@ -140,6 +140,9 @@ const ENCODING_HINT: &str =
 /// Only the trial of a migration is checked in the open store. After any other failed batch the store is opened again, so the test
 /// does not notice a change that stays in memory, although [`reject`](super::StoreOptions::reject) would save it.
 ///
+/// The injected panic follows the last command of a batch. So the test does not show that the store undoes a command that has
+/// panicked halfway.
+///
 /// The test cannot cut the power, so it does not notice a [`Store::sync`] that leaves data in the operating system's cache,
 /// and it cannot stop a store between two transactions that should have been one.
 ///

@@ -70,9 +70,10 @@ async fn read_that_overlaps_a_panic_of_the_store_fails() {
         read.await
     });
     has_begun.await.unwrap();
-    poison(&cluster).await;
+    cluster[ID].apply(POISON).await.unwrap_err();
+    let has_failed = async || cluster[ID].store_status().fault;
+    let fault = cluster.wait_for("a fault", has_failed).await.unwrap();
     resume.send(()).unwrap();
-    let fault = cluster[ID].store_status().fault.unwrap();
     assert_eq!(
         read.await.unwrap(),
         Err(NotReady::StoreFailed(fault).into())
