@@ -202,12 +202,16 @@ pub enum Checkpoint {
 /// 8. A timer counts from a moment after the arrival of the event that has armed it, and before the messages of that step
 ///    leave. It does not fire early, unless the machine's owner asks for that.
 /// 9. The commands and peers' messages of a turn are stepped before the timers that are due. A node that is late thus
-///    calls no election while a heartbeat is in its inbox.
+///    calls no election if the turn has taken a heartbeat. A turn may leave events in a long inbox.
 /// 10. A timer of zero ticks fires after the events of its turn, and after every timer that was due when the last of them
-///     arrived. A machine that checks a lease at that moment never uses an expired one, however long its process was
-///     paused. On Linux, the time in which the computer was suspended counts too.
+///     arrived. A machine that checks a lease at that moment does not answer a request that arrived after its end, however
+///     long the process was paused.
 /// 11. A deadline is postponed only if its timer [waits for](Machine::waits_for) slow nodes, or if the machine's owner
 ///     lets an idle machine rest. A machine with a lease must do neither with the lease's timer.
+///
+/// For rules 8 and 10, a message that a node sends to itself within a turn arrives with that turn's events. Time is that of
+/// the node's own clock: on Linux it includes a suspension of the computer, but no driver can notice that the clock runs too
+/// slowly, or has stopped with a virtual machine.
 pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The configuration, fixed while the node runs. Passed to every call, never hashed.
     type Config: Send + Sync + 'static;

@@ -9,6 +9,9 @@ use std::time::Duration;
 /// Readings of two clocks are so close to each other, or they are made again later.
 const CLOSE: Duration = Duration::from_millis(1);
 
+/// A measurement fails only if the thread is interrupted within it, so this many do not all fail.
+const ATTEMPTS: u32 = 10;
+
 /// The lead of the continuous clock over the one that stops, as far as it was reported. `None` until it is measured.
 #[derive(Debug)]
 pub(crate) struct Suspension(Option<Duration>);
@@ -20,7 +23,9 @@ impl Suspension {
 
     /// The time in which the machine was suspended since the last call.
     pub(crate) fn added(&mut self) -> Duration {
-        total().map_or(Duration::ZERO, |total| self.reach(total))
+        // A turn that misses a suspension could use a lease that has expired.
+        let total = (0..ATTEMPTS).find_map(|_| total());
+        total.map_or(Duration::ZERO, |total| self.reach(total))
     }
 
     fn reach(&mut self, total: Duration) -> Duration {

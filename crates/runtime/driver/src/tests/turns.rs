@@ -44,6 +44,13 @@ async fn stepping_goes_on_while_syncs_are_in_flight() {
 }
 
 #[tokio::test]
+async fn the_records_of_a_step_share_a_batch() {
+    let node = Node::start(Disk::default(), config());
+    node.submit([Command::Compact]).await;
+    assert_eq!(node.disk.in_flight(), [2]);
+}
+
+#[tokio::test]
 async fn messages_to_itself_are_events_once_they_are_due() {
     let mut node = Node::start(Disk::default(), config());
     node.submit([Command::AddAndPing(7, ME.0)]).await;
