@@ -119,18 +119,18 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     }
 
     /// Like [`Pending::enter`]. `reminder` is woken once if the request is still pending at the second call of [`Pending::remind`].
-    /// With `helps_finish`, the request is accepted also during [`Pending::finish`].
+    /// A request that `is_urgent` is accepted also under congestion and during [`Pending::finish`].
     #[inline]
     pub(crate) fn enter_with(
         &self,
         request: R,
         bytes: usize,
         reminder: Option<Waker>,
-        helps_finish: bool,
+        is_urgent: bool,
     ) -> Result<Entered<A>, Rejected> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
-        if waiting.stopped || (self.is_finishing.load(Relaxed) && !helps_finish) {
+        if waiting.stopped || (self.is_finishing.load(Relaxed) && !is_urgent) {
             return Err(Rejected::Stopped);
         }
         if waiting.is_paused {
@@ -139,7 +139,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
         let is_full =
-            too_long || (waiting.is_congested && bytes > 0) || waiting.requests.len() >= self.limit;
+            too_long || (waiting.is_congested && bytes > 0 && !is_urgent) || waiting.requests.len() >= self.limit;
         if reminder.is_some() && !std::mem::replace(&mut waiting.has_reminders, true) {
             self.needs_reminders.notify_one();
         }

@@ -28,6 +28,14 @@ pub(crate) enum Admission {
     Refuse,
 }
 
+impl Admission {
+    pub(super) fn put_into_effect<S: StateMachine>(self, shared: &Shared<S>) {
+        // First, so that a caller that has waited is refused.
+        shared.waiting.set_congested(self == Admission::Refuse);
+        (shared.delays_commands).store(self == Admission::Delay, Ordering::SeqCst);
+    }
+}
+
 /// The recent work of a replica or a store.
 #[derive(Default)]
 pub(crate) struct Backlog {
@@ -77,10 +85,7 @@ pub(super) fn watch<S: StateMachine>(
     move |applied, last, overrun| {
         let admission = backlog.note(applied, last, overrun);
         if std::mem::replace(&mut present, admission) != admission {
-            // First, so that a caller that has waited is refused.
-            shared.waiting.set_congested(admission == Admission::Refuse);
-            let delays = admission == Admission::Delay;
-            shared.delays_commands.store(delays, Ordering::SeqCst);
+            admission.put_into_effect(&shared);
         }
     }
 }

@@ -553,7 +553,7 @@ enum State {
 }
 
 impl<A> Place<'_, A> {
-    /// Returns the receiver of the answer. A retry of a request that `may_be_taken` is accepted during a graceful stop too.
+    /// Returns the receiver of the answer. A retry of a request that `may_be_taken` is accepted despite a backlog or a graceful stop.
     fn enter(
         &mut self,
         bytes: usize,

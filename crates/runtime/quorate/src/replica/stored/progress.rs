@@ -101,10 +101,11 @@ pub(super) struct State {
     /// The last command of the batch that the store's thread is applying.
     batch_end: Option<Index>,
     backlog: Backlog,
-    /// Whether the store needs too long for the commands that wait.
-    is_behind: bool,
-    is_congested: bool,
-    report_congestion: Box<dyn Fn(bool) + Send>,
+    /// The verdict of `backlog`.
+    estimated: Admission,
+    /// The admission that was last reported, which also reflects the applier's limits on bytes.
+    admission: Admission,
+    report_congestion: Box<dyn Fn(Admission) + Send>,
 }
 
 impl State {
@@ -180,16 +181,20 @@ impl State {
             let is_cut_short = applied.zip(batch_end).is_some_and(|(it, end)| it < end);
             let overrun = began.filter(|_| is_cut_short).map(|began| began.elapsed());
             let (applied, last) = (applied.unwrap_or_default(), last.unwrap_or_default());
-            // The callers of a store repeat a refused command, so they need no delay of another kind.
-            self.is_behind = self.backlog.note(applied, last, overrun) != Admission::Accept;
+            self.estimated = self.backlog.note(applied, last, overrun);
             self.update_congestion();
         }
     }
 
     fn update_congestion(&mut self) {
-        if (self.is_behind || self.applier.is_congested()) != self.is_congested {
-            self.is_congested = !self.is_congested;
-            (self.report_congestion)(self.is_congested);
+        let admission = match self.applier.is_congested() {
+            true => Admission::Refuse,
+            // No further batch would end the delay.
+            false if self.is_stopping => Admission::Accept,
+            false => self.estimated,
+        };
+        if std::mem::replace(&mut self.admission, admission) != admission {
+            (self.report_congestion)(admission);
         }
     }
 
@@ -274,8 +279,8 @@ impl Progress {
             failed_command: None,
             batch_end: None,
             backlog: Backlog::default(),
-            is_behind: false,
-            is_congested: false,
+            estimated: Admission::Accept,
+            admission: Admission::Accept,
             report_congestion: Box::new(drop),
         };
         let progress = Progress {
@@ -329,10 +334,10 @@ impl Progress {
         }
     }
 
-    /// Calls `report` whenever the member becomes congested, or stops being so.
-    pub(super) fn on_congestion(&self, report: impl Fn(bool) + Send + 'static) {
+    /// Calls `report` whenever the admission of new commands changes.
+    pub(super) fn on_congestion(&self, report: impl Fn(Admission) + Send + 'static) {
         let mut state = self.state.lock();
-        report(state.is_congested);
+        report(state.admission);
         state.report_congestion = Box::new(report);
     }
 

@@ -214,7 +214,7 @@ impl<S: Store> StoredReplica<S> {
         node.stores().add(group, opened, Box::new(synced));
         let (shared, measured) = (log.0.shared.clone(), Arc::downgrade(&progress));
         (shared.store_lags).measure_own(Box::new(move || measured.upgrade()?.lag()));
-        progress.on_congestion(move |is_congested| shared.waiting.set_congested(is_congested));
+        progress.on_congestion(move |admission| admission.put_into_effect(&shared));
         let (observers, questions) = mpsc::channel(WAITING_MAX);
         let replica = StoredReplica(Arc::new(Inner {
             log,
