@@ -185,22 +185,22 @@ impl Sender {
         while !self.is_stopped() {
             let source = Arc::clone(&self.source);
             let read = move || source.spans(reference.trace, reference.revision);
-            let problem = match task::spawn_blocking(read).await {
-                Ok(Ok(Some(bytes))) => {
+            let problem = match task::spawn_blocking(read).finish().await {
+                Some(Ok(Some(bytes))) => {
                     let whole = Part {
                         bytes,
                         batch: Some(record.batch),
                     };
                     return Some(whole.divided(self.config.request_bytes));
                 }
-                Ok(Ok(None)) => {
+                Some(Ok(None)) => {
                     let expired = &self.counters.expired_traces;
                     expired.fetch_add(1, Ordering::Relaxed);
                     self.queue.settle([record.batch]);
                     return Some(Vec::new());
                 }
-                Ok(Err(error)) => error.to_string(),
-                Err(error) => error.to_string(),
+                Some(Err(error)) => error.to_string(),
+                None => RUNTIME_STOPS.to_owned(),
             };
             self.note(format!("the store cannot be read: {problem}"));
             self.rest(DISK_PAUSE).await;

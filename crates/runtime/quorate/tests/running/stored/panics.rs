@@ -1,6 +1,6 @@
 //! Panics in a store that changes its state in place.
 
-use crate::stored::list::{Controls, Undo};
+use crate::stored::list::{Controls, POISON, Undo};
 use crate::stored::rejection::{poison, restart_with};
 use crate::stored::{DEADLINE, RAFT, Replica, append, cluster_with, numbers};
 use quorate::stored::StoreOptions;
