@@ -1,12 +1,14 @@
 //! The deployment `groups`: three members that embed a set of stored groups, as a service with tenants does.
 //!
-//! A seed draws the number of groups, the length of their logs, and whether the leaders are balanced, and whether the faults
-//! of stores spare some groups. Each group stores a
-//! list, to which the clients append.
+//! Each group stores a list, to which the clients append. A seed draws the number of groups, the length of their logs, whether
+//! the leaders are balanced, whether the faults of stores spare some groups, and whether reads use leases. Some seeds add a
+//! group in memory that gets [slow queries](slow_queries).
 
 mod history;
+mod in_memory;
 pub(crate) mod member;
 mod protocol;
+mod slow_queries;
 mod store;
 
 use crate::deployment::{BURST_CALLERS, BURST_INTERVAL, Check, Deployment, Reaction};
@@ -16,7 +18,7 @@ use fastrand::Rng;
 use history::History;
 use member::{MEMBERS, Settings};
 use parking_lot::Mutex;
-use protocol::{Call, FIRST, Failure, GroupStatus, Reply, Request, Response};
+use protocol::{Call, FIRST, Failure, GroupStatus, IN_MEMORY, Reply, Request, Response};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -34,6 +36,9 @@ const STEP_DOWN_TIME: Duration = Duration::from_secs(5);
 /// The time within which a healthy majority serves, whatever the store of the third member does.
 const TAKE_OVER_TIME: Duration = member::STALL_TIMEOUT.saturating_add(Duration::from_secs(10));
 
+/// The number of clients of the stored groups.
+const STORE_CLIENTS: usize = 2;
+
 const RESTART: &str = "rolling restart";
 const RESTORE: &str = "restore a member";
 const REPLACE_GROUP: &str = "replace a group";
@@ -47,6 +52,9 @@ struct Groups {
     balances_leaders: bool,
     /// See [`Switches::are_partial`].
     spares_stores: bool,
+    lease_reads: bool,
+    /// Whether the group [`IN_MEMORY`] and its clients exist.
+    slow_queries: bool,
     /// The groups that exist, and that nobody has asked to remove.
     histories: Mutex<BTreeMap<String, History>>,
     /// The source of the numbers in the lists, and of the names of groups.
@@ -61,12 +69,18 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
         log_bytes: [1 << 10, 8 << 10, 1 << 20][rng.usize(0..3)],
         balances_leaders: rng.bool(),
         spares_stores: rng.bool(),
+        lease_reads: world.setting("lease_reads", rng.bool()),
+        slow_queries: world.setting("slow_queries", rng.u32(0..3) == 0),
         histories: Mutex::new([(FIRST.to_owned(), History::default())].into()),
         next: AtomicU64::new(1),
     };
+    if groups.slow_queries {
+        let mut histories = groups.histories.lock();
+        histories.insert(IN_MEMORY.to_owned(), History::default());
+    }
     world.note(&format!(
-        "{} groups in the set, log_bytes {}, balanced leaders: {}, some stores spared: {}",
-        groups.tenants, groups.log_bytes, groups.balances_leaders, groups.spares_stores
+        "{} groups in the set, log_bytes {}, balanced leaders: {}, some stores spared: {}, lease_reads: {}, slow_queries: {}",
+        groups.tenants, groups.log_bytes, groups.balances_leaders, groups.spares_stores, groups.lease_reads, groups.slow_queries
     ));
     for number in 1..=MEMBERS {
         let node = world.add_node(&format!("n{number}"));
@@ -92,16 +106,29 @@ impl Groups {
             switches: self.switches(node),
             log_bytes: self.log_bytes,
             balances_leaders: self.balances_leaders,
+            lease_reads: self.lease_reads,
+            slow_queries: self.slow_queries,
             restores,
         };
         let settings = serde_json::to_string(&settings).expect("the paths are UTF-8");
         let mut command = self.world.own_program();
         command.args([MEMBER_PROGRAM, &settings]);
+        if self.slow_queries {
+            // A replica in memory has no option for this.
+            command.env(crate::LOG_BYTES, self.log_bytes.to_string());
+        }
         command
     }
 
-    fn names(&self) -> Vec<String> {
+    fn all_names(&self) -> Vec<String> {
         self.histories.lock().keys().cloned().collect()
+    }
+
+    /// The names of the stored groups.
+    fn names(&self) -> Vec<String> {
+        let mut names = self.all_names();
+        names.retain(|name| name != IN_MEMORY);
+        names
     }
 
     fn explain(&self, node: Node, what: &str, reply: &Reply) -> String {
@@ -216,13 +243,35 @@ impl Groups {
         }
     }
 
+    /// Makes one request to a stored group. Returns its name and its outcome.
+    fn operate_on_store(&self, rng: &mut Rng) -> (&'static str, Result<(), String>) {
+        // The last groups are rarely used, so that they rest.
+        let names = self.names();
+        let group = &names[rng.usize(0..names.len()).min(rng.usize(0..names.len()))];
+        let (node, other) = (rng.usize(0..MEMBERS), rng.usize(0..MEMBERS));
+        let padding_bytes = [0, 300, 3000][rng.usize(0..3)];
+        match rng.u32(0..6) {
+            _ if rng.u32(0..BURST_INTERVAL) == 0 => (
+                "burst",
+                self.append_at_once(node, group, BURST_CALLERS, padding_bytes),
+            ),
+            0..3 => ("append", self.append(node, group, padding_bytes)),
+            3 => (
+                "repeated write",
+                self.append_twice([node, other], group, padding_bytes),
+            ),
+            _ => ("read", self.read(node, group)),
+        }
+    }
+
     /// The status of each group at a member.
     fn statuses(&self, node: Node) -> Result<BTreeMap<String, GroupStatus>, String> {
-        let names = self.names();
+        let names = self.all_names();
         match protocol::ask(node, &Request::Status(names.clone())) {
             Ok(Response::Status(statuses)) => {
                 let statuses = BTreeMap::from_iter(names.into_iter().zip(statuses));
-                if statuses[FIRST].leads {
+                // The faults that aim at the leader should meet the slow queries.
+                if statuses.get(IN_MEMORY).unwrap_or(&statuses[FIRST]).leads {
                     self.world.set_leader(node);
                 }
                 Ok(statuses)
@@ -296,7 +345,7 @@ impl Groups {
 
 impl Deployment for Groups {
     fn recovery_time(&self) -> Duration {
-        Duration::from_secs(15)
+        Duration::from_secs(15) + slow_queries::DELAY_MAX * u32::from(self.slow_queries)
     }
 
     fn tolerates(&self, kind: Kind) -> bool {
@@ -313,26 +362,13 @@ impl Deployment for Groups {
     }
 
     fn clients(&self) -> usize {
-        2
+        STORE_CLIENTS + slow_queries::CLIENTS * usize::from(self.slow_queries)
     }
 
-    fn operate(&self, _client: usize, rng: &mut Rng) {
-        // The last groups are rarely used, so that they rest.
-        let names = self.names();
-        let group = &names[rng.usize(0..names.len()).min(rng.usize(0..names.len()))];
-        let (node, other) = (rng.usize(0..MEMBERS), rng.usize(0..MEMBERS));
-        let padding_bytes = [0, 300, 3000][rng.usize(0..3)];
-        let (name, result) = match rng.u32(0..6) {
-            _ if rng.u32(0..BURST_INTERVAL) == 0 => (
-                "burst",
-                self.append_at_once(node, group, BURST_CALLERS, padding_bytes),
-            ),
-            0..3 => ("append", self.append(node, group, padding_bytes)),
-            3 => (
-                "repeated write",
-                self.append_twice([node, other], group, padding_bytes),
-            ),
-            _ => ("read", self.read(node, group)),
+    fn operate(&self, client: usize, rng: &mut Rng) {
+        let (name, result) = match client.checked_sub(STORE_CLIENTS) {
+            None => self.operate_on_store(rng),
+            Some(client) => self.operate_in_memory(client, rng),
         };
         let outcome = if result.is_ok() { "answered" } else { "failed" };
         self.world.count("operations", &format!("{name} {outcome}"));
@@ -437,13 +473,13 @@ impl Deployment for Groups {
     }
 
     fn check(&self) {
-        let mut expected = self.names();
         for node in self.world.nodes() {
-            for group in &expected {
+            for group in &self.all_names() {
                 self.world
                     .wait_for("a ready member serves", || self.read(node, group));
             }
         }
+        let mut expected = self.names();
         expected.retain(|name| name != FIRST);
         let found = self.complete(&Request::Names, &mut Rng::new());
         if !matches!(&found, Response::Names(names) if *names == expected) {

@@ -1,5 +1,6 @@
 //! The program of a member, which uses only the public API of the crate `quorate`.
 
+use super::in_memory::InMemory;
 use super::protocol::{self, Call, Failure, GroupStatus, Reply, Request, Response};
 use super::store::{List, Position, Switches};
 use futures_util::future::join_all;
@@ -8,7 +9,7 @@ use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::task;
 use quorate::{
     GroupId, GroupSet, GroupSetError, MembershipStatus, Node, NodeId, NodeOptions, NotReady,
-    Outcome, RequestError, RestoreError, RoleName, SessionId,
+    Outcome, Reads, RequestError, RestoreError, RoleName, SessionId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -34,8 +35,20 @@ pub(super) struct Settings {
     pub(super) switches: Switches,
     pub(super) log_bytes: u64,
     pub(super) balances_leaders: bool,
+    pub(super) lease_reads: bool,
+    /// Whether the member also runs the group [`protocol::IN_MEMORY`].
+    pub(super) slow_queries: bool,
     /// Restores the data directory from the other members, and exits.
     pub(super) restores: bool,
+}
+
+impl Settings {
+    fn reads(&self) -> Reads {
+        match self.lease_reads {
+            true => Reads::Leased,
+            false => Reads::Confirmed,
+        }
+    }
 }
 
 type Replica = StoredReplica<List>;
@@ -44,6 +57,7 @@ type Replica = StoredReplica<List>;
 struct Member {
     first: Replica,
     set: GroupSet<Replica>,
+    in_memory: Option<InMemory>,
     /// The names of the groups that the faults of stores leave alone.
     spared: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -113,6 +127,7 @@ fn start_group(
 ) -> Result<Replica, StoreError> {
     let mut options = StoreOptions::default();
     options.log_bytes = settings.log_bytes;
+    options.reads = settings.reads();
     options.stall_timeout = STALL_TIMEOUT;
     options.max_wait = STALL_TIMEOUT;
     let switches = Some(settings.switches.clone()).filter(|it| !it.spare(id));
@@ -194,12 +209,19 @@ impl Member {
                 }
             })
         })?;
+        let start = || InMemory::start(node, first.log(), settings.reads());
+        let in_memory = settings.slow_queries.then(start).transpose()?;
         if settings.balances_leaders {
             node.balance_leaders();
         }
         node.connect();
         SET.get_or_init(|| set.clone());
-        Ok(Member { first, set, spared })
+        Ok(Member {
+            first,
+            set,
+            in_memory,
+            spared,
+        })
     }
 
     async fn serve(self, stream: TcpStream) -> Result<(), StoreError> {
@@ -217,13 +239,22 @@ impl Member {
         }
     }
 
+    fn in_memory(&self, name: &str) -> Option<&InMemory> {
+        self.in_memory
+            .as_ref()
+            .filter(|_| name == protocol::IN_MEMORY)
+    }
+
     async fn answer(&self, request: Request) -> Reply {
         match request {
             Request::Status(names) => {
                 let mut statuses = Vec::new();
                 for name in names {
                     let is_spared = self.spared.lock().contains(&name);
-                    statuses.push(status(self.group(&name), is_spared).await);
+                    statuses.push(match self.in_memory(&name) {
+                        Some(group) => group.status().await,
+                        None => status(self.group(&name), is_spared).await,
+                    });
                 }
                 Ok(Response::Status(statuses))
             }
@@ -236,6 +267,9 @@ impl Member {
                 Err(error) => Err(unknown(error)),
             },
             Request::Names => self.set.names().await.map(Response::Names).map_err(unknown),
+            Request::Group(name, call) if let Some(group) = self.in_memory(&name) => {
+                group.call(call).await
+            }
             Request::Group(name, call) => match self.group(&name) {
                 Some(replica) => call_group(&replica, call).await,
                 None => Err(Failure::Refused("the group does not run".to_owned())),
@@ -287,6 +321,7 @@ async fn call_group(replica: &Replica, call: Call) -> Reply {
             }
         }
         Call::Read => Response::Numbers(replica.query(|it| it.numbers.clone()).await?),
+        Call::Query(_) => unreachable!("the search sends queries only to the group in memory"),
         Call::HandOver => {
             replica.as_leader().hand_over(None).await.map_err(unknown)?;
             Response::Done

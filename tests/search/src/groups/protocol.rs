@@ -13,6 +13,9 @@ pub(super) const CLIENT_PORT: u16 = 8000;
 /// The group that decides the members. It is not part of the set.
 pub(super) const FIRST: &str = "first";
 
+/// The group that has no store, and [slow queries](super::slow_queries). It is not part of the set.
+pub(super) const IN_MEMORY: &str = "in-memory";
+
 /// Longer than the five election timeouts after which a member gives up.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
@@ -40,7 +43,25 @@ pub(super) enum Call {
     /// The first command of a session.
     Write(u64, Append),
     Read,
+    /// Each query has a caller of its own, and all begin at the same time. Only for [`IN_MEMORY`].
+    Query(Vec<Query>),
     HandOver,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Query {
+    pub(super) method: Method,
+    /// The time that the state machine needs for the answer.
+    pub(super) work_ms: u64,
+}
+
+/// The method of `Replica` or `AsLeader` that gets a query. All but the first are linearizable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Method {
+    QueryLocal,
+    Query,
+    LeaderQuery,
+    LeaderRead,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,6 +74,8 @@ pub(super) enum Response {
     /// The position of each command of [`Call::Apply`].
     Applied(Vec<Result<usize, Failure>>),
     Numbers(Vec<u64>),
+    /// The answer to each query of [`Call::Query`].
+    Lists(Vec<Result<Vec<u64>, Failure>>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

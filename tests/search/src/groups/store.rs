@@ -15,7 +15,7 @@ use std::time::Duration;
 const FILE: &str = "list";
 
 /// Appends a number. The response is its position.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Append {
     pub(super) number: u64,
     /// Makes the log grow, so that it is cut and members need images.
