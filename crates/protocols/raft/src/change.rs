@@ -1,21 +1,23 @@
-//! Members that change, by joint consensus (Raft paper, section 6; Ongaro's dissertation, section 4.3).
+//! Membership changes by joint consensus (section 6; dissertation, section 4.3).
 //!
-//! One command names the new voters, and the leader takes three steps, each an entry of the log that must be committed before
-//! the next:
+//! One command names the new voters, and the leader then takes three steps. Each step is a log entry, which must be
+//! committed before the next step begins:
 //!
-//! 1. **Learning.** New members are sent the log and have no vote: with an empty log they would only make a majority harder to
-//!    reach. This step is left out if nobody is new.
-//! 2. **Joint.** A majority of the old voters and one of the new voters are needed for everything: elections, entries, reads. So
-//!    no two majorities can miss each other, however many members change at once. Changes of one member at a time do without,
-//!    and were unsafe for a year (Ongaro, raft-dev, 2015).
-//! 3. **Settled.** The new voters decide alone.
+//! 1. **Learning.** The new members receive the log as *learners*, which have no vote. As voters with empty logs, they
+//!    would make a majority harder to reach. The leader skips this step if no member is new.
+//! 2. **Joint.** Elections, commits and reads need both a majority of the old voters and a majority of the new voters.
+//!    So any two quorums intersect, however many members change at once. Changing one member at a time avoids this
+//!    step, but that algorithm had a safety bug for a year (Ongaro, raft-dev, 2015).
+//! 3. **Settled.** A majority of the new voters is enough.
 //!
-//! All of it is in the log, so a new leader goes on where the last one stopped. A change ends early only while members learn:
-//! when one of them does not answer ([`Timer::Learners`]), or the operator names the old voters.
+//! The state of a change is in the log, so a new leader continues where the previous one stopped. A change can be
+//! abandoned only in the first step: when the learners stop replying ([`Timer::Learners`]), or when the operator
+//! requests the old voters.
 //!
-//! A leader that will not be a member hands over in the second step, and its successor takes the third. So every node is a member
-//! by its own log, and no leader has to count majorities without itself. Removed members are not sent the third entry: they go on
-//! asking for votes until they are stopped, and nobody who hears a leader listens.
+//! A leader that is being removed transfers its leadership in the second step, and its successor takes the third. So
+//! every node is a member according to its own log, and no leader has to count majorities without itself. Removed
+//! members do not receive the third entry. They request votes until they are stopped, but nodes that know a leader
+//! ignore these requests.
 
 use crate::{
     Config, Index, Members, Output, Payload, Raft, Refusal, Request, Role, StateMachine, Timer,
@@ -23,7 +25,8 @@ use crate::{
 use quorate_machine::Effects;
 use std::sync::Arc;
 
-/// How many election timeouts a leader waits for an answer of a learner, which may be reading a large snapshot.
+/// The number of election timeouts that the leader waits for a reply from a learner. The time is long because the
+/// learner may be loading a large snapshot.
 const LEARNER_ELECTION_TIMEOUTS: u32 = 30;
 
 impl<S: StateMachine> Raft<S> {
@@ -32,7 +35,8 @@ impl<S: StateMachine> Raft<S> {
         &self.members.latest().1
     }
 
-    /// The index of the entry that [`Raft::members`] are from, 0 for the first ones; and whether it is committed.
+    /// The index of the entry that defines [`Raft::members`], and whether that entry is committed. The index is 0 for
+    /// the initial members.
     pub fn members_at(&self) -> (Index, bool) {
         let (at, _) = *self.members.latest();
         (at, at <= self.commit)
@@ -57,19 +61,19 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let members = self.members();
         if members.settled() == target {
-            // This change is over, or under way and will be reported.
+            // The requested change is complete or in progress. A change in progress is reported when it completes.
             if members.is_settled() {
                 self.report_members(fx);
             }
             return;
         }
-        let is_given_up = members.voters == target.voters && !members.next.is_empty();
-        let is_free = (members.is_settled() || is_given_up) && after == self.members_at().0;
+        let is_abandoned = members.voters == target.voters && !members.next.is_empty();
+        let is_free = (members.is_settled() || is_abandoned) && after == self.members_at().0;
         if !is_free || !self.may_append_members() || target.voters.is_empty() {
             return refuse(fx);
         }
         let learning = members.learning(&target);
-        let next = if is_given_up {
+        let next = if is_abandoned {
             target
         } else if learning.learners().next().is_some() {
             learning
@@ -79,8 +83,9 @@ impl<S: StateMachine> Raft<S> {
         self.append_members(config, next, fx);
     }
 
-    /// Whether this node leads and knows that the latest configuration is committed. An entry of its own term must be, too:
-    /// before that, a leader does not know what earlier ones have committed.
+    /// Whether this node is a leader that may append a configuration. The previous configuration must be committed, and
+    /// no leadership transfer may be in progress. An entry of the leader's own term must be committed too, because
+    /// until then the leader does not know what earlier leaders have committed.
     fn may_append_members(&self) -> bool {
         let (at, _) = *self.members.latest();
         match &self.role {
@@ -96,17 +101,17 @@ impl<S: StateMachine> Raft<S> {
             leader.proposals.push(Payload::Members(Arc::new(next)));
         }
         self.on_replicate(config, fx);
-        self.expect_learners(config, fx);
+        self.arm_learners_timer(config, fx);
     }
 
-    /// Takes the next step of a change.
-    pub(crate) fn go_on_changing(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+    /// Takes the next step of a membership change, if the previous step is complete.
+    pub(crate) fn advance_membership_change(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let members = self.members();
         if members.is_settled() || !self.may_append_members() {
             return;
         }
         let next = if !members.is_joint() {
-            if !self.have_learned(config) {
+            if !self.have_learners_caught_up(config) {
                 return;
             }
             members.joint()
@@ -121,8 +126,8 @@ impl<S: StateMachine> Raft<S> {
         self.append_members(config, next, fx);
     }
 
-    /// Whether the learners lack no more of the log than what may be in flight.
-    fn have_learned(&self, config: &Config<S>) -> bool {
+    /// Whether every learner has the latest configuration, and is at most one window of entries behind the leader.
+    fn have_learners_caught_up(&self, config: &Config<S>) -> bool {
         let (at, members) = self.members.latest();
         let last = self.log.last().index;
         let Role::Leader(leader) = &self.role else {
@@ -134,8 +139,9 @@ impl<S: StateMachine> Raft<S> {
         })
     }
 
-    /// Each answer of a learner gives it time for the next one.
-    pub(crate) fn expect_learners(&self, config: &Config<S>, fx: &mut Effects<Self>) {
+    /// Restarts the timeout after which the leader abandons a membership change. The leader restarts it at every reply
+    /// from a learner.
+    pub(crate) fn arm_learners_timer(&self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.is_leader() && !self.members().next.is_empty() {
             let timeout = config
                 .election_ticks
@@ -145,14 +151,14 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// A new member does not answer: the change is given up.
+    /// Abandons the membership change, because no learner has replied in time.
     pub(crate) fn on_learners_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let members = self.members();
         if members.next.is_empty() {
             return;
         }
         if !self.may_append_members() {
-            return self.expect_learners(config, fx);
+            return self.arm_learners_timer(config, fx);
         }
         let voters = members.voters.iter().copied();
         let old = Members::new(voters, members.context.clone());

@@ -1,14 +1,16 @@
-//! Rewriting a short log, which would keep the disk from releasing the records of other groups.
+//! Rewriting a short log, so that the disk can delete the records of other groups.
 //!
-//! A long log is compacted by [snapshots](crate::snapshot). One that hardly grows would wait for its next one for ever,
-//! and the disk keeps all that other groups write after it. So it is written anew as it is, in one step.
+//! Several groups can share one disk, which keeps everything after the oldest record that a group still needs. A long
+//! log frees its old records with [snapshots](crate::snapshot), but a log that hardly grows may never reach its next
+//! snapshot. Such a log is therefore written again unchanged, in one step.
 
 use crate::{Config, Raft, Record, StateMachine};
 use quorate_replicated::batch::is_small_log;
 
 impl<S: StateMachine> Raft<S> {
-    /// See [`Machine::compact`](quorate_machine::Machine::compact). Nothing if there is too much, or a snapshot under way.
-    pub(crate) fn compacted(&self, config: &Config<S>) -> Vec<Record<S::Command>> {
+    /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns no records if the log and its snapshot are
+    /// too large, or if a snapshot is being written.
+    pub(crate) fn compaction_records(&self, config: &Config<S>) -> Vec<Record<S::Command>> {
         let payloads = self.log.entries().map(|entry| &entry.payload);
         if !is_small_log::<S>(self.snapshot.as_deref(), payloads) || self.is_writing_snapshot() {
             return Vec::new();

@@ -49,7 +49,8 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
-        // Heartbeats also measure the leader's disk, and the time until a part of a snapshot is sent again.
+        // The heartbeat timer must not fire early while it serves as a clock: for measuring the leader's disk, or for
+        // resending a snapshot part.
         let receives = |flow| matches!(flow, Flow::Snapshot { .. });
         let receives = leader.progress().iter().any(|of| receives(of.flow));
         (!receives && !leader.is_timing_its_disk()).then_some(Timer::Heartbeat)

@@ -1,14 +1,16 @@
-//! Evidence that a disk has lost acknowledged entries.
+//! Detection of a disk that has lost acknowledged entries.
 //!
-//! Raft assumes that this never happens. It does happen when a copy of a running member's disk is put back, and that
-//! member cannot tell the copy from a crash. Other members sometimes can:
+//! Raft assumes that this never happens. It does happen when an operator restores an older copy of a member's disk.
+//! That member cannot distinguish the older copy from the result of a crash, but with the help of other members the
+//! loss can sometimes be proved:
 //!
-//! - A leader remembers what each follower has [acknowledged](Acknowledged). A follower that lacks some of it would
-//!   refuse every append until the term ends.
-//! - A member remembers what is [committed](Committed). A leader whose log differs there was elected with the vote of a
-//!   member that had lost entries, and would overwrite the last copy of them.
+//! - The leader remembers what each follower has [acknowledged](Acknowledged). A follower that has lost some of those
+//!   entries would reject every AppendEntries request until the term ends.
+//! - Each member remembers what is [committed](Committed). If a leader's log contradicts a committed entry, that leader
+//!   was elected with the vote of a member that had lost entries. It would overwrite their last copy.
 //!
-//! The functions here only read the machine. The application calls them before a message is stepped, and stops the node.
+//! The functions in this module do not change the machine. The application calls them before it passes a message to the
+//! machine, and stops the node if they prove a loss.
 
 use crate::{Message, Position, Raft, Role, StateMachine, Term};
 use quorate_machine::NodeId;
@@ -24,33 +26,35 @@ pub struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// The statement of the leader of `term`.
+    /// Creates the statement that a follower has acknowledged `entry` to the leader of `term`.
     pub fn new(term: Term, entry: Position) -> Self {
         Acknowledged { term, entry }
     }
 }
 
-/// An entry that is known to be committed. The machine forgets its commit index at a restart.
+/// An entry that is known to be committed. The application must store it, because the machine forgets its commitIndex
+/// at a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Committed {
     /// The leaders of this term and of all later ones have the entry.
     pub term: Term,
-    /// The entry.
+    /// The term and index of the committed entry.
     pub entry: Position,
 }
 
 impl Committed {
-    /// An entry that was known to be committed in `term`.
+    /// Creates the statement that `entry` was known to be committed in `term`.
     pub fn new(term: Term, entry: Position) -> Self {
         Committed { term, entry }
     }
 }
 
 impl<S: StateMachine> Raft<S> {
-    /// What `from` has acknowledged to this leader, if `message` says that its log ends before that.
+    /// Returns what `from` has acknowledged to this leader, if `message` is a rejection which suggests that `from` no
+    /// longer has those entries.
     ///
-    /// A delayed message can say so too, so only the follower can decide: see [`Raft::has_lost`].
+    /// A delayed rejection looks the same, so only the follower can confirm the loss: see [`Raft::has_lost`].
     pub fn disputed(&self, from: NodeId, message: &Message<S::Command>) -> Option<Acknowledged> {
         let (Role::Leader(leader), Message::Conflicted { term, hint, .. }) = (&self.role, message)
         else {
@@ -75,8 +79,8 @@ impl<S: StateMachine> Raft<S> {
         Committed::new(self.term, self.log.position(self.commit))
     }
 
-    /// The first position in a leader's `message` that contradicts the committed part of this node's log. `earlier` is
-    /// what was [committed](Raft::committed) before the last restart.
+    /// Returns the first position in a leader's `message` that contradicts the committed part of this node's log.
+    /// `earlier` is the result of [`Raft::committed`] from before the last restart.
     pub fn contradiction(
         &self,
         earlier: Committed,
@@ -92,7 +96,8 @@ impl<S: StateMachine> Raft<S> {
             Message::Install { term, part } => (*term, part.at, &[][..]),
             _ => return None,
         };
-        // A leader can commit an entry before its own disk has it, so the log need not contain `earlier`.
+        // Use `earlier` only if this log contains it. A leader can commit an entry before its own disk has it, so a
+        // crash may have lost the entry without any fault of the disk.
         let is_usable = earlier.entry.index > self.commit && self.log.contains(earlier.entry);
         let known = if is_usable { earlier } else { self.committed() };
         if term < self.term.max(known.term) {

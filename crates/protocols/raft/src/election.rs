@@ -1,4 +1,4 @@
-//! Elections: who leads which term.
+//! Leader election (section 5.2), with pre-vote and check-quorum.
 
 use crate::{
     Config, Index, Leader, Members, Message, Output, Position, Raft, Record, Refusal, Request,
@@ -6,14 +6,15 @@ use crate::{
 };
 use quorate_machine::{Effects, NodeId};
 
-/// How many times as long as others a candidate waits. Its own disk must have its vote before it asks, and then the
-/// voters' disks theirs: with syncs as long as the election timeout, candidates would give up for ever.
-const CANDIDACY: u32 = 3;
+/// The factor by which a candidate's election timeout is longer than a follower's. An election needs two syncs in a
+/// row: the candidate's, and then the voters'. Without this factor, no election could finish if a sync took as long as
+/// the election timeout.
+const CANDIDATE_TIMEOUT_FACTOR: u32 = 3;
 
 impl<S: StateMachine> Raft<S> {
-    /// The timer fires twice: first the leader is forgotten, which frees this node to vote for
-    /// another; then, a random time later, it stands itself. So a node whose leader is well neither
-    /// votes nor stands, and two that lost theirs rarely stand at once.
+    /// Handles the election timeout, which has two stages. First the node forgets its leader, which allows it to vote
+    /// for another node. After a random delay, the timer fires again and the node starts an election. So a node with a
+    /// working leader neither votes nor starts an election, and two nodes rarely become candidates at the same time.
     pub(crate) fn on_election_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.is_leader() {
             return;
@@ -22,14 +23,15 @@ impl<S: StateMachine> Raft<S> {
             let (start, end) = (*config.election_ticks.start(), *config.election_ticks.end());
             fx.arm(Timer::Election, 1..=end.saturating_sub(start).max(1));
         } else if !self.members().has_vote(config.id) {
-            // A member without a vote does not stand. The leader that makes it a voter arms the timer.
-        } else if self.is_bound(config.id) {
-            // A node that keeps its vote for another cannot vote for itself either.
+            // A node without a vote starts no election. The AppendEntries request that makes it a voter arms the timer
+            // again.
+        } else if self.is_vote_blocked(config.id) {
+            // A node that is bound by a lease promise must not vote for itself either.
             fx.arm(Timer::Election, config.election_ticks.clone());
         } else if config.pre_vote {
             self.ask_for_pre_votes(config, fx);
         } else {
-            self.stand(config, fx);
+            self.become_candidate(config, fx);
         }
     }
 
@@ -37,7 +39,7 @@ impl<S: StateMachine> Raft<S> {
         self.role = Role::PreCandidate(vec![config.id]);
         fx.arm(Timer::Election, config.election_ticks.clone());
         if self.members().decide(|member| member == config.id) {
-            return self.stand(config, fx);
+            return self.become_candidate(config, fx);
         }
         for peer in self.voters_to_ask(config) {
             let message = Message::RequestPreVote {
@@ -48,15 +50,17 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    pub(crate) fn stand(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+    pub(crate) fn become_candidate(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.term.next() == self.term {
-            return; // there are no more terms: never vote twice in the last one
+            // The term is at its maximum. A new election would reuse it, and this node could vote twice in it.
+            return;
         }
         self.role = Role::Candidate(Vec::new());
         self.leader = None;
-        self.enter(self.term.next(), Some(config.id), fx);
+        self.set_term_and_vote(self.term.next(), Some(config.id), fx);
         let (least, most) = (config.election_ticks.start(), config.election_ticks.end());
-        let timeout = least.saturating_mul(CANDIDACY)..=most.saturating_mul(CANDIDACY);
+        let timeout = least.saturating_mul(CANDIDATE_TIMEOUT_FACTOR)
+            ..=most.saturating_mul(CANDIDATE_TIMEOUT_FACTOR);
         fx.arm(Timer::Election, timeout);
         for peer in self.voters_to_ask(config) {
             let message = Message::RequestVote {
@@ -65,7 +69,7 @@ impl<S: StateMachine> Raft<S> {
             };
             fx.send(peer, message);
         }
-        // Its own vote counts like any other's: once it is on disk.
+        // The candidate sends its own vote to itself, so that the vote counts only once it is durable.
         let message = Message::Voted {
             term: self.term,
             granted: true,
@@ -80,20 +84,31 @@ impl<S: StateMachine> Raft<S> {
         others.collect()
     }
 
-    pub(crate) fn enter(&mut self, term: Term, vote: Option<NodeId>, fx: &mut Effects<Self>) {
+    pub(crate) fn set_term_and_vote(
+        &mut self,
+        term: Term,
+        vote: Option<NodeId>,
+        fx: &mut Effects<Self>,
+    ) {
         self.term = term;
         self.vote = vote;
         fx.persist(Record::Vote { term, vote });
     }
 
-    /// Somebody is ahead: enter their term, and follow whoever leads it.
-    pub(crate) fn catch_up_with(&mut self, config: &Config<S>, term: Term, fx: &mut Effects<Self>) {
-        self.follow(config, None, fx);
-        self.enter(term, None, fx);
+    /// Adopts a higher term that a reply has reported, and becomes a follower without a known leader.
+    pub(crate) fn step_down_to_term(
+        &mut self,
+        config: &Config<S>,
+        term: Term,
+        fx: &mut Effects<Self>,
+    ) {
+        self.become_follower(config, None, fx);
+        self.set_term_and_vote(term, None, fx);
     }
 
-    /// Becomes, or stays, a follower in the current term.
-    pub(crate) fn follow(
+    /// Becomes a follower of `leader` in the current term, and restarts the election timer. `None` means that the
+    /// leader is unknown.
+    pub(crate) fn become_follower(
         &mut self,
         config: &Config<S>,
         leader: Option<NodeId>,
@@ -102,7 +117,7 @@ impl<S: StateMachine> Raft<S> {
         let role = std::mem::replace(&mut self.role, Role::Follower);
         self.leader = leader;
         if let Role::Leader(deposed) = role {
-            Self::resign(deposed, leader, fx);
+            Self::clean_up_leader(deposed, leader, fx);
         }
         if leader.is_some() {
             let timeout = *config.election_ticks.start();
@@ -112,8 +127,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Stops a deposed leader's timers and refuses the requests that it has not begun.
-    fn resign(deposed: Leader<S>, leader: Option<NodeId>, fx: &mut Effects<Self>) {
+    /// Stops a deposed leader's timers, and refuses its pending reads and the commands that it has not appended.
+    fn clean_up_leader(deposed: Leader<S>, leader: Option<NodeId>, fx: &mut Effects<Self>) {
         let timers = [
             Timer::Heartbeat,
             Timer::Quorum,
@@ -147,14 +162,15 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Whether this node believes that its term's leader is alive. If so, it does not help to depose the leader
-    /// (dissertation, section 4.2.3).
+    /// Whether this node knows a live leader of its term. If so, it rejects pre-votes and may ignore RequestVote, so
+    /// that it does not help to depose that leader (dissertation, section 4.2.3).
     fn has_live_leader(&self) -> bool {
         self.leader.is_some()
     }
 
-    /// A log that ends here may lead: it has every entry that this node knows to be durable anywhere.
-    fn up_to_date(&self, last: Position) -> bool {
+    /// Whether a log that ends at `last` is at least as up to date as this node's log (section 5.4.1). Positions are
+    /// ordered by term, and then by index.
+    fn is_up_to_date(&self, last: Position) -> bool {
         last >= self.log.last()
     }
 
@@ -165,9 +181,9 @@ impl<S: StateMachine> Raft<S> {
         last: Position,
         fx: &mut Effects<Self>,
     ) {
-        let granted = term > self.term && !self.has_live_leader() && self.up_to_date(last);
-        // A refusal carries the voter's own term, so that a candidate left behind can catch up with
-        // it and ask again: otherwise a later term at a node with a shorter log would block elections.
+        let granted = term > self.term && !self.has_live_leader() && self.is_up_to_date(last);
+        // A rejection carries the voter's own term, so that a pre-candidate with an older term can adopt it and retry.
+        // Otherwise a node with a higher term and a shorter log would block all elections.
         let term = if granted { term } else { self.term };
         fx.send(from, Message::PreVoted { term, granted });
     }
@@ -182,18 +198,19 @@ impl<S: StateMachine> Raft<S> {
     ) {
         if !granted {
             if term > self.term {
-                self.catch_up_with(config, term, fx);
+                self.step_down_to_term(config, term, fx);
             }
             return;
         }
         if term != self.term.next() {
-            return; // an answer to an earlier question
+            // The reply belongs to an earlier pre-vote.
+            return;
         }
         let members = &self.members.latest().1;
         if let Role::PreCandidate(granted) = &mut self.role
-            && decide(members, granted, from)
+            && add_vote(members, granted, from)
         {
-            self.stand(config, fx);
+            self.become_candidate(config, fx);
         }
     }
 
@@ -205,30 +222,35 @@ impl<S: StateMachine> Raft<S> {
         last: Position,
         fx: &mut Effects<Self>,
     ) {
-        // A removed member does not hear the leader, and asks until it is stopped (dissertation, section 4.2.3).
-        let undisturbed = config.pre_vote || config.check_quorum || self.members_at().0 > Index(0);
+        // A removed member gets no heartbeats, and requests votes until it is stopped. So after a membership change, a
+        // node with a live leader ignores higher terms even without pre-vote and check-quorum (dissertation, section
+        // 4.2.3).
+        let protects_leader =
+            config.pre_vote || config.check_quorum || self.members_at().0 > Index(0);
         let successor = match &self.role {
             Role::Leader(leader) => leader.successor,
             _ => None,
         };
-        if undisturbed && self.has_live_leader() && successor != Some(from) && term > self.term {
+        if protects_leader && self.has_live_leader() && successor != Some(from) && term > self.term
+        {
             return;
         }
         let ahead = term > self.term;
         if ahead {
-            self.follow(config, None, fx);
+            self.become_follower(config, None, fx);
             self.term = term;
             self.vote = None;
         }
         let free = self.vote.is_none_or(|vote| vote == from);
-        let granted = term == self.term && free && self.leader.is_none() && self.up_to_date(last);
+        let granted =
+            term == self.term && free && self.leader.is_none() && self.is_up_to_date(last);
         let newly = granted && self.vote.is_none();
         if newly {
             self.vote = Some(from);
             fx.arm(Timer::Election, config.election_ticks.clone());
         }
         if ahead || newly {
-            self.enter(self.term, self.vote, fx);
+            self.set_term_and_vote(self.term, self.vote, fx);
         }
         let term = self.term;
         fx.send(from, Message::Voted { term, granted });
@@ -243,63 +265,64 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) {
         if term > self.term {
-            return self.catch_up_with(config, term, fx);
+            return self.step_down_to_term(config, term, fx);
         }
         if term < self.term || !granted {
-            return; // an answer to an earlier question, or no
+            // The reply belongs to an earlier election, or the vote was denied.
+            return;
         }
         let members = &self.members.latest().1;
         if let Role::Candidate(votes) = &mut self.role
-            && decide(members, votes, from)
+            && add_vote(members, votes, from)
         {
-            self.lead(config, fx);
+            self.become_leader(config, fx);
         }
     }
 
-    fn lead(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+    fn become_leader(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         self.role = Role::Leader(Leader::new(self.members(), self.log.last().index));
         self.leader = Some(config.id);
         fx.disarm(Timer::Election);
         if config.check_quorum {
-            Self::expect_quorum(config, fx);
+            Self::arm_quorum_timer(config, fx);
         }
-        // The first entry, of no effect, goes out at once: it announces the leader, and committing
-        // it commits what earlier terms left (section 5.4.2).
+        // Send the new leader's no-op entry at once. It announces the leader, and committing it also commits the
+        // entries of earlier terms (section 5.4.2).
         self.on_replicate(config, fx);
-        self.expect_learners(config, fx);
+        self.arm_learners_timer(config, fx);
         fx.arm(
             Timer::Heartbeat,
             config.heartbeat_ticks..=config.heartbeat_ticks,
         );
     }
 
-    /// A leader that a majority does not answer may have been replaced without knowing: it steps
-    /// down, so that its clients look elsewhere (dissertation, section 6.2).
+    /// Steps down if no majority has replied since the last check. Another leader may have been elected, and this
+    /// node's clients should look for it (dissertation, section 6.2).
     pub(crate) fn on_quorum_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let gives_way = leader.gives_way();
+        let is_too_slow = leader.is_too_slow();
         if !leader.check_quorum(&self.members.latest().1, config.id) {
-            self.follow(config, None, fx);
-        } else if gives_way {
-            // A check that follows at once has heard no follower, so it ends the leader's office.
+            self.become_follower(config, None, fx);
+        } else if is_too_slow {
+            // Check again at once. No follower is marked active by then, so the leader steps down.
             fx.arm(Timer::Quorum, 0..=0);
         } else {
-            Self::expect_quorum(config, fx);
+            Self::arm_quorum_timer(config, fx);
         }
     }
 
-    /// Followers answer when their disks have what they were sent before, so a leader that hears nobody waits for the
-    /// longest election timeout.
-    fn expect_quorum(config: &Config<S>, fx: &mut Effects<Self>) {
+    /// Schedules the next quorum check after the longest election timeout. A shorter time could be too short for the
+    /// followers, whose replies wait for their disks.
+    fn arm_quorum_timer(config: &Config<S>, fx: &mut Effects<Self>) {
         let timeout = *config.election_ticks.end();
         fx.arm(Timer::Quorum, timeout..=timeout);
     }
 }
 
-/// Adds a voter once; whether they are a majority now.
-fn decide(members: &Members, voters: &mut Vec<NodeId>, voter: NodeId) -> bool {
+/// Adds `voter` to the sorted list `voters` unless it is there already, and returns whether the list is now a quorum.
+fn add_vote(members: &Members, voters: &mut Vec<NodeId>, voter: NodeId) -> bool {
     if let Err(slot) = voters.binary_search(&voter) {
         voters.insert(slot, voter);
     }

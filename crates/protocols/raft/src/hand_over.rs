@@ -1,13 +1,14 @@
-//! Leadership transfer (dissertation, section 3.10).
+//! Leadership transfer, called *hand-over* in the code (dissertation, section 3.10).
 //!
-//! A leader that is to stop need not leave the others to wait for an election timeout. The leader picks a follower that
-//! is up to date, appends the queued commands, and holds later commands back. Once the follower's disk has the whole
-//! log, the leader releases everybody ([`Message::HandOver`]): the successor stands at once, and the others, the leader
-//! included, may vote for it although they have just heard their leader. That takes two syncs and two round trips.
-//! Commands that were held back are refused then, with the successor's name.
+//! A transfer lets a leader stop without making the group wait for an election timeout. The leader chooses an
+//! up-to-date follower as its successor, appends the queued commands, and holds later commands back. Once the successor
+//! has stored the whole log, the leader sends [`Message::HandOver`] to all followers. The successor starts an election
+//! at once. The other nodes, including the leader, may vote for it although they know a live leader. The transfer takes
+//! two syncs and two round trips. The old leader then refuses the commands that it held back, and names the successor
+//! in the refusal.
 //!
-//! If nobody has taken over within an election timeout ([`Timer::HandOver`]), the leader goes on with what it has held
-//! back. Nothing of this outlives its leadership: a leader that is elected again knows nothing of it.
+//! If no other node takes over within an election timeout ([`Timer::HandOver`]), the leader appends the commands that
+//! it held back. A transfer ends when the leader steps down, and does not resume if the same node is elected again.
 
 use crate::{
     Config, Flow, Message, Output, Progress, Promise, Raft, Refusal, Request, Role, StateMachine,
@@ -30,13 +31,15 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// A follower that can lead, `to` if it is named.
+    /// Chooses the successor among the other voters whose logs are known to match. If `to` is given, only that node is
+    /// considered.
     pub(crate) fn successor(&self, config: &Config<S>, to: Option<NodeId>) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
         let voters = &self.members().voters;
-        // One that lacks much would make clients wait.
+        // Exclude followers that are being probed or sent a snapshot, because clients would have to wait while they
+        // catch up.
         let in_step = leader.progress.iter().filter(|of| {
             of.member != config.id
                 && of.flow == Flow::Stream
@@ -60,11 +63,11 @@ impl<S: StateMachine> Raft<S> {
         }
         let timeout = *config.election_ticks.end();
         fx.arm(Timer::HandOver, timeout..=timeout);
-        self.release(config, fx);
+        self.send_hand_over_if_ready(config, fx);
     }
 
-    /// Releases everybody if the successor has the whole log.
-    pub(crate) fn release(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+    /// Sends [`Message::HandOver`] to all followers and ends the lease, if the successor has stored the whole log.
+    pub(crate) fn send_hand_over_if_ready(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let last = self.log.last().index;
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -82,8 +85,9 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// The leader does not hold this node to its word any more.
-    pub(crate) fn on_released(
+    /// Handles [`Message::HandOver`]: the node forgets its leader and its lease promise. The successor also starts an
+    /// election.
+    pub(crate) fn on_hand_over_message(
         &mut self,
         config: &Config<S>,
         from: NodeId,
@@ -96,17 +100,18 @@ impl<S: StateMachine> Raft<S> {
             fx.disarm(Timer::Promise);
         }
         if term != self.term || self.leader != Some(from) || self.is_leader() {
-            return; // of an earlier term, or said before
+            // The message is from another term, or is a duplicate.
+            return;
         }
         self.leader = None;
         if to == config.id {
-            self.stand(config, fx);
+            self.become_candidate(config, fx);
         } else {
             fx.arm(Timer::Election, config.election_ticks.clone());
         }
     }
 
-    /// The leader has waited long enough for its successor, and goes on.
+    /// Abandons a leadership transfer that has timed out, and resumes appending commands.
     pub(crate) fn on_hand_over_timeout(&mut self, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && leader.successor.take().is_some()

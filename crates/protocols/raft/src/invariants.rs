@@ -1,7 +1,7 @@
-//! Invariants of a node and of a whole group.
+//! The invariants of a single node and of a whole group.
 //!
-//! The names are the paper's (Figure 3) and those of `specs/raft`. The model checker evaluates them in
-//! every state; debug builds evaluate [`node`] after every step.
+//! The names are those of the paper's Figure 3 and of `specs/raft`. The model checker evaluates the invariants in every
+//! state, and debug builds evaluate [`node`] after every step.
 
 mod history;
 
@@ -49,7 +49,7 @@ pub fn node<S: StateMachine>(raft: &Raft<S>) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Election safety: at most one leader per term.
+/// Election safety: each term has at most one leader.
 pub fn election_safety<'a, S: StateMachine>(nodes: impl Iterator<Item = &'a Raft<S>>) -> bool {
     let mut leaders = BTreeMap::new();
     for (slot, raft) in nodes.enumerate().filter(|(_, raft)| raft.is_leader()) {
@@ -60,7 +60,7 @@ pub fn election_safety<'a, S: StateMachine>(nodes: impl Iterator<Item = &'a Raft
     true
 }
 
-/// Log matching of two logs: where they share a position, they are the same up to it.
+/// Log matching: if two logs have an entry with the same index and term, they are identical up to that entry.
 pub fn log_matching<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> bool {
     let from = both_have_after(a, b);
     let common = a.after(from).zip(b.after(from));
@@ -74,12 +74,13 @@ pub fn log_matching<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> bool {
     }
 }
 
-/// The index after which neither log is covered by a snapshot.
+/// The last index that either log has compacted. Only the entries after it can be compared.
 fn both_have_after<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> Index {
     a.base().index.max(b.base().index)
 }
 
-/// State-machine safety of two nodes: what both have committed is the same, and so is the resulting state.
+/// State-machine safety: two nodes agree on the entries that both have committed. If a snapshot hides some entries and
+/// the nodes have the same commitIndex, their states must be equal.
 pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
     let from = both_have_after(a.log(), b.log());
     let shared = a.commit().min(b.commit()).0.saturating_sub(from.0) as usize;
@@ -88,14 +89,15 @@ pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
         && (from == Index(0) || a.commit() != b.commit() || a.replicated() == b.replicated())
 }
 
-/// Leader completeness: `leader` has everything that was committed while an earlier term's leader
-/// led. (An entry *of* an earlier term that a later leader commits is nothing that a leader in between
-/// must have.)
+/// Leader completeness: `leader` has all entries in `earlier`, which were committed in earlier terms.
+///
+/// The term of the commit matters, not the term of the entry. If the leader of term 3 commits an entry of term 1, the
+/// leader of term 2 need not have that entry.
 pub fn leader_completeness<S: StateMachine>(leader: &Raft<S>, earlier: &[Position]) -> bool {
     !leader.is_leader() || earlier.iter().all(|p| leader.log().contains(*p))
 }
 
-/// Committed is durable: a majority of disks has every committed entry.
+/// The property "committed is durable": every committed entry is on a majority of the disks.
 pub fn committed_is_durable<C: Clone + Eq>(committed: &[Position], disks: &[&Log<C>]) -> bool {
     committed.iter().all(|position| {
         let holders = disks.iter().filter(|log| log.contains(*position));
@@ -103,9 +105,12 @@ pub fn committed_is_durable<C: Clone + Eq>(committed: &[Position], disks: &[&Log
     })
 }
 
-/// Committed is durable when members change: a majority of the last committed configuration, which is at `at`, has every
-/// committed entry on its disks. Of a joint one both majorities have what it was committed with; the new one is enough for what
-/// follows, as the leader may have left it.
+/// The property "committed is durable" for a group whose members change. `members` is the last committed configuration,
+/// and `at` is its index.
+///
+/// Entries up to `at` must be on the disks of a quorum of `members`, which is both majorities in a joint configuration.
+/// For later entries, a majority of the new voters is enough, because the leader may already have left the joint
+/// configuration.
 pub fn committed_is_durable_among<'a, C: Clone + Eq + 'a>(
     committed: &[Position],
     at: Index,
@@ -122,8 +127,8 @@ pub fn committed_is_durable_among<'a, C: Clone + Eq + 'a>(
     })
 }
 
-/// Checks a step of one node: terms and commit indices never go back, a vote is not changed within its term, committed
-/// entries stay, and a leader only appends to its log.
+/// Checks one step of a node: its term and commitIndex never decrease, its vote does not change within a term, its
+/// committed entries stay, and a leader only appends to its log.
 pub fn step<S: StateMachine>(before: &Raft<S>, after: &Raft<S>) -> Result<(), &'static str> {
     Mark::of(before).step(after, |upto| {
         let from = both_have_after(before.log(), after.log());
@@ -133,7 +138,8 @@ pub fn step<S: StateMachine>(before: &Raft<S>, after: &Raft<S>) -> Result<(), &'
     })
 }
 
-/// The changes that are allowed to a term and its vote, in memory or on disk.
+/// Checks a change of term and vote, in memory or on disk: the term never decreases, and a vote does not change within
+/// its term.
 pub fn vote(
     before: (Term, Option<NodeId>),
     after: (Term, Option<NodeId>),
@@ -147,12 +153,13 @@ pub fn vote(
     Ok(())
 }
 
-/// A node before a step, without its log: for [`step`] where logs are too long to compare.
+/// A summary of a node before a step, without its log. Use it instead of [`step`] if the logs are too long to copy and
+/// compare.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     /// The node's commit index.
     pub commit: Index,
-    /// The term that it leads.
+    /// The node's term if it is a leader, and otherwise `None`.
     pub leads: Option<Term>,
     vote: (Term, Option<NodeId>),
     last: Index,
@@ -160,7 +167,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// The mark of a node as it is now.
+    /// Summarises the current state of a node.
     pub fn of<S: StateMachine>(raft: &Raft<S>) -> Self {
         Mark {
             commit: raft.commit(),
@@ -171,7 +178,8 @@ impl Mark {
         }
     }
 
-    /// See [`step`]. `kept` says whether the log is unchanged up to an index.
+    /// Checks the same rules as [`step`]. `kept` must return whether the step left the log unchanged up to the given
+    /// index.
     pub fn step<S: StateMachine>(
         self,
         after: &Raft<S>,

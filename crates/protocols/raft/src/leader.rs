@@ -6,23 +6,25 @@ use quorate_replicated::batch::Proposals;
 use quorate_replicated::reads::{PendingRead, Reads};
 use quorate_replicated::slow_disks::DiskRace;
 
-/// How a follower is sent entries.
+/// The mode in which the leader sends entries to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Flow {
-    /// Where the logs agree is not known: one append at a time, `awaiting` its answer or not.
+    /// The leader does not know where the follower's log matches its own, so it sends one AppendEntries request (a
+    /// probe) at a time.
     Probe {
-        /// Whether an append is in flight.
+        /// Whether a probe is in flight.
         awaiting: bool,
     },
-    /// The logs agree: appends follow each other without waiting.
+    /// The logs match, so the leader sends AppendEntries requests without waiting for the replies (pipelining).
     Stream,
-    /// The follower needs entries that only the snapshot has: its parts are sent, each after the answer to the last.
+    /// The follower needs compacted entries, so the leader sends its snapshot. Each part waits for the reply to the
+    /// previous one.
     Snapshot {
-        /// The snapshot's position.
+        /// The term and index of the last entry that the snapshot covers.
         at: Position,
-        /// The part that was sent last.
+        /// The number of the part that was sent last.
         part: u64,
-        /// Heartbeats since then.
+        /// The number of heartbeat intervals since that part was sent.
         waited: u8,
     },
 }
@@ -31,18 +33,19 @@ pub enum Flow {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Progress {
     pub member: NodeId,
-    /// The member's log equals the leader's up to here, durably.
+    /// The paper's matchIndex: the member's log matches the leader's up to this index, and is durable up to there.
     pub matched: Index,
-    /// The next entry to send.
+    /// The paper's nextIndex: the index of the next entry to send.
     pub next: Index,
     /// The replication mode.
     pub flow: Flow,
-    /// The latest read round that the member has acknowledged.
+    /// The latest [read round](Leader::round) that the member has acknowledged.
     pub round: u64,
-    /// Whether it has been heard since the last check of the quorum.
+    /// Whether the member has replied since the last quorum check.
     pub active: bool,
-    /// The read round that began when the leader added it, 0 if it was there before. Answers of earlier rounds are of an
-    /// earlier membership, and perhaps of another disk (drmingdrmer/raft-rejoin-bug).
+    /// The read round in which this leader added the member, or 0 if it was a member at the election. Replies of
+    /// earlier rounds belong to an earlier membership of the same node, which may have had another disk
+    /// (drmingdrmer/raft-rejoin-bug).
     pub since: u64,
     /// The number of the last [lease](crate::Lease) request that the member has answered.
     pub promised: u64,
@@ -66,20 +69,20 @@ impl Progress {
 /// The volatile state of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader<S: StateMachine> {
-    /// One per member, ascending.
+    /// The progress of each member, in ascending order of node id.
     pub(crate) progress: Vec<Progress>,
-    /// Proposals to append at the end of the turn.
+    /// The commands to append at the end of the driver's turn.
     pub(crate) proposals: Proposals<S>,
     pub(crate) reads: Reads<S>,
-    /// The latest read round that was sent.
+    /// The number of the latest read round.
     pub(crate) round: u64,
-    /// The first entry of this leader's term.
+    /// The index of the first entry of this leader's term.
     pub(crate) first: Index,
-    /// The follower that is to lead instead.
+    /// The target of a leadership transfer that is in progress.
     pub(crate) successor: Option<NodeId>,
-    /// The latest comparison of this leader's disk with those of its followers.
+    /// Measures whether this leader's disk is much slower than those of its followers.
     pub(crate) race: DiskRace,
-    /// The promises that this leader counts on.
+    /// The state of this leader's lease.
     pub(crate) lease: Lease,
 }
 
@@ -99,38 +102,41 @@ impl<S: StateMachine> Leader<S> {
         }
     }
 
-    /// The progress of each member, learners included, in ascending order.
+    /// The progress of each member, including learners, in ascending order of node id.
     pub fn progress(&self) -> &[Progress] {
         &self.progress
     }
 
-    /// The latest read round that was sent.
+    /// The number of the latest read round.
+    ///
+    /// A read round confirms that this node is still the leader. Each AppendEntries request carries the number, and the
+    /// reply repeats it. A read waits until a majority has acknowledged a round that began after the read arrived.
     pub fn round(&self) -> u64 {
         self.round
     }
 
-    /// The first entry of this leader's term.
+    /// The index of the first entry of this leader's term.
     pub fn first(&self) -> Index {
         self.first
     }
 
-    /// The proposals that are not appended yet.
+    /// The queued commands that are not in the log yet.
     pub fn proposals(&self) -> &[Payload<S::Command>] {
         self.proposals.as_slice()
     }
 
-    /// All reads that wait for their round, oldest first, including those that ask only for a read index.
+    /// All pending reads, oldest first, including those that ask only for a read index and have no query.
     #[doc(hidden)]
     pub fn all_reads(&self) -> impl Iterator<Item = PendingRead<()>> {
         self.reads.all()
     }
 
-    /// The queries that wait for their round, oldest first.
+    /// The pending reads that have a query, oldest first.
     pub fn reads(&self) -> impl Iterator<Item = &PendingRead<S::Query>> {
         self.reads.iter()
     }
 
-    /// The follower that this leader hands over to.
+    /// The target of the leadership transfer that is in progress, if any.
     pub fn successor(&self) -> Option<NodeId> {
         self.successor
     }
@@ -148,18 +154,19 @@ impl<S: StateMachine> Leader<S> {
         self.progress.get_mut(slot)
     }
 
-    /// Every member but this one.
+    /// All members except `own`.
     pub(crate) fn peers(&self, own: NodeId) -> Vec<NodeId> {
         let all = self.progress.iter().map(|of| of.member);
         all.filter(|member| *member != own).collect()
     }
 
-    /// Other members count from now on. Nothing is known of those who are new, even if they were members before.
-    pub(crate) fn adopt(&mut self, members: &Members, own: NodeId, next: Index) {
+    /// Tracks the progress of the members of a new configuration. An added member starts with no progress, even if it
+    /// was a member before.
+    pub(crate) fn track_members(&mut self, members: &Members, own: NodeId, next: Index) {
         let all = members.all();
         let is_known = |member: &NodeId| self.slot(*member).is_ok();
         if !all.iter().all(is_known) {
-            self.lease.begin_anew();
+            self.lease.discard_promises();
             self.round = self.round.saturating_add(1);
             let round = self.round;
             if let Some(own) = self.of_mut(own) {
@@ -173,22 +180,22 @@ impl<S: StateMachine> Leader<S> {
         self.progress = progress.collect();
     }
 
-    /// Takes a proposal unless too much is waiting.
+    /// Queues a command for the log. Returns false if the queue is full.
     pub(crate) fn propose(&mut self, config: &Config<S>, payload: Payload<S::Command>) -> bool {
         self.proposals.offer(config, payload)
     }
 
-    /// The last index that a majority has on disk.
+    /// The highest index that a majority has stored durably.
     pub(crate) fn durable_on_majority(&self, members: &Members) -> Index {
         members.reached(|member| self.of(member).map_or(Index(0), |of| of.matched))
     }
 
-    /// The last read round that a majority has acknowledged.
+    /// The highest read round that a majority has acknowledged.
     pub(crate) fn confirmed_round(&self, members: &Members) -> u64 {
         members.reached(|member| self.of(member).map_or(0, |of| of.round))
     }
 
-    /// Whether a majority has been heard since the last time that this was asked.
+    /// Returns whether a majority has replied since the previous call, and marks all members as inactive.
     pub(crate) fn check_quorum(&mut self, members: &Members, own: NodeId) -> bool {
         let is_heard = |member| member == own || self.of(member).is_some_and(|of| of.active);
         let is_majority = members.decide(is_heard);

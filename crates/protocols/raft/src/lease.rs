@@ -1,26 +1,30 @@
-//! Leader leases: reads without a round trip, based on the followers' promises.
+//! Leader leases, which let the leader answer reads without a round trip.
 //!
-//! With its heartbeats a leader asks its followers not to vote for anybody else for a while ([`Message::Lease`]). While a majority
-//! has promised so, nobody can be elected, so what this leader has committed is all that there is: it answers reads at once.
+//! With its heartbeats, the leader asks its followers to promise that they will not vote for another node for a limited
+//! time ([`Message::Lease`]). While a majority is bound by such promises, no other leader can be elected. No other node
+//! can then commit new entries, so the leader can answer reads at once.
 //!
-//! No machine reads a clock. The leader's lease ends when [`Timer::Lease`] fires, armed when it asked; a follower's
-//! promise ends when [`Timer::Promise`] fires, armed later, when it was asked. Until the answers to the next lease
-//! request are there, the leader counts on those to the last one. So a promise must last longer than two leases, by as
-//! much as the clocks of two members may differ in speed; moments are never compared. What this rests on:
+//! The machine reads no clock. The leader arms [`Timer::Lease`] when it sends a request, and its lease ends when that
+//! timer fires. A follower arms [`Timer::Promise`] when it receives the request, which is later. While the leader waits
+//! for the replies to one request, it still relies on the replies to the previous one. So a promise must last longer
+//! than two leases, plus a margin for the difference between the members' clock rates. The clocks need not show the
+//! same time. Safety also depends on these rules:
 //!
-//! - A driver fires all timers that are due before those of zero ticks. So the lease is looked at when such a one fires, and at no other
-//!   time: the process may have stood still for long.
-//! - A member that has restarted does not know what it has promised: it keeps its vote for a whole promise ([`Promise::Forgotten`]).
-//! - A leader that hands over releases its followers from their promises, and so does not rely on them any more,
-//!   whether or not it goes on to lead.
+//! - The leader checks its lease only when a timer of zero ticks fires, because the driver fires all other due timers
+//!   first. At any other moment, the process may have been paused beyond the end of the lease.
+//! - A restarted member does not know what it has promised, so it votes for no node during the full duration of a
+//!   promise ([`Promise::Forgotten`]).
+//! - A leader that transfers its leadership releases its followers from their promises. It uses no lease for the rest
+//!   of its term, even if the transfer fails.
 //!
-//! A replica uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by a quarter. The model represents
-//! these durations only by the order in which the timers fire, and the simulator uses clocks that drift.
+//! A replica uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by a quarter. The model
+//! represents these durations only by the order in which the timers fire, and the simulator uses clocks that drift.
 //!
-//! The driver reads its clock after it has taken the events of a turn. So a read is never answered under a lease that had
-//! expired when the read arrived, however long the process was paused. On Linux, the time of a suspended computer counts too.
-//! A virtual machine that is paused together with its clocks cannot detect the pause, and may give one stale answer. That is
-//! why leases are off by default. The leases of clients that hold locks are a separate mechanism, in `quorate-claims`.
+//! The driver reads its clock after it has taken the events of a turn. So a read is never answered under a lease that
+//! had expired when the read arrived, however long the process was paused. On Linux, the clock also advances while the
+//! computer is suspended. A virtual machine that is paused together with its clocks cannot detect the pause, and may
+//! give one stale answer. That is why leases are off by default. The leases of clients that hold locks are a separate
+//! mechanism, in `quorate-claims`.
 
 use crate::{Config, Durable, Leader, Members, Message, Raft, Role, StateMachine, Term, Timer};
 use quorate_machine::{Effects, NodeId};
@@ -28,9 +32,10 @@ use quorate_machine::{Effects, NodeId};
 /// A lease promise, which keeps a member from voting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Promise {
-    /// A promise to this leader.
+    /// The member has promised to vote for no node other than this leader.
     To(NodeId),
-    /// A promise that the member may have made before it restarted.
+    /// The member has restarted, and may have made a promise before. It votes for no node until that promise must have
+    /// expired.
     Forgotten,
 }
 
@@ -39,25 +44,28 @@ pub enum Promise {
 pub struct Lease {
     /// The number of the latest lease request.
     pub asked: u64,
-    /// Whether [`Timer::Lease`] has been running since the latest request.
+    /// Whether the lease period that began with the latest request is still running ([`Timer::Lease`] has not fired).
     pub runs: bool,
-    /// Whether the lease was held at the latest request: answers to the previous request still count.
+    /// Whether the lease was still held when the latest request was sent. If so, replies to the previous request still
+    /// count.
     pub held: bool,
-    /// Whether the followers were released from their promises.
+    /// Whether a leadership transfer has released the followers from their promises. The leader then requests no more
+    /// leases in this term.
     pub is_over: bool,
-    /// Whether a lease request will be sent at the end of the turn.
+    /// Whether the leader will send a lease request at the end of the driver's turn.
     pub asks: bool,
 }
 
 impl Lease {
-    /// The number of the earliest lease request whose answers count; `None` if none do.
+    /// The number of the earliest lease request whose replies still count, or `None` if no replies count.
     pub fn counts_from(&self) -> Option<u64> {
         let first = self.asked.saturating_sub(u64::from(self.held));
         self.runs.then_some(first)
     }
 
-    /// No answer so far counts any more. Members that are new may have given one in an earlier membership, on another disk.
-    pub(crate) fn begin_anew(&mut self) {
+    /// Stops counting all promises received so far. This happens when the lease expires, and when a member is added:
+    /// that member's reply could be from an earlier membership, with another disk.
+    pub(crate) fn discard_promises(&mut self) {
         self.runs = false;
         self.held = false;
     }
@@ -69,13 +77,13 @@ impl<S: StateMachine> Leader<S> {
         self.lease
     }
 
-    /// Whether a majority has answered this question or a later one.
-    fn is_promised(&self, members: &Members, own: NodeId, question: u64) -> bool {
-        let has_answered = |member| self.of(member).is_some_and(|of| of.promised >= question);
+    /// Whether a majority has answered the lease request with the number `request`, or a later one.
+    fn is_promised(&self, members: &Members, own: NodeId, request: u64) -> bool {
+        let has_answered = |member| self.of(member).is_some_and(|of| of.promised >= request);
         members.decide(|member| member == own || has_answered(member))
     }
 
-    /// Whether nobody else can be elected now.
+    /// Whether a majority is bound by unexpired promises, so that no other leader can be elected.
     pub(crate) fn holds_lease(&self, members: &Members, own: NodeId) -> bool {
         let first = self.lease.counts_from();
         first.is_some_and(|first| self.is_promised(members, own, first))
@@ -89,7 +97,7 @@ impl<S: StateMachine> Raft<S> {
     }
 
     /// Whether a vote for `candidate` would break a promise.
-    pub(crate) fn is_bound(&self, candidate: NodeId) -> bool {
+    pub(crate) fn is_vote_blocked(&self, candidate: NodeId) -> bool {
         match self.promise {
             None => false,
             Some(Promise::To(leader)) => leader != candidate,
@@ -97,9 +105,9 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// The leader asks for promises at the end of the turn. A process that stood still may send its heartbeat before it knows that
-    /// the lease is over.
-    pub(crate) fn plan_to_ask(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+    /// Schedules a lease request for the end of the driver's turn. It cannot be sent with the heartbeat: after a pause
+    /// of the process, the heartbeat timer may fire before the overdue lease timer.
+    pub(crate) fn schedule_lease_request(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && config.lease_ticks > 0
             && !leader.lease.is_over
@@ -109,22 +117,24 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// The end of a turn, when all timers have fired that are due: the only time at which the lease is known to last.
+    /// Confirms the pending reads if the leader holds a lease, and sends a scheduled lease request. Call this only at
+    /// the end of the driver's turn: all due timers have fired by then, so an expired lease has been noticed.
     pub(crate) fn use_lease(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
         if leader.holds_lease(&self.members.latest().1, config.id) {
-            // This node has led ever since the reads came.
+            // No other leader can have been elected since the pending reads arrived.
             leader.reads.confirm_all();
         }
         if std::mem::take(&mut leader.lease.asks) {
-            self.ask_for_promises(config, fx);
+            self.send_lease_request(config, fx);
         }
     }
 
-    /// Asks for promises: again if the last ones have not come, and anew if they have.
-    fn ask_for_promises(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+    /// Sends a lease request to all followers. Repeats the latest request if it is unexpired and no majority has
+    /// answered it, and otherwise begins a new one.
+    fn send_lease_request(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let term = self.term;
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -146,11 +156,12 @@ impl<S: StateMachine> Raft<S> {
 
     pub(crate) fn on_lease_timeout(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.lease.begin_anew();
+            leader.lease.discard_promises();
         }
     }
 
-    /// The leader does not count on its followers any more.
+    /// Ends the lease for the rest of the term, before a leadership transfer releases the followers from their
+    /// promises.
     pub(crate) fn end_lease(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && config.lease_ticks > 0
@@ -164,7 +175,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// A leader asks for this member's word.
+    /// Handles a lease request: promises the leader not to vote for another node.
     pub(crate) fn on_lease(
         &mut self,
         config: &Config<S>,
@@ -175,16 +186,17 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let follows = term == self.term && self.leader == Some(from) && !self.is_leader();
         if config.promise_ticks == 0 || !follows {
-            return; // an append comes first
+            // Leases are disabled, or no AppendEntries request has yet made the sender this node's leader.
+            return;
         }
         self.promise = Some(Promise::To(from));
         fx.arm(Timer::Promise, config.promise_ticks..=config.promise_ticks);
-        // A restart keeps it, whatever the disk has.
+        // The reply need not wait for the disk, because a restarted node assumes that it has made a promise.
         fx.send_before_sync(from, Message::Promised { term, number });
     }
 
-    /// A follower that has acknowledged nothing may have no term on its disk yet. After a restart it would take itself
-    /// for a new member and vote at once, so its promise does not count.
+    /// Records a follower's promise, unless the follower has not acknowledged any entry yet. Such a follower may have
+    /// no term on its disk, so after a restart it would consider itself new and vote at once.
     pub(crate) fn on_promised(&mut self, from: NodeId, term: Term, number: u64) {
         if let Role::Leader(leader) = &mut self.role
             && term == self.term
@@ -196,8 +208,9 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// A promise that the node may have made before it was restarted. It counts as just made.
-    pub(crate) fn remembered(
+    /// Returns the promise that a node must assume at its start, because promises are not persisted. The promise lasts
+    /// for its full duration from now.
+    pub(crate) fn promise_after_restart(
         config: &Config<S>,
         durable: &Durable<S::Command>,
         fx: &mut Effects<Self>,
@@ -210,7 +223,7 @@ impl<S: StateMachine> Raft<S> {
         Some(Promise::Forgotten)
     }
 
-    /// This member is free to vote again.
+    /// Ends the lease promise, so that this member may vote again.
     pub(crate) fn on_promise_timeout(&mut self) {
         self.promise = None;
     }

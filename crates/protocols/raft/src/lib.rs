@@ -1,55 +1,122 @@
-//! Raft as one deterministic [`Machine`].
+//! The Raft consensus protocol as one deterministic [`Machine`].
 //!
-//! Raft keeps a log of commands the same on every member, and applies it to a state machine, as long
-//! as a majority is up and connected. This is the protocol of Ongaro and Ousterhout, "In Search of an
-//! Understandable Consensus Algorithm" (2014), with the parts of Ongaro's dissertation (2014) that a
-//! service cannot do without. How it goes, from top to bottom:
+//! Raft keeps a log of commands identical on all members of a group, and applies it to a [`StateMachine`]. It makes
+//! progress while a majority of the members is running and connected. This crate implements Ongaro and Ousterhout,
+//! *In Search of an Understandable Consensus Algorithm* (2014, extended version; "the paper"), with extensions from
+//! Ongaro's dissertation, *Consensus: Bridging Theory and Practice* (2014). Figures and sections are those of the paper,
+//! unless a comment names the dissertation.
 //!
-//! **Terms and elections** (`election.rs`). Time is cut into [`Term`]s with at most one leader each. A
-//! follower that hears no leader forgets it when [`Timer::Election`] first fires, and when it fires
-//! again asks everybody whether they would vote for it ([`Message::RequestPreVote`]); a majority of
-//! yeses and it enters the next term and asks for votes in earnest. A node votes once per term, for a
-//! candidate whose log is at least as up to date as its own, and not while it hears a leader. The
-//! record of term and vote is durable before the vote leaves: [`Effects::send`] sees to it. A leader
-//! that no longer hears a majority steps down ([`Timer::Quorum`]).
+//! [`Raft`] does no I/O and reads no clock. In each *step*, [`Machine::step`] handles one event: a command, a message or
+//! a timeout. The step returns records to persist, messages to send and timers to arm. The code that performs these
+//! effects is the *driver*. It works in *turns*, each of which handles all events that have arrived.
 //!
-//! **Replication** (`replication.rs`). Commands gather until [`Timer::Replicate`], a timer of zero
-//! ticks, fires at the end of the driver's turn; then they become one record, and one
-//! [`Message::Append`] per follower. The append leaves before the leader's own disk has it, as it says
-//! nothing about that disk; the leader counts itself through an acknowledgement that it promises
-//! itself. Appends are pipelined: the next leaves before the last is acknowledged, up to a window. A
-//! follower that lacks what precedes an append says where the logs may agree, skipping a term at a
-//! time, and the leader probes there until one is accepted. An entry *of the leader's own term* that a
-//! majority has on disk is committed, and everything before it (section 5.4.2, Figure 8).
+//! # The paper's names
 //!
-//! **Exactly once** (`session.rs`). Commands belong to sessions; a retried one is answered and not
-//! applied again. The session table is part of the replicated state.
+//! | Figure 2 | here |
+//! |---|---|
+//! | server | node; a *member* if it is in the configuration |
+//! | currentTerm, votedFor, log | [`Raft::term`], [`Raft::vote`], [`Raft::log`]; [`Durable`] has the copies on disk |
+//! | commitIndex, lastApplied | [`Raft::commit`] is both |
+//! | nextIndex, matchIndex | [`Progress::next`], [`Progress::matched`] |
+//! | RequestVote | [`Message::RequestVote`], answered by [`Message::Voted`] |
+//! | AppendEntries | [`Message::Append`], answered by [`Message::Appended`] on success and [`Message::Conflicted`] on failure |
+//! | the term and index of an entry, as in prevLogTerm and prevLogIndex | a [`Position`] |
 //!
-//! **Reads** (`read.rs`). A read notes the commit index, waits until a majority has confirmed the
-//! leader in a round that began after it, and is answered from the applied state: linearizable without
-//! a log entry (dissertation, section 6.4). With a lease (`lease.rs`) the leader need not ask.
+//! # The rules of Figure 2
 //!
-//! **Log compaction** (`snapshot.rs`). A state machine that says how it is [saved](StateMachine::snapshots) takes the
-//! place of the log up to some entry, on disk and in memory; a follower that needs older entries is sent the state
-//! instead.
+//! Most functions in these tables are private methods of [`Raft`]. The TLA+ column names the action or operator in
+//! `specs/raft/Raft.tla`, where the action `Receive` calls the handlers of messages. The last column names a property
+//! that the checkers use to guard the rule. [`invariants`] defines those of Figure 3, and the
+//! crate `quorate-verify-raft` adds the others.
 //!
-//! **Handing over** (`hand_over.rs`). A leader that is to stop has a follower take its place, within two round trips.
+//! ## All servers
 //!
-//! **Members change** (`members.rs`, `change.rs`) by joint consensus: an operator names the new ones, and the leader does the rest.
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | Persist currentTerm, votedFor and the log before responding. | [`set_term_and_vote`](Raft::set_term_and_vote); [`Effects::send`] holds a message until the earlier records are durable | `Persist`, `Promise`, `Sync` | a released message is backed by its sender's disk |
+//! | If a message has a higher term, adopt that term and become a follower. | see below | `CatchUpWith` | election safety |
+//! | Apply committed entries in log order. | [`commit_to`](Raft::commit_to) | `CommitTo` | state-machine safety |
 //!
-//! **Slow disks** (`slow_disks.rs`). Members that are only slow are waited for; a leader whose disk is much slower than
-//! others steps down.
+//! Six handlers apply the rule for a higher term. For replies, [`on_pre_voted`](Raft::on_pre_voted),
+//! [`on_voted`](Raft::on_voted) and [`record_reply`](Raft::record_reply) call
+//! [`step_down_to_term`](Raft::step_down_to_term). For requests, [`on_append`](Raft::on_append) and
+//! [`on_install`](Raft::on_install) also note the new leader, and [`on_request_vote`](Raft::on_request_vote) persists
+//! the new term and its vote in one record.
 //!
-//! **Lost data** (`data_loss.rs`). A disk that lacks acknowledged entries breaks the protocol's assumptions. Leaders and
-//! followers can find evidence of that.
+//! ## Elections (`election.rs`)
 //!
-//! **Damaged records** (`repair.rs`) are rebuilt from the intact copies of all members.
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | When the election timeout elapses, a follower or candidate starts an election. | [`on_election_timeout`](Raft::on_election_timeout) | `Timeout` | a leader is elected |
+//! | A candidate increments currentTerm, votes for itself and sends RequestVote. | [`become_candidate`](Raft::become_candidate) | `Stand` | a term begins with a candidate |
+//! | Reject RequestVote from an earlier term, and vote for at most one candidate per term. | [`on_request_vote`](Raft::on_request_vote) | `OnRequestVote` | a vote stands for its term |
+//! | Vote only for a candidate whose log is at least as up to date (section 5.4.1). | [`is_up_to_date`](Raft::is_up_to_date) | `UpToDate` | leader completeness |
+//! | A candidate with the votes of a majority becomes the leader. | [`on_voted`](Raft::on_voted), [`become_leader`](Raft::become_leader) | `OnVoted` | election safety |
+//! | A candidate that receives AppendEntries from the new leader becomes a follower. | [`become_follower`](Raft::become_follower) | `Follow` | a leader stays, and a majority follows it |
 //!
-//! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests
-//! share them.
+//! ## Log replication (`replication.rs`)
 //!
-//! Caveats: the log is kept in memory, and so are the bytes of the last snapshot. The transport must authenticate
-//! members: a member that returns without its disk must be [restored](Machine::restore), or removed and added again.
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | The leader appends a client's command, and responds after applying it. | [`on_command`](Raft::on_command), [`on_replicate`](Raft::on_replicate), [`commit_to`](Raft::commit_to) | `ClientWrite`, `Replicate` | clients see a linearizable history |
+//! | The leader sends periodic heartbeats. | [`on_heartbeat_timeout`](Raft::on_heartbeat_timeout) | `Heartbeat` | a submitted command is applied |
+//! | The leader sends each follower the entries from its nextIndex on. | [`send_append`](Raft::send_append) | `SendAppends` | a submitted command is applied |
+//! | Reject AppendEntries from an earlier term. | [`on_append`](Raft::on_append) | `OnAppend` | a leader only appends to its log |
+//! | Reject AppendEntries if the log has no entry with prevLogTerm at prevLogIndex. | [`on_append`](Raft::on_append) | `OnAppend` | log matching |
+//! | Truncate the log only at a conflicting entry, and append the new entries. | [`on_append`](Raft::on_append) | `OnAppend` | committed entries stay |
+//! | A follower raises commitIndex to leaderCommit, but not beyond the request's last entry. | [`on_append`](Raft::on_append) | `OnAppend` | state-machine safety |
+//! | If AppendEntries succeeds, the leader updates nextIndex and matchIndex. | [`on_appended`](Raft::on_appended) | `OnAppended` | committed is durable |
+//! | If AppendEntries fails, the leader lowers nextIndex and retries. | [`on_conflicted`](Raft::on_conflicted) | `OnConflicted` | acknowledged entries are not sent again |
+//! | The leader commits an entry of its own term that a majority has stored (section 5.4.2, Figure 8). | [`advance_commit`](Raft::advance_commit) | `AdvanceCommit` | leader completeness |
+//!
+//! # The rest of the paper
+//!
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | Membership changes use joint consensus (section 6; `change.rs`, `members.rs`). | [`on_change_members`](Raft::on_change_members), [`advance_membership_change`](Raft::advance_membership_change) | `ChangeMembers`, `GoOnChanging` | committed is durable |
+//! | A snapshot replaces a committed prefix of the log (section 7; `snapshot.rs`). The state machine must [support snapshots](StateMachine::snapshots). | [`on_snapshot`](Raft::on_snapshot), [`on_save`](Raft::on_save) | `TakeSnapshot`, `SavePart` | recovery needs no record from before a snapshot |
+//! | The leader sends InstallSnapshot to a follower that needs compacted entries (Figure 13). | [`send_snapshot`](Raft::send_snapshot), [`on_install`](Raft::on_install) | `SendSnapshot`, `OnInstall` | state-machine safety |
+//! | A retried command is answered again, but applied only once (section 8). The table of client sessions is part of the replicated state. | [`Replicated::execute`] | `TakesEffect` | a retry gets the first answer |
+//! | A read needs no log entry. It waits until a majority has confirmed the leader (section 8; `read.rs`). | [`on_read`](Raft::on_read), [`answer_reads`](Raft::answer_reads) | `ClientRead`, `AnswerReads` | clients see a linearizable history |
+//!
+//! # Differences from the paper
+//!
+//! | here | why |
+//! |---|---|
+//! | Requests and replies are separate messages, not RPCs. A reply names the index that it refers to. | Messages may be lost, duplicated and reordered, and the leader keeps no table of open requests. |
+//! | A step does not wait for the disk. Its messages do. | The node can handle further events during a sync. |
+//! | A node sends its own vote and its own acknowledgement to itself as messages. | They then count only once they are durable, like those of other nodes. |
+//! | The leader sends AppendEntries before its own disk has the entries. | The leader's and the followers' syncs run in parallel (dissertation, section 10.2.1). |
+//! | The leader queues commands until the end of the turn ([`Timer::Replicate`]), and pipelines AppendEntries up to a window ([`Flow`]). | One record, one sync and one round trip serve many commands (dissertation, section 10.2.2). |
+//! | A rejection of AppendEntries has a hint of where the logs may match. | The leader skips a whole term per round trip, not one entry (an optimization from section 5.3). |
+//! | A new leader first appends a no-op entry. | Committing it also commits the entries of earlier terms, which reads must see (section 8). |
+//! | commitIndex advances only as entries are applied. | One index serves as commitIndex and lastApplied. |
+//! | A follower's election timer fires twice. The follower first forgets its leader, and then starts an election. | A node that knows a leader can ignore RequestVote without reading a clock, so a removed member cannot depose that leader (section 6). |
+//! | A candidate waits three election timeouts. | An election needs two syncs in a row, which may take longer than one timeout. |
+//! | A leader that is being removed transfers its leadership before the last step of the change. | A leader is then always a voter, and never has to count majorities without itself. |
+//!
+//! # Extensions for production
+//!
+//! | extension | purpose | function | TLA+ |
+//! |---|---|---|---|
+//! | Pre-vote (dissertation, section 9.6; `election.rs`) | A node increments its term only if a majority would vote for it, so a node that returns from a partition does not depose the leader. | [`ask_for_pre_votes`](Raft::ask_for_pre_votes) | `AskForPreVotes` |
+//! | Check-quorum (dissertation, section 6.2; `election.rs`) | A leader that gets no replies from a majority steps down. | [`on_quorum_timeout`](Raft::on_quorum_timeout) | `QuorumCheck` |
+//! | Leadership transfer, or *hand-over* (dissertation, section 3.10; `hand_over.rs`) | A leader that must stop is replaced within two round trips, without an election timeout. | [`hand_over`](Raft::hand_over) | `HandOver` |
+//! | Leader leases (`lease.rs`) | The leader answers reads without a round trip. | [`use_lease`](Raft::use_lease) | `UseLease` |
+//! | Slow disks (`slow_disks.rs`) | Timeouts wait for members whose disks are slow. A leader whose disk is much slower than the others' steps down. | [`waits_for_disks`](Raft::waits_for_disks) | |
+//! | Detection of lost entries (`data_loss.rs`) | Raft assumes that a disk keeps acknowledged entries. Other members can sometimes prove that it has not. | [`disputed`](Raft::disputed), [`contradiction`](Raft::contradiction) | |
+//! | Restore (`restore.rs`) | A member that has lost its disk recovers its term and log from all other members. | [`Machine::restore`] | `MCRaftLost.tla` |
+//! | Repair (`repair.rs`) | Damaged records are rebuilt from the intact copies of all members. | [`Machine::repair`] | `MCRaftDamaged.tla` |
+//!
+//! # Limits
+//!
+//! The log and the bytes of the latest snapshot are kept in memory. The transport must authenticate members. A member
+//! that returns without its disk must be [restored](Machine::restore), or removed and added again.
+
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "the introduction links private functions, so that rustdoc checks their names"
+)]
 
 mod change;
 mod compact;
@@ -92,11 +159,11 @@ use std::sync::Arc;
 /// A node's role in its term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Role<S: StateMachine> {
-    /// Follows, votes, waits.
+    /// The node answers leaders and candidates, and waits for its election timeout.
     Follower,
-    /// Runs a pre-vote; holds the nodes that granted it.
+    /// The node runs a pre-vote. The list has the nodes that have granted it.
     PreCandidate(Vec<NodeId>),
-    /// Stands for election; holds the nodes that voted for it.
+    /// The node is a candidate. The list has the nodes that have voted for it.
     Candidate(Vec<NodeId>),
     Leader(Leader<S>),
 }
@@ -107,43 +174,43 @@ pub struct Raft<S: StateMachine> {
     term: Term,
     vote: Option<NodeId>,
     log: Log<S::Command>,
-    /// The last entry that is committed and applied.
+    /// The index of the last entry that is committed and applied (commitIndex and lastApplied).
     commit: Index,
-    /// A later committed entry, if a step had no time to apply the log up to it.
+    /// A higher index that is known to be committed. It is set if a step ran out of time while it applied entries.
     postponed: Option<Index>,
     role: Role<S>,
-    /// The leader that this node has heard in this term, lately.
+    /// The leader of the current term, if known. A follower forgets its leader at the election timeout.
     leader: Option<NodeId>,
-    /// The membership, according to the log.
+    /// The configurations in the log. The latest one is in effect.
     members: Configurations,
     replicated: Replicated<S>,
     /// The snapshot that precedes the log.
     snapshot: Option<Arc<Snapshot>>,
-    /// A snapshot that is being written.
+    /// A snapshot that is being written to disk: this node's own, or one from a leader.
     incoming: Option<Box<Incoming>>,
-    /// Blocks of the log that a snapshot has replaced: one is dropped in each step.
+    /// Blocks of log entries that a snapshot has replaced. Each step frees one block, so that no step takes long.
     forgotten: Vec<Box<[Entry<S::Command>]>>,
-    /// The promise that keeps this node from voting.
+    /// The lease promise that keeps this node from voting, if any.
     promise: Option<Promise>,
 }
 
 impl<S: StateMachine> Raft<S> {
-    /// The current term.
+    /// The current term (currentTerm).
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// The vote in the current term.
+    /// The candidate that this node has voted for in the current term (votedFor).
     pub fn vote(&self) -> Option<NodeId> {
         self.vote
     }
 
-    /// The log, including what is not durable yet.
+    /// The log, including entries that are not durable yet.
     pub fn log(&self) -> &Log<S::Command> {
         &self.log
     }
 
-    /// The last committed and applied entry.
+    /// The index of the last entry that is committed and applied (commitIndex and lastApplied).
     pub fn commit(&self) -> Index {
         self.commit
     }
@@ -157,12 +224,12 @@ impl<S: StateMachine> Raft<S> {
         &self.replicated
     }
 
-    /// The leader that this node believes in: itself if it leads.
+    /// The leader of the current term, if this node knows it. A leader returns itself.
     pub fn leader(&self) -> Option<NodeId> {
         self.leader
     }
 
-    /// Whether this node leads.
+    /// Whether this node is the leader of its current term.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
@@ -183,13 +250,14 @@ impl<S: StateMachine> Raft<S> {
         message: Message<S::Command>,
         fx: &mut Effects<Self>,
     ) {
-        // Only members are asked, so only they can answer. Others may ask: this node's log need not say yet who they are, and who
-        // waits for a member that refuses them would wait for ever.
-        if message.is_answer() && !self.members().contains(from) {
+        // Accept replies only from members, but requests from any node: this log may not list a new member yet, and
+        // ignoring that member's requests could block the group for ever.
+        if message.is_reply() && !self.members().contains(from) {
             return;
         }
-        // Candidates ask again: by then the promise that binds this node may have ended.
-        if message.is_candidates() && self.is_bound(from) {
+        // Ignore a request for a vote that would break a lease promise. The candidate retries, and the promise may have
+        // expired by then.
+        if message.is_vote_request() && self.is_vote_blocked(from) {
             return;
         }
         match message {
@@ -234,7 +302,7 @@ impl<S: StateMachine> Raft<S> {
             Message::Installing { term, at, next } => {
                 self.on_installing(config, from, term, at, next, fx);
             }
-            Message::HandOver { term, to } => self.on_released(config, from, term, to, fx),
+            Message::HandOver { term, to } => self.on_hand_over_message(config, from, term, to, fx),
             Message::Lease { term, number } => self.on_lease(config, from, term, number, fx),
             Message::Promised { term, number } => self.on_promised(from, term, number),
         }
@@ -269,7 +337,8 @@ impl<S: StateMachine> Machine for Raft<S> {
                 durable.vote = *vote;
                 durable.saved.begin(*at);
                 if *own && !durable.log.contains(*at) {
-                    // The records before this one were released: the snapshot follows.
+                    // The log lacks the snapshot's last entry, so the earlier records have been deleted. That happens
+                    // only after a snapshot is complete, so its remaining records follow.
                     durable.log = Log::starting_after(*at);
                 }
             }
@@ -297,7 +366,7 @@ impl<S: StateMachine> Machine for Raft<S> {
         if let Some(report) = report {
             fx.output(report);
         }
-        let promise = Self::remembered(config, durable, fx);
+        let promise = Self::promise_after_restart(config, durable, fx);
         fx.arm(
             Timer::Election,
             config.first_election_ticks(promise.is_some()),
@@ -365,7 +434,7 @@ impl<S: StateMachine> Machine for Raft<S> {
 
     fn compact(&self, config: &Config<S>, last: Option<&Self::Record>) -> Vec<Self::Record> {
         match last {
-            None => self.compacted(config),
+            None => self.compaction_records(config),
             Some(_) => Vec::new(),
         }
     }
@@ -379,7 +448,8 @@ impl<S: StateMachine> Machine for Raft<S> {
         self.waits_for_disks(config, timer, delayed)
     }
 
-    /// Entries are as long as the state machine says, which need not be true.
+    /// The state machine may underestimate a command's size, so an AppendEntries request can exceed the transport's
+    /// limit.
     fn split(message: &Self::Message) -> Option<[Self::Message; 2]> {
         message.split()
     }
@@ -392,7 +462,8 @@ impl<S: StateMachine> Machine for Raft<S> {
         Some(halves.map(|(after, entries)| Record::Append { after, entries }))
     }
 
-    /// Appends are not limited here: a repeated one carries few entries or none.
+    /// The driver drops only repeated snapshot parts. A repeated AppendEntries request is small, because it has few
+    /// entries or none.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         let Message::Install { term, part } = message else {
             return false;
@@ -402,12 +473,13 @@ impl<S: StateMachine> Machine for Raft<S> {
     }
 
     fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
-        // A sender whose disk has entered a later term made its claim in good faith earlier.
+        // A later term on the sender's disk counts as support: the claim was about an earlier term, whose vote and
+        // entries may have been overwritten since.
         let entered = |term: Term| sender.term >= term;
         match *message {
             Message::RequestPreVote { .. }
             | Message::PreVoted { .. }
-            // A restart keeps all promises.
+            // A lease promise needs no record, because a restarted node assumes that it has made one.
             | Message::Promised { .. } => true,
             Message::RequestVote { term, .. }
             | Message::Append { term, .. }
@@ -415,7 +487,8 @@ impl<S: StateMachine> Machine for Raft<S> {
             | Message::Install { term, .. }
             | Message::HandOver { term, .. }
             | Message::Lease { term, .. }
-            // It asks for a part. Those before it may be gone: a restart forgets them, another snapshot replaces them.
+            // `Installing` only requests a part, and does not claim that the earlier parts are on disk. A restart or
+            // another snapshot may discard them.
             | Message::Installing { term, .. } => entered(term),
             Message::Voted { term, granted } => {
                 sender.term > term || (sender.term == term && (!granted || sender.vote == Some(to)))
@@ -435,7 +508,7 @@ impl<S: StateMachine> Machine for Raft<S> {
     }
 
     fn outline(&self) -> Option<Outline> {
-        Some(self.outlined())
+        Some(self.to_outline())
     }
 
     fn repair(

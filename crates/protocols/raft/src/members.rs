@@ -1,20 +1,20 @@
-//! The configurations in a log. One counts from the moment that the log has its entry, committed or not, and no longer
-//! once the entry is truncated.
+//! The configurations in a log. A configuration takes effect as soon as its entry is in the log, even if it is not
+//! committed (section 6). If the entry is truncated, the previous configuration applies again.
 
 use crate::{Entry, Index, Members, Payload};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The configurations that a log may still come to, by the index of their entries.
+/// The configurations that are in effect or could be again after a truncation, each with the index of its entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Configurations {
-    /// The last one that is committed.
+    /// The latest committed configuration.
     committed: (Index, Arc<Members>),
-    /// Those that follow it.
+    /// The uncommitted configurations, in log order.
     pending: Vec<(Index, Arc<Members>)>,
 }
 
-/// All of them follow from the log.
+/// Hashing the latest index is enough, because the log determines the configurations.
 impl Hash for Configurations {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.latest().0.hash(state);
@@ -27,12 +27,13 @@ impl Configurations {
         Configurations { committed, pending }
     }
 
-    /// The one that counts.
+    /// The configuration that is in effect.
     pub(crate) fn latest(&self) -> &(Index, Arc<Members>) {
         self.pending.last().unwrap_or(&self.committed)
     }
 
-    /// Replaces the log after `after` by `entries`; returns whether they include a configuration.
+    /// Updates the configurations when `entries` replace the log after `after`. Returns whether `entries` include a
+    /// configuration.
     pub(crate) fn splice<'a, C: 'a>(
         &mut self,
         after: Index,
@@ -49,7 +50,8 @@ impl Configurations {
         self.pending.len() > kept
     }
 
-    /// A snapshot has taken the place of the log. It has no configuration if there was none in the log.
+    /// Resets the configurations when a snapshot replaces the whole log. `committed` is the snapshot's configuration,
+    /// or `None` if the members have never changed.
     pub(crate) fn install(&mut self, committed: Option<&(Index, Arc<Members>)>) {
         self.pending.clear();
         if let Some(committed) = committed {
@@ -57,7 +59,7 @@ impl Configurations {
         }
     }
 
-    /// The entry at `index` is committed.
+    /// Marks the configurations up to `index` as committed.
     pub(crate) fn commit(&mut self, index: Index) {
         let committed = self.pending.iter().take_while(|(at, _)| *at <= index);
         let committed = committed.count();

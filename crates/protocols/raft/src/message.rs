@@ -7,96 +7,101 @@ use std::fmt;
 /// A message between peers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<C> {
-    /// Would you vote for me in `term`, which I have not entered yet?
+    /// Asks whether the receiver would vote for the sender in `term` (pre-vote). The request itself changes no term.
     RequestPreVote {
         /// The term after the sender's own.
         term: Term,
-        /// The end of the sender's log.
+        /// The term and index of the sender's last log entry.
         last: Position,
     },
-    /// Answer to [`Message::RequestPreVote`].
+    /// The reply to [`Message::RequestPreVote`].
     PreVoted {
-        /// If granted the term that was asked for, else the sender's own.
+        /// The requested term if the pre-vote is granted, and otherwise the sender's current term.
         term: Term,
-        /// Whether the vote is granted.
+        /// Whether the sender would vote for the requesting node.
         granted: bool,
     },
-    /// Vote for me.
+    /// The paper's RequestVote request: a candidate asks for the receiver's vote.
     RequestVote {
         /// The sender's term.
         term: Term,
-        /// The end of the sender's log.
+        /// The term and index of the candidate's last log entry (lastLogTerm and lastLogIndex).
         last: Position,
     },
-    /// Answer to [`Message::RequestVote`].
+    /// The reply to [`Message::RequestVote`].
     Voted {
         /// The sender's term.
         term: Term,
         /// Whether the vote is granted.
         granted: bool,
     },
-    /// Replicates entries; without any, a heartbeat.
+    /// The paper's AppendEntries request. A request without entries is a heartbeat.
     Append {
         /// The leader's term.
         term: Term,
-        /// The position that precedes the entries in the leader's log.
+        /// The term and index of the entry before `entries` in the leader's log (prevLogTerm and prevLogIndex).
         prev: Position,
         entries: Vec<Entry<C>>,
-        /// The leader's commit index.
+        /// The leader's commitIndex (leaderCommit).
         commit: Index,
-        /// The leader's latest read round; echoed.
+        /// The leader's latest [read round](crate::Leader::round). The reply repeats it.
         round: u64,
     },
-    /// The sender's log equals the leader's up to `matched`, durably.
+    /// A successful reply to AppendEntries, or to the last part of a snapshot. The sender's log matches the leader's up
+    /// to `matched`, and is durable up to there.
     Appended {
         /// The sender's term.
         term: Term,
-        /// The last matching index.
+        /// The index of the last entry that is known to match the leader's log.
         matched: Index,
-        /// The round of the append.
+        /// The read round of the request, or 0 if the request had none.
         round: u64,
     },
-    /// The sender's log has no entry `refused`; or the leader's term is over, and `term` says so.
+    /// A rejection of AppendEntries or InstallSnapshot. Either the sender's log has no matching entry at `refused`, or
+    /// `term` is higher than the leader's.
     Conflicted {
         /// The sender's term.
         term: Term,
-        /// The `prev` index of the append.
+        /// The prevLogIndex of the rejected request, or the last index of the rejected snapshot.
         refused: Index,
-        /// Where the logs may agree, at the latest.
+        /// The last entry of the sender's log that may match the leader's log.
         hint: Position,
-        /// The round of the append.
+        /// The read round of the rejected request, or 0 if it had none.
         round: u64,
     },
-    /// A part of the leader's snapshot, for a follower that needs entries from before it.
+    /// The paper's InstallSnapshot request. It carries one part of the leader's snapshot to a follower that needs
+    /// compacted entries.
     Install {
         /// The leader's term.
         term: Term,
         part: Box<Part>,
     },
-    /// The sender needs the part `next` of a snapshot. Those before it were on its disk when it said so.
+    /// The reply to InstallSnapshot while the snapshot is incomplete. The parts before `next` were on the sender's disk
+    /// when it replied.
     Installing {
         /// The sender's term.
         term: Term,
-        /// The snapshot's position.
+        /// The term and index of the last entry that the snapshot covers.
         at: Position,
-        /// The part that it needs next.
+        /// The number of the part that the sender needs next.
         next: u64,
     },
-    /// The leader transfers its leadership: its followers may vote for another node.
+    /// The leader transfers its leadership, and allows its followers to vote for another node.
     HandOver {
         /// The leader's term.
         term: Term,
-        /// The successor, which stands for election at once.
+        /// The successor, which starts an election at once.
         to: NodeId,
     },
-    /// The leader asks its followers to vote for nobody else for a while.
+    /// A lease request: the leader asks a follower to promise not to vote for another node for a limited time.
     Lease {
         /// The leader's term.
         term: Term,
         /// The number of the lease request in this term.
         number: u64,
     },
-    /// The sender votes for nobody else for a while.
+    /// The reply to [`Message::Lease`]: the sender promises to vote for no other node for
+    /// [`promise_ticks`](crate::Config::promise_ticks).
     Promised {
         /// The leader's term.
         term: Term,
@@ -106,8 +111,8 @@ pub enum Message<C> {
 }
 
 impl<C> Message<C> {
-    /// Whether it answers another message.
-    pub(crate) fn is_answer(&self) -> bool {
+    /// Whether this message is a reply to a request.
+    pub(crate) fn is_reply(&self) -> bool {
         match self {
             Message::PreVoted { .. }
             | Message::Voted { .. }
@@ -124,15 +129,16 @@ impl<C> Message<C> {
         }
     }
 
-    /// Whether it asks for a vote.
-    pub(crate) fn is_candidates(&self) -> bool {
+    /// Whether this message requests a vote or a pre-vote.
+    pub(crate) fn is_vote_request(&self) -> bool {
         matches!(
             self,
             Message::RequestPreVote { .. } | Message::RequestVote { .. }
         )
     }
 
-    /// An append with half of the entries, and one with the others after it.
+    /// Splits an AppendEntries request into two consecutive ones, each with half of the entries. Returns `None` for
+    /// other messages, and for fewer than two entries.
     pub(crate) fn split(&self) -> Option<[Self; 2]>
     where
         C: Clone,
@@ -181,7 +187,7 @@ impl<C> Message<C> {
     }
 }
 
-/// Short, because counterexamples are read by people.
+/// The format is short, because it appears in counterexamples.
 impl<C: fmt::Debug> fmt::Debug for Message<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = |granted: &bool| if *granted { "yes" } else { "no" };
@@ -229,46 +235,46 @@ impl<C: fmt::Debug> fmt::Debug for Message<C> {
     }
 }
 
-/// One durable write.
+/// A change of the durable state, which the driver writes to disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record<C> {
-    /// The node entered `term`, and voted or not. Must be durable before anybody hears of either.
+    /// Sets currentTerm and votedFor. The record must be durable before any message reveals the new values.
     Vote {
         term: Term,
-        /// The node that it voted for, if any.
+        /// The candidate that the node has voted for in `term`, if any.
         vote: Option<NodeId>,
     },
-    /// The log after `after` is replaced by `entries`.
+    /// Truncates the log after the index `after`, and appends `entries`.
     Append {
         /// The last index that is kept.
         after: Index,
         /// The new entries.
         entries: Vec<Entry<C>>,
     },
-    /// A snapshot begins. Once it is complete, the records before this one are not needed.
+    /// Begins a snapshot. Once the snapshot is complete, all records before this one may be deleted.
     SnapshotBegun {
-        /// The last entry that it covers.
+        /// The term and index of the last entry that the snapshot covers.
         at: Position,
-        /// Whether it is of the node's own state, whose log has that entry. If not, log and state count until the snapshot
-        /// is complete.
+        /// Whether the node takes the snapshot of its own state, so that its log contains `at`. Otherwise the snapshot
+        /// comes from another node, and the old log and state stay valid until it is complete.
         own: bool,
-        /// The term that the node is in.
+        /// The node's current term. It is repeated here because the earlier records may be deleted.
         term: Term,
         /// The node's vote in that term.
         vote: Option<NodeId>,
     },
     /// The next part of the snapshot that has begun.
     SnapshotPart(Box<Part>),
-    /// All parts are there: the log begins after the snapshot.
+    /// Completes the snapshot. The log now begins after the snapshot's last entry.
     SnapshotComplete,
 }
 
 /// The durable state, which survives a crash.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Durable<C> {
-    /// The latest term that the node has entered.
+    /// The latest term that the node has seen (currentTerm).
     pub term: Term,
-    /// The node's vote in that term.
+    /// The candidate that the node has voted for in that term (votedFor).
     pub vote: Option<NodeId>,
     pub log: Log<C>,
     /// The snapshot that precedes the log, if the log is compacted.
@@ -289,20 +295,21 @@ impl<C> Default for Durable<C> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// The election timeout: the node first forgets its leader, and stands for election at the next timeout.
+    /// The election timeout. A node that knows a leader forgets it, and a node that knows none starts an election.
     Election,
-    /// A leader sends heartbeats.
+    /// The leader sends heartbeats.
     Heartbeat,
-    /// A leader checks that a quorum still hears it.
+    /// The leader checks that a majority has replied since the last check.
     Quorum,
-    /// A leader appends and sends the queued commands, and any node resumes postponed work; a timer of zero ticks.
+    /// A timer of zero ticks, which fires at the end of the driver's turn. The leader appends and sends the queued
+    /// commands, and any node resumes postponed work.
     Replicate,
-    /// A leader that hands over has waited long enough for its successor, and goes on.
+    /// A leadership transfer has timed out, so the leader resumes appending commands.
     HandOver,
-    /// A new member has not answered for long: the change is given up.
+    /// The new members have not replied for a long time, so the leader abandons the membership change.
     Learners,
-    /// A leader's lease expires.
+    /// The leader's lease expires.
     Lease,
-    /// A follower is free to vote for others again.
+    /// A follower's lease promise expires, so the follower may vote for other nodes again.
     Promise,
 }

@@ -1,4 +1,8 @@
-//! Linearizable reads by read index (dissertation, section 6.4), and by [lease](crate::Lease).
+//! Linearizable reads without a log entry (dissertation, section 6.4).
+//!
+//! The leader notes its commitIndex as the *read index*. It answers the read once that index is applied, and a majority
+//! has confirmed its leadership in a [read round](Leader::round) that began after the read arrived. A leader that holds
+//! a [lease](crate::Lease) needs no round.
 
 use crate::{Config, Leader, Raft, Role, StateMachine, Timer};
 use quorate_machine::Effects;
@@ -20,8 +24,8 @@ impl<S: StateMachine> Raft<S> {
             id,
             query,
             round: leader.round.saturating_add(1),
-            // Until an entry of its own term is committed, a leader does not know what earlier
-            // leaders committed.
+            // Wait at least for the first entry of this term. Until it is committed, the leader does not know what
+            // earlier leaders have committed.
             index: commit.max(leader.first),
         };
         match leader.reads.queue(config, read) {
@@ -30,7 +34,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Answers the reads whose round is confirmed and whose index is applied, oldest first.
+    /// Answers, oldest first, the reads whose round a majority has confirmed and whose read index is applied.
     pub(crate) fn answer_reads(&mut self, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -45,7 +49,7 @@ impl<S: StateMachine> Raft<S> {
 }
 
 impl<S: StateMachine> Leader<S> {
-    /// Begins a new round if a read waits for one; whether it did.
+    /// Begins a new read round if a pending read needs one, and returns whether it did.
     pub(crate) fn begin_round(&mut self, config: &Config<S>) -> bool {
         let wanted = self.reads.needs_round_after(self.round);
         if wanted {

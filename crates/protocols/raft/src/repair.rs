@@ -1,18 +1,21 @@
-//! Repair of a member whose records have gaps, from the logs of all members, which may have gaps too.
+//! Repair of a member whose records have gaps because they are damaged. The repair uses the records of all members,
+//! which may have gaps too.
 //!
-//! A gap makes the member's term, vote and last position unknown. Later records or the outline can make them known again.
+//! After a gap, the member's term, vote and last log position are unknown. Later records can supply them again, and so
+//! can the [`Outline`], a summary of these three values that is stored separately.
 //!
-//! - **Exact repair.** If all three are known and the log can be rebuilt, the member returns as it was. That needs no
-//!   answer from the other members.
-//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. That log has every committed entry
-//!   if each majority includes a member whose last position is known and is not more up to date (section 5.4.1).
-//! - **Term and vote.** As in a [restore](crate::restore), the member takes the highest term and votes for itself. No
-//!   leader was elected in a higher term if each majority includes a member whose term is known. The same holds if every
-//!   member's last position is known: the latest leader appends only entries of its own term, so its log shows either
-//!   its vote or such an entry.
+//! - **Exact repair.** If all three values are known and the log can be rebuilt, the member gets its exact state back.
+//!   It need not wait until all other members have answered.
+//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. That log has every committed
+//!   entry if each majority includes a member whose last position is known and is not more up to date than that log
+//!   (section 5.4.1).
+//! - **Term and vote.** As in a [restore](crate::restore), the member takes the highest known term and votes for
+//!   itself. No leader was elected in a higher term if each majority includes a member whose term is known. The same
+//!   holds if every member's last position is known: the latest leader appends only entries of its own term, so its
+//!   records show either its vote or such an entry.
 //!
-//! The majorities are those of the voters in the last two configurations of the rebuilt log. An entry that only a
-//! minority had may be dropped.
+//! The majorities are those of the voters in the last two configurations of the rebuilt log. A repair may drop an entry
+//! that only a minority had.
 
 use crate::replication::batch;
 use crate::{Config, Index, Payload, Position, Raft, Record, Replicated, StateMachine, Term};
@@ -22,7 +25,7 @@ use quorate_replicated::repair::{
 };
 
 impl<S: StateMachine> Raft<S> {
-    pub(crate) fn outlined(&self) -> Outline {
+    pub(crate) fn to_outline(&self) -> Outline {
         let last = self.log.last();
         [
             self.term.0,
@@ -34,13 +37,13 @@ impl<S: StateMachine> Raft<S> {
     }
 }
 
-/// The durable state of one member, as far as its damaged log shows it.
+/// The durable state of one member, as far as its intact records show it.
 struct Witness {
     node: NodeId,
-    /// The last term and vote that are intact.
+    /// The term of the last intact record or outline that has one. `vote` is from the same place.
     term: Term,
     vote: Option<NodeId>,
-    /// Whether no gap follows them.
+    /// Whether `term` and `vote` are current, which is certain only if no gap follows them.
     is_vote_known: bool,
     end: Option<Position>,
 }
@@ -160,11 +163,12 @@ fn meet_every_quorum(
     voters.is_some() && sets.all(|set| meets_every_majority(set, is_witness))
 }
 
-/// The sets of voters whose majorities may have committed an entry that `history` lacks; `None` if the snapshot cannot be
-/// read, or if the log of a voter has not been read.
+/// Returns the sets of voters whose majorities may have committed an entry that `history` lacks. Returns `None` if the
+/// snapshot cannot be read, or if the log of one of these voters has not been read.
 ///
-/// A configuration is appended only once the previous one is committed, and its quorums include a majority of the
-/// previous one's voters. So the last two configurations cover all that can follow them or replace the last one.
+/// The last two configurations are enough. A configuration is appended only after the previous one is committed, and
+/// its quorums include a majority of the previous one's voters. So these two cover any configuration that could follow
+/// the last one or replace it.
 fn voters<S: StateMachine>(
     config: &Config<S>,
     history: &History<S::Command>,
@@ -186,7 +190,7 @@ fn voters<S: StateMachine>(
         let committed = state.as_ref().and_then(Replicated::members);
         let first = match committed {
             Some((_, members)) => members.voters.clone(),
-            // A node that has joined does not know the first members.
+            // A node that joined later does not know the initial members, so it assumes all nodes whose logs were read.
             None if config.joins => Vec::from_iter(all.iter().map(|of| of.node)),
             None => config.members.clone(),
         };
@@ -197,7 +201,8 @@ fn voters<S: StateMachine>(
     sets.iter().flatten().all(is_read).then_some(sets)
 }
 
-/// The records of a member with this state. The vote comes last, so that a later gap cannot hide it before older entries.
+/// Returns the records that store this term, vote and history. The vote is written last, so that a future gap among the
+/// entries does not make it unknown.
 fn records<S: StateMachine>(
     config: &Config<S>,
     term: Term,

@@ -1,4 +1,4 @@
-//! Replication: from a command to a committed entry on every log.
+//! Log replication (section 5.3): the leader appends commands, sends them with AppendEntries, and commits them.
 
 use crate::{
     Command, Config, Entry, Flow, Index, Leader, Log, Members, Message, Output, Payload, Position,
@@ -8,7 +8,7 @@ use quorate_machine::{Effects, NodeId, Work};
 pub(crate) use quorate_replicated::batch::take as batch;
 use quorate_replicated::batch::{APPLIED_MAX, WINDOW_BATCHES, size_bytes};
 
-/// The content of a [`Message::Append`].
+/// The fields of a [`Message::Append`], the paper's AppendEntries request.
 pub(crate) struct Append<C> {
     pub(crate) term: Term,
     pub(crate) prev: Position,
@@ -17,8 +17,9 @@ pub(crate) struct Append<C> {
     pub(crate) round: u64,
 }
 
-/// An unanswered probe is repeated at every heartbeat. Above this size the repetition has no entries, because they may
-/// still be in transit on a slow link. If they were lost, the answer to the empty probe has them sent again.
+/// The largest size of entries that a repeated probe carries. The leader repeats an unanswered probe at every
+/// heartbeat, and omits larger entries because they may still be in transit on a slow link. If they were lost, the
+/// leader sends them again after the reply to the empty probe.
 const REPEATED_BYTES_MAX: usize = 4 << 10;
 
 /// The approximate size of an encoded entry without its command.
@@ -50,7 +51,8 @@ impl<S: StateMachine> Raft<S> {
                 let target = Members::new(voters, context);
                 return self.on_change_members(config, after, target, fx);
             }
-            Command::Read { .. } | Command::Snapshot | Command::Save(_) => return, // handled earlier
+            // These commands are handled above, or in `step`.
+            Command::Read { .. } | Command::Snapshot | Command::Save(_) => return,
             Command::Open { nonce } => Payload::Open {
                 nonce,
                 limit: config.max_sessions,
@@ -73,13 +75,14 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// The end of a turn: what has gathered becomes one record and one append per follower.
+    /// Runs at the end of the driver's turn. Appends all queued commands as one record, and sends them to the
+    /// followers.
     pub(crate) fn on_replicate(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
         let announce = leader.begin_round(config);
-        // The log stands still until the successor has all of it.
+        // Append nothing during a leadership transfer, so that the successor can catch up with the log.
         if leader.successor.is_none() && !leader.proposals.is_empty() {
             let term = self.term;
             let after = self.log.last().index;
@@ -87,10 +90,11 @@ impl<S: StateMachine> Raft<S> {
             let entries: Vec<_> = proposals.map(|payload| Entry { term, payload }).collect();
             self.log.splice(after, entries.iter().cloned());
             if self.members.splice(after, &entries) {
-                leader.adopt(&self.members.latest().1, config.id, after.next());
+                leader.track_members(&self.members.latest().1, config.id, after.next());
             }
             fx.persist(Record::Append { after, entries });
-            // Promised to itself: arrives once the record is durable, and counts its own disk.
+            // The leader acknowledges the entries to itself. The message arrives once the record is durable, so the
+            // leader counts towards a majority only from then on.
             let message = Message::Appended {
                 term,
                 matched: self.log.last().index,
@@ -107,11 +111,12 @@ impl<S: StateMachine> Raft<S> {
         if let Role::Leader(leader) = &mut self.role {
             let members = &self.members.latest().1;
             leader.compare_disks(config, members, self.log.last().index);
-            self.wait_for_installs();
+            self.count_snapshot_wait();
             self.send_appends(config, true, fx);
-            self.plan_to_ask(config, fx);
-            // Heartbeats bind the followers to this leader again.
-            self.release(config, fx);
+            self.schedule_lease_request(config, fx);
+            // A heartbeat makes the followers recognise this leader again, so a leadership transfer must repeat its
+            // `HandOver` message.
+            self.send_hand_over_if_ready(config, fx);
             fx.arm(
                 Timer::Heartbeat,
                 config.heartbeat_ticks..=config.heartbeat_ticks,
@@ -128,7 +133,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Sends `peer` what its flow allows; if `announce`, at least an empty append.
+    /// Sends `peer` as many entries as its [`Flow`] allows. If `announce` is set, sends at least a heartbeat.
     fn send_append(
         &mut self,
         config: &Config<S>,
@@ -147,12 +152,13 @@ impl<S: StateMachine> Raft<S> {
             return self.send_snapshot(peer, announce, fx);
         }
         let last = self.log.last().index;
-        let mut silent = announce;
+        let mut must_send = announce;
         let mut in_flight_bytes = match progress.flow {
             Flow::Stream if progress.next <= last => in_flight_bytes::<S>(&self.log, progress),
             _ => 0,
         };
-        // One more message fits, however long.
+        // The window is full if it has no room for another whole batch. Below this limit, one more request is sent
+        // whatever its size.
         let full_bytes = config.batch_bytes.saturating_mul(WINDOW_BATCHES - 1);
         loop {
             let in_flight = progress
@@ -161,12 +167,12 @@ impl<S: StateMachine> Raft<S> {
                 .0
                 .saturating_sub(progress.matched.0);
             let room = match progress.flow {
-                Flow::Probe { awaiting: true } if !silent => 0,
+                Flow::Probe { awaiting: true } if !must_send => 0,
                 Flow::Probe { .. } | Flow::Snapshot { .. } => config.batch_entries,
                 Flow::Stream if in_flight_bytes > full_bytes => 0,
                 Flow::Stream => config.window_entries.saturating_sub(in_flight as usize),
             };
-            if !silent && (room == 0 || progress.next > last) {
+            if !must_send && (room == 0 || progress.next > last) {
                 return;
             }
             let prev = self.log.position(progress.next.previous());
@@ -181,7 +187,7 @@ impl<S: StateMachine> Raft<S> {
                     progress.flow = Flow::Probe { awaiting: true };
                 }
             }
-            silent = false;
+            must_send = false;
             let message = Message::Append {
                 term: self.term,
                 prev,
@@ -189,9 +195,8 @@ impl<S: StateMachine> Raft<S> {
                 commit: self.commit,
                 round,
             };
-            // Claims nothing about this disk beyond the term, which became durable before the first
-            // vote left: so the follower's sync runs while the leader's own is in flight
-            // (dissertation, section 10.2.1).
+            // The request need not wait for this node's disk: it claims only the term, which was durable before the
+            // election. So the follower's sync runs in parallel with the leader's (dissertation, section 10.2.1).
             fx.send_before_sync(peer, message);
         }
     }
@@ -212,25 +217,27 @@ impl<S: StateMachine> Raft<S> {
         } = append;
         let well_formed = Log::accepts(prev, &entries, term);
         if !well_formed || from == config.id || (self.is_leader() && term == self.term) {
-            return; // no leader that follows the protocol sends this
+            // A correct leader never sends such a request.
+            return;
         }
         if term < self.term {
-            // Tell a leader of the past that its term is over.
-            return self.refuse(from, prev.index, round, fx);
+            // The rejection carries the current term, which makes the old leader step down.
+            return self.reject_stale_term(from, prev.index, round, fx);
         }
-        self.follow(config, Some(from), fx);
+        self.become_follower(config, Some(from), fx);
         if term > self.term {
-            self.enter(term, None, fx);
+            self.set_term_and_vote(term, None, fx);
         }
         if !self.log.contains(prev) {
-            return self.refuse_at(from, prev, round, fx);
+            return self.reject_mismatch(from, prev, round, fx);
         }
         let matched = prev.index.plus(entries.len());
         let known = self.log.matching(prev, &entries);
         let after = prev.index.plus(known);
         if known < entries.len() {
             if after < self.commit {
-                return; // committed entries are never replaced, whoever asks
+                // Never replace a committed entry, even if a faulty leader asks for it.
+                return;
             }
             let news = entries.into_iter().skip(known);
             let entries: Vec<_> = news.collect();
@@ -247,7 +254,13 @@ impl<S: StateMachine> Raft<S> {
         self.commit_to(commit.min(matched), fx);
     }
 
-    pub(crate) fn refuse(&self, to: NodeId, refused: Index, round: u64, fx: &mut Effects<Self>) {
+    pub(crate) fn reject_stale_term(
+        &self,
+        to: NodeId,
+        refused: Index,
+        round: u64,
+        fx: &mut Effects<Self>,
+    ) {
         let message = Message::Conflicted {
             term: self.term,
             refused,
@@ -257,11 +270,11 @@ impl<S: StateMachine> Raft<S> {
         fx.send(to, message);
     }
 
-    fn refuse_at(&self, to: NodeId, prev: Position, round: u64, fx: &mut Effects<Self>) {
+    fn reject_mismatch(&self, to: NodeId, prev: Position, round: u64, fx: &mut Effects<Self>) {
         let message = Message::Conflicted {
             term: self.term,
             refused: prev.index,
-            // The entry at `prev` itself is of no use, whatever its term.
+            // The entry at `prev` does not match, so the search starts before it.
             hint: self.log.last_at_most(prev.index.previous(), prev.term),
             round,
         };
@@ -278,7 +291,7 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) {
         let last = self.log.last().index;
-        let Some(leader) = self.heard_by_leader(config, from, term, round, fx) else {
+        let Some(leader) = self.record_reply(config, from, term, round, fx) else {
             return;
         };
         let is_successor = leader.successor == Some(from);
@@ -286,12 +299,13 @@ impl<S: StateMachine> Raft<S> {
             return;
         };
         if matched > last {
-            return; // it cannot have what was never written
+            // Ignore an acknowledgement beyond the end of the leader's log.
+            return;
         }
         if round < progress.since {
-            return self.ask_again(config, from, fx);
+            return self.probe_after_snapshot(config, from, fx);
         }
-        let comes_closer = matched > progress.matched;
+        let has_advanced = matched > progress.matched;
         progress.matched = progress.matched.max(matched);
         progress.next = progress.next.max(progress.matched.next());
         if matched.next() >= progress.next {
@@ -301,16 +315,16 @@ impl<S: StateMachine> Raft<S> {
         if from != config.id {
             self.send_append(config, from, false, fx);
         }
-        if comes_closer && is_successor {
-            self.release(config, fx);
+        if has_advanced && is_successor {
+            self.send_hand_over_if_ready(config, fx);
         }
         self.answer_reads(fx);
-        self.go_on_changing(config, fx);
+        self.advance_membership_change(config, fx);
     }
 
-    /// An acknowledgement says nothing of a member that was added after its round began. That of an installed snapshot has no
-    /// round, so an append asks whether it is there.
-    fn ask_again(&mut self, config: &Config<S>, member: NodeId, fx: &mut Effects<Self>) {
+    /// Handles an acknowledgement that may predate the member's addition, and so does not count. The acknowledgement of
+    /// a snapshot has no read round and always looks that old, so a probe confirms that the snapshot is installed.
+    fn probe_after_snapshot(&mut self, config: &Config<S>, member: NodeId, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.of_mut(member)
             && let Flow::Snapshot { at, .. } = progress.flow
@@ -333,14 +347,14 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) {
         let agree = self.log.last_at_most(hint.index, hint.term).index;
-        let Some(leader) = self.heard_by_leader(config, from, term, round, fx) else {
+        let Some(leader) = self.record_reply(config, from, term, round, fx) else {
             return;
         };
         let Some(progress) = leader.of_mut(from) else {
             return;
         };
-        let is_of_another = round < progress.since;
-        let stale = refused <= progress.matched || refused >= progress.next || is_of_another;
+        let predates_membership = round < progress.since;
+        let stale = refused <= progress.matched || refused >= progress.next || predates_membership;
         if !stale {
             let lowest = progress.matched.next();
             progress.next = agree.next().min(refused).max(lowest);
@@ -350,8 +364,9 @@ impl<S: StateMachine> Raft<S> {
         self.answer_reads(fx);
     }
 
-    /// Notes an answer from a follower; `None` if this node does not lead in the answer's term.
-    pub(crate) fn heard_by_leader(
+    /// Records that a member has replied, and steps down if the reply has a higher term. Returns the leader's state, or
+    /// `None` if the reply must be ignored, for example because this node is not the leader of `term`.
+    pub(crate) fn record_reply(
         &mut self,
         config: &Config<S>,
         from: NodeId,
@@ -360,10 +375,10 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) -> Option<&mut Leader<S>> {
         if term > self.term {
-            self.catch_up_with(config, term, fx);
+            self.step_down_to_term(config, term, fx);
         }
         if self.members().learners().any(|learner| learner == from) {
-            self.expect_learners(config, fx);
+            self.arm_learners_timer(config, fx);
         }
         let Role::Leader(leader) = &mut self.role else {
             return None;
@@ -379,8 +394,8 @@ impl<S: StateMachine> Raft<S> {
         Some(leader)
     }
 
-    /// Commits what a majority has, if it ends in an entry of this term: an older entry on a
-    /// majority may still be replaced (section 5.4.2, Figure 8).
+    /// Commits up to the highest index that a majority has stored, if that entry is of the current term. An entry of an
+    /// earlier term may still be replaced although a majority has it (section 5.4.2, Figure 8).
     fn advance_commit(&mut self, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &self.role {
             let durable = leader.durable_on_majority(&self.members.latest().1);
@@ -393,7 +408,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Continues with the committed entries that an earlier step had no time for.
+    /// Applies the committed entries that an earlier step had no time to apply.
     pub(crate) fn apply_postponed(&mut self, fx: &mut Effects<Self>) {
         if let Some(commit) = self.postponed.take() {
             self.commit_to(commit, fx);
@@ -404,7 +419,7 @@ impl<S: StateMachine> Raft<S> {
     fn commit_to(&mut self, commit: Index, fx: &mut Effects<Self>) {
         let commit = commit.min(self.commit.plus(APPLIED_MAX));
         let count = commit.0.saturating_sub(self.commit.0) as usize;
-        // If the log ends earlier, a later call applies the rest.
+        // If the log ends before `commit`, a later call applies the rest.
         for entry in self.log.after(self.commit).take(count) {
             let index = self.commit.next();
             if !fx.has_time_for(Work::Command) {
@@ -422,7 +437,7 @@ impl<S: StateMachine> Raft<S> {
     }
 }
 
-/// Bytes of commands that the follower has been sent and has not acknowledged.
+/// The total size, in bytes, of the commands that were sent to a follower and are not acknowledged yet.
 fn in_flight_bytes<S: StateMachine>(log: &Log<S::Command>, progress: &Progress) -> usize {
     let matched = progress.matched.max(log.base().index);
     let count = progress.next.previous().0.saturating_sub(matched.0);

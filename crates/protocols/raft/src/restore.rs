@@ -1,14 +1,15 @@
 //! Recovery of a member that has lost its disk.
 //!
-//! Its log had entries that a leader may have committed on its acknowledgement, and its vote may have elected somebody.
-//! Both can be known again from all other members:
+//! A leader may have committed entries because this member acknowledged them, and the member's vote may have elected a
+//! leader. The member recovers a safe state from the disks of all other members:
 //!
-//! - **Log.** A leader counts an acknowledgement only of entries that it has itself, so each committed entry is in one of
-//!   the other logs, and then in the most up-to-date of them (section 5.4.1). What a snapshot has replaced comes with it.
-//! - **Term and vote.** The node that the member voted for was a candidate, and had entered the term of its candidacy
-//!   before it asked. So the highest term of the others is the last in which the lost vote can count. There the member
-//!   votes for itself, without being a candidate: it has no vote to give to another, and stands for election in later
-//!   terms only.
+//! - **Log.** A leader counts acknowledgements only for entries that it has itself. So every committed entry is in
+//!   another member's log, and therefore in the most up-to-date of those logs (section 5.4.1). The member copies that
+//!   log, with the snapshot that precedes it.
+//! - **Term and vote.** A candidate persists its term before it requests votes. So the lost vote cannot be for a term
+//!   above the highest term of the other members. The member adopts that term and records a vote for itself, without
+//!   becoming a candidate. It therefore cannot vote a second time in that term, and can be a candidate only in later
+//!   terms.
 
 use crate::replication::batch;
 use crate::{Config, Durable, Record, StateMachine};

@@ -1,12 +1,14 @@
-//! Salvage of one node's state, when so many others are lost that it is unknown which entries are committed.
+//! Salvage of the state of one node, for when so many members are lost that it is unknown which entries are committed.
 
 use crate::{Durable, Index, Position, Replicated, StateMachine};
 use quorate_machine::Value;
 
 impl<C: Value> Durable<C> {
-    /// The state after the last entry, committed or not, and its index; `None` if the snapshot before the log cannot be read, or this
-    /// program is too old. The state has every command on this node's disk: some of them may never have been answered, and
-    /// some that were may be missing.
+    /// Applies the whole log, committed or not, and returns the resulting state and the last index. Returns `None` if
+    /// the snapshot cannot be read, or if the data needs a newer version of this program.
+    ///
+    /// The state includes every command on this node's disk. It may include commands that were never acknowledged to a
+    /// client, and may lack some that were.
     pub fn last_state<S: StateMachine<Command = C>>(&self, genesis: S) -> Option<(S, Index)> {
         let at = self.log.base();
         let mut replicated = match at == Position::default() {

@@ -1,22 +1,24 @@
-//! Slow disks: timers wait for slow members, and a slow leader steps down.
+//! Slow disks: timeouts wait for slow members, and a slow leader steps down.
 //!
-//! Votes and acknowledgements wait for the disks of those who give them. A node that is only slow must not look like
-//! one that has stopped, so the timers that end candidacies and leaderships stand still for it
-//! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). With slow disks on all members one leader serves
-//! slowly.
+//! A vote or an acknowledgement waits for its sender's disk. A slow node must not be mistaken for a failed one, so the
+//! election and quorum timers pause while they depend on a slow disk
+//! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). If all disks are slow, the group keeps its leader and
+//! serves slowly.
 //!
-//! A leader's answers to its clients wait for its own disk. If that is much slower than those of a majority of
-//! *others*, the leader steps down: the others elect one of themselves.
+//! The leader's answers to clients wait for its own disk. If the followers can form a majority whose disks are much
+//! faster, the leader steps down so that one of them is elected.
 //!
-//! All this is a matter of durations. A checker fires armed timers at any moment, so neither model nor specification knows
-//! of it, and what is remembered for it is no part of a state ([`DiskRace`](quorate_replicated::slow_disks::DiskRace)).
+//! These rules affect only timing. The model checker fires armed timers at any moment, so the model and the
+//! specification omit the rules, and comparisons of states ignore the measurements
+//! ([`DiskRace`](quorate_replicated::slow_disks::DiskRace)).
 
 use crate::{Config, Index, Leader, Members, Raft, Role, StateMachine, Timer};
 use quorate_machine::NodeId;
 use quorate_replicated::slow_disks::is_decided_by;
 
 impl<S: StateMachine> Leader<S> {
-    /// Another heartbeat interval has passed. `last` is the end of the log.
+    /// Updates the comparison of the leader's disk with the followers' disks, once per heartbeat interval. `last` is
+    /// the index of the last log entry.
     pub(crate) fn compare_disks(&mut self, config: &Config<S>, members: &Members, last: Index) {
         let to = self.race.target();
         let is_there = |member| self.of(member).is_some_and(|of| of.matched >= to);
@@ -25,13 +27,14 @@ impl<S: StateMachine> Leader<S> {
         self.race.on_heartbeat(config, own, others, last);
     }
 
-    /// Whether heartbeats measure how long this leader's disk takes, and must come at their times.
+    /// Whether the leader is measuring the speed of its disk. The measurement counts heartbeats, so the heartbeat timer
+    /// must not fire early.
     pub fn is_timing_its_disk(&self) -> bool {
         self.race.is_running()
     }
 
-    /// Whether another member would serve faster.
-    pub(crate) fn gives_way(&self) -> bool {
+    /// Whether this leader's disk is so much slower than the followers' that it should step down.
+    pub(crate) fn is_too_slow(&self) -> bool {
         self.race.is_lost()
     }
 }
@@ -53,7 +56,8 @@ impl<S: StateMachine> Raft<S> {
                 let heard: Vec<NodeId> = heard.map(|of| of.member).collect();
                 is_decided_by(delayed, &heard, members)
             }
-            // Whatever it would say to others waits, too. If it is a vote, the candidate needs a while after that.
+            // A follower with a slow disk starts no election, because its requests would wait for the disk too. If it
+            // is writing a vote, the candidate also needs time after that vote is sent.
             (Timer::Election, Role::Follower) => own(),
             (Timer::Election, Role::PreCandidate(voters) | Role::Candidate(voters)) => {
                 own() || is_decided_by(delayed, voters, members)

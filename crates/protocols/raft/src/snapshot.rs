@@ -1,19 +1,19 @@
-//! Snapshots: log compaction (Raft paper, section 7).
+//! Log compaction with snapshots (section 7).
 //!
-//! A [`Snapshot`] is the replicated state at a position, as bytes in parts. It takes the place of the log up to there, which
-//! is then forgotten, in memory and on disk. A part is the unit of everything that is done with it: one record, one
-//! message, one acknowledgement. So a state of any size is saved and sent beside the node's other work.
+//! A [`Snapshot`] is the serialised replicated state after some log entry. It replaces the log up to that entry, in
+//! memory and on disk. A snapshot consists of parts, and each part has its own record, message and acknowledgement. So
+//! a node can save or send a state of any size without interrupting its other work.
 //!
-//! **A node's own snapshot.** [`Command::Snapshot`](crate::Command::Snapshot) copies the state as of the last committed
-//! entry and hands it to the application in [`Output::Copied`], which turns it into bytes on a thread of its own
-//! ([`Replicated::save`]) and returns them with [`Command::Save`](crate::Command::Save), part by part.
-//! [`Record::SnapshotBegun`] marks where the disk's log may begin once the last part is there: with it, term, vote and the
-//! entries after the position are written anew.
+//! **Taking a snapshot.** [`Command::Snapshot`](crate::Command::Snapshot) copies the state as of the last committed
+//! entry, and passes the copy to the application in [`Output::Copied`]. The application serialises it on another thread
+//! ([`Replicated::save`]), and returns the parts one by one in [`Command::Save`](crate::Command::Save). Once the last
+//! part is written, the records before [`Record::SnapshotBegun`] may be deleted. So that record repeats the term and
+//! the vote, and the entries after the snapshot are written again behind it.
 //!
-//! **A follower's.** A leader that no longer has the entries that a follower needs sends its snapshot, one part after the
-//! acknowledgement of the last ([`Message::Install`], [`Message::Installing`]). A transfer belongs to the term of its
-//! leader. The follower keeps its state and its log until it has all parts; what appends have brought it meanwhile makes the
-//! transfer superfluous.
+//! **Installing a snapshot.** If a follower needs entries that the leader has compacted, the leader sends its snapshot
+//! ([`Message::Install`]). Each part waits for the acknowledgement of the previous one ([`Message::Installing`]). A
+//! transfer is valid only in the term in which it began. The follower keeps its state and its log until it has all
+//! parts. If AppendEntries brings it the snapshot's last entry in the meantime, it discards the partial snapshot.
 
 use crate::{
     Config, Flow, Message, Output, Position, Raft, Record, Refusal, Replicated, Request, Role,
@@ -26,7 +26,7 @@ use quorate_replicated::{Part, Snapshot, StateCopy};
 use std::sync::Arc;
 
 impl<S: StateMachine> Raft<S> {
-    /// The snapshot that the log follows, if it does not begin at its start.
+    /// The snapshot that precedes the log, or `None` if the log has never been compacted.
     pub fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.snapshot.as_ref()
     }
@@ -36,13 +36,14 @@ impl<S: StateMachine> Raft<S> {
         self.incoming.as_deref()
     }
 
-    /// Whether there may be further parts of a snapshot. One that an earlier leader has sent stays as it is.
+    /// Whether an incomplete snapshot can still get more parts. A transfer from the leader of an earlier term cannot.
     pub(crate) fn is_writing_snapshot(&self) -> bool {
         let mut incoming = self.incoming.iter();
         incoming.any(|incoming| incoming.leader.is_none_or(|term| term == self.term))
     }
 
-    /// Begins a snapshot of this node's own state, unless there is nothing new or another one is being written.
+    /// Begins a snapshot of this node's own state. Refuses as busy if no new entry is committed, if a snapshot is being
+    /// sent or received, or if the entries after the snapshot are too many to write again in one step.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
         let later = || self.log.after(at.index).map(|entry| &entry.payload);
@@ -56,8 +57,8 @@ impl<S: StateMachine> Raft<S> {
             let refusal = Refusal::Busy;
             return fx.output(Output::Refused { request, refusal });
         }
-        self.begin(at, None, fx);
-        // Entries after the position are written anew, as the records before this one will be released.
+        self.begin_snapshot(at, None, fx);
+        // Write the entries after the snapshot again, because the records before `SnapshotBegun` will be deleted.
         let mut after = at.index;
         while after < self.log.last().index {
             let entries = crate::replication::batch(config, self.log.after(after), usize::MAX);
@@ -66,11 +67,11 @@ impl<S: StateMachine> Raft<S> {
             after = next;
         }
         let state = StateCopy(Box::new(self.replicated.clone()));
-        // Committed state claims nothing about this disk.
+        // The copy need not wait for this node's disk, because it has only committed entries.
         fx.output_before_sync(Output::Copied { at, state });
     }
 
-    /// Whether a follower that answers is being sent the present snapshot: with a new one it would have to begin again.
+    /// Whether the leader is sending its snapshot to an active follower. A new snapshot would restart that transfer.
     fn is_sending_snapshot(&self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -79,12 +80,13 @@ impl<S: StateMachine> Raft<S> {
         progress.any(|p| p.active && matches!(p.flow, Flow::Snapshot { .. }))
     }
 
-    /// A part of this node's own snapshot.
+    /// Writes a part of this node's own snapshot, which the application has serialised.
     pub(crate) fn on_save(&mut self, part: Part, fx: &mut Effects<Self>) {
         let (at, number) = (part.at, part.number);
         let own = self.incoming.as_ref().is_some_and(|i| i.leader.is_none());
         if !own || !self.write_part(part, fx) {
-            // An installed snapshot has taken its place, or the node has restarted.
+            // The part is not expected. A snapshot from a leader may have replaced this one, or the node may have
+            // restarted.
             let request = Request::Snapshot;
             let refusal = Refusal::Busy;
             return fx.output(Output::Refused { request, refusal });
@@ -92,7 +94,7 @@ impl<S: StateMachine> Raft<S> {
         fx.output(Output::Saved { at, number });
     }
 
-    fn begin(&mut self, at: Position, leader: Option<Term>, fx: &mut Effects<Self>) {
+    fn begin_snapshot(&mut self, at: Position, leader: Option<Term>, fx: &mut Effects<Self>) {
         self.incoming = Some(Box::new(Incoming::new(leader, at)));
         fx.persist(Record::SnapshotBegun {
             at,
@@ -102,7 +104,8 @@ impl<S: StateMachine> Raft<S> {
         });
     }
 
-    /// Writes the part if it is the next one of the incoming snapshot, and with the last one all that follows from it.
+    /// Writes `part` if it is the next part of the incoming snapshot, and returns whether it was. The last part
+    /// completes the snapshot.
     fn write_part(&mut self, part: Part, fx: &mut Effects<Self>) -> bool {
         let Some(incoming) = &mut self.incoming else {
             return false;
@@ -113,13 +116,14 @@ impl<S: StateMachine> Raft<S> {
         let last = part.last;
         fx.persist(Record::SnapshotPart(Box::new(part)));
         if last && let Some(incoming) = self.incoming.take() {
-            self.complete(incoming.snapshot, fx);
+            self.complete_snapshot(incoming.snapshot, fx);
         }
         true
     }
 
-    /// All parts are there: the snapshot takes the place of the log up to its position, or of all of it.
-    fn complete(&mut self, snapshot: Snapshot, fx: &mut Effects<Self>) {
+    /// Replaces the log up to the snapshot's last entry. If the log does not contain that entry, the snapshot replaces
+    /// the whole log and the replicated state.
+    fn complete_snapshot(&mut self, snapshot: Snapshot, fx: &mut Effects<Self>) {
         let at = snapshot.at;
         if !self.log.contains(at) {
             let Some(state) = Replicated::load(&snapshot.parts) else {
@@ -136,7 +140,7 @@ impl<S: StateMachine> Raft<S> {
         self.snapshot = Some(Arc::new(snapshot));
     }
 
-    /// A leader sends a part of its snapshot, as its log does not reach back to the end of this node's.
+    /// Handles InstallSnapshot (Figure 13). The leader sends it when it has compacted entries that this node needs.
     pub(crate) fn on_install(
         &mut self,
         config: &Config<S>,
@@ -147,26 +151,28 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let at = part.at;
         if at.term > term || from == config.id || (self.is_leader() && term == self.term) {
-            return; // no leader that follows the protocol sends this
+            // A correct leader never sends such a request.
+            return;
         }
         if term < self.term {
-            return self.refuse(from, at.index, 0, fx);
+            return self.reject_stale_term(from, at.index, 0, fx);
         }
-        self.follow(config, Some(from), fx);
+        self.become_follower(config, Some(from), fx);
         if term > self.term {
-            self.enter(term, None, fx);
+            self.set_term_and_vote(term, None, fx);
         }
         if !self.log.contains(at) {
             if at.index <= self.commit {
-                return; // committed entries are never replaced, whoever asks
+                // Never replace a committed entry, even if a faulty leader asks for it.
+                return;
             }
-            if self.received(term, at) == 0 && part.number == 0 {
-                self.begin(at, Some(term), fx);
+            if self.parts_received(term, at) == 0 && part.number == 0 {
+                self.begin_snapshot(at, Some(term), fx);
             }
             let last = part.last;
-            let written = self.received(term, at) == part.number && self.write_part(part, fx);
+            let written = self.parts_received(term, at) == part.number && self.write_part(part, fx);
             if !(written && last) {
-                let next = self.received(term, at);
+                let next = self.parts_received(term, at);
                 return fx.send(from, Message::Installing { term, at, next });
             }
         }
@@ -183,14 +189,14 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// How many parts there are of the snapshot that the leader of `term` sends.
-    fn received(&self, term: Term, at: Position) -> u64 {
+    /// The number of parts that this node has received of the snapshot at `at` from the leader of `term`.
+    fn parts_received(&self, term: Term, at: Position) -> u64 {
         let incoming = self.incoming.as_deref();
         let incoming = incoming.filter(|i| i.leader == Some(term) && i.snapshot.at == at);
         incoming.map_or(0, |incoming| incoming.snapshot.parts.len() as u64)
     }
 
-    /// A follower needs what the snapshot has: sends the part that is due; if `announce`, a heartbeat as well.
+    /// Sends `peer` the part of the snapshot that is due, if any. If `announce` is set, also sends a heartbeat.
     pub(crate) fn send_snapshot(&mut self, peer: NodeId, announce: bool, fx: &mut Effects<Self>) {
         let (Role::Leader(leader), Some(snapshot)) = (&mut self.role, &self.snapshot) else {
             return;
@@ -214,7 +220,7 @@ impl<S: StateMachine> Raft<S> {
                 waited: 0,
             };
             let part = Box::new(part);
-            // Committed, so no claim about this disk.
+            // The part need not wait for this node's disk, because a snapshot has only committed entries.
             fx.send_before_sync(peer, Message::Install { term, part });
         }
         if announce {
@@ -229,7 +235,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// A follower has the parts of a snapshot before `next` on its disk.
+    /// Handles a follower's reply to InstallSnapshot, and sends the part `next` that it requests.
     pub(crate) fn on_installing(
         &mut self,
         config: &Config<S>,
@@ -239,7 +245,7 @@ impl<S: StateMachine> Raft<S> {
         next: u64,
         fx: &mut Effects<Self>,
     ) {
-        let Some(leader) = self.heard_by_leader(config, from, term, 0, fx) else {
+        let Some(leader) = self.record_reply(config, from, term, 0, fx) else {
             return;
         };
         if let Some(progress) = leader.of_mut(from)
@@ -257,8 +263,9 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Another heartbeat interval has passed without an answer to the parts that were sent.
-    pub(crate) fn wait_for_installs(&mut self) {
+    /// Counts a heartbeat interval for each unanswered snapshot part. A part is sent again after [`RESEND_HEARTBEATS`]
+    /// intervals.
+    pub(crate) fn count_snapshot_wait(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             for progress in &mut leader.progress {
                 if let Flow::Snapshot { waited, .. } = &mut progress.flow {

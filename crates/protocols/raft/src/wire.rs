@@ -1,8 +1,7 @@
-//! Raft's types and their bytes.
+//! The encoding of Raft's messages, records and timers.
 //!
-//! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed.
-//! Commands are nested as opaque bytes in the application's own encoding, which are slices of the message that was
-//! received.
+//! Input from a peer or a disk is parsed only here. A missing field makes the whole message malformed. Commands are
+//! nested as opaque bytes in the application's own encoding, and are decoded from slices of the received buffer.
 
 use crate::{Entry, Index, Message, Position, Record, Term, Timer};
 use bytes::{Bytes, BytesMut};
@@ -18,19 +17,22 @@ mod format;
 use format::message::Kind;
 use format::record::Kind as RecordKind;
 
-/// The fields with the entries of an append, in a message and in a record.
+/// The protobuf tags of the field `entries` in an append message and in an append record.
 const MESSAGE_ENTRIES: u8 = 3;
 const RECORD_ENTRIES: u8 = 2;
 
-/// Fewer entries are encoded again, because finding their bytes would cost more.
+/// The fewest entries whose encoded bytes are copied. For fewer entries, encoding them again is cheaper than finding
+/// their bytes.
 const COPIED_MIN: usize = 4;
 
-/// Encoded entries, and the index that they follow.
+/// The index before a run of entries, and those entries in encoded form.
 type Source<'a> = (u64, EncodedEntries<'a>);
 
-/// Appends the `entries` that follow `after` as the field `tag`, and copies their bytes if `source` has them.
+/// Writes `entries`, which follow the index `after`, as the field `tag`. Copies their bytes from `source` if it has
+/// them, and otherwise encodes them.
 ///
-/// By the log matching property, two runs of entries are equal if they end with the same index and term.
+/// By the log matching property, two runs of entries of the same length are equal if they end with the same index and
+/// term.
 fn copy_or_write<C: Wire>(
     tag: u8,
     after: Index,
@@ -47,7 +49,7 @@ fn copy_or_write<C: Wire>(
     }
 }
 
-/// The contents of `record`, if it is an append that may have `count` entries worth copying.
+/// Returns the body of `record` if it is an append record, and if `count` entries are enough to be worth copying.
 fn splice_in(record: &Bytes, count: usize) -> Option<Bytes> {
     match (count >= COPIED_MIN).then(|| read::<format::Record>(record.clone()))? {
         Ok(format::Record {
@@ -97,7 +99,7 @@ impl<C: Wire> Wire for Message<C> {
                 commit,
                 round,
             } => {
-                // `Kind::Append`, with its entries written in place.
+                // This writes the same bytes as `Kind::Append`, but encodes the entries directly into `out`.
                 let (mut head, mut tail) = <(format::Append, format::Append)>::default();
                 (head.term, head.prev) = (term.0, Some((*prev).into()));
                 (tail.commit, tail.round) = (commit.0, *round);
@@ -249,7 +251,7 @@ impl<C: Wire> Wire for Record<C> {
                 vote: vote.map(|node| node.0),
             }),
             Record::Append { after, entries } => {
-                // `RecordKind::Append`, with its entries written in place.
+                // This writes the same bytes as `RecordKind::Append`, but encodes the entries directly into `out`.
                 let head = format::Splice {
                     after: after.0,
                     entries: Vec::new(),
@@ -312,7 +314,7 @@ impl<C: Wire> Wire for Record<C> {
     }
 }
 
-/// One byte.
+/// A timer is encoded as one byte.
 impl Wire for Timer {
     fn encode(&self, out: &mut BytesMut) {
         let byte = match self {

@@ -1,26 +1,26 @@
-//! Raft's machine as `specs/raft/Raft.tla` sees it.
+//! Maps the state of the Raft machine to the variables of `specs/raft/Raft.tla`.
 //!
-//! The specification has the step size of the machine, so the abstraction forgets little: timers, which follow from the
-//! rest of a server's state; outputs to the application; the replicated state, which follows from the log; and what a
-//! command says beyond its session and number. Everything else is carried over value by value, one function for each
-//! variable of the specification:
+//! The specification has the same step size as the machine, so the mapping omits little. It omits timers, which follow
+//! from the rest of a server's state, and the replicated state, which follows from the log. It also omits outputs to
+//! the application, and the content of a command other than its session and sequence number. Each variable of the
+//! specification has one function:
 //!
 //! | variable | from | by |
 //! |---|---|---|
 //! | `node[s]` | the machine | [`Abstraction::machine`], [`down`] |
 //! | `disk[s]` | `Durable` | [`Abstraction::durable`] |
 //! | `unsynced[s]` | the records of steps that are not durable yet | [`Abstraction::unsynced`] |
-//! | `promised[s]` | the gate, its promises grouped by the steps that they wait for | [`Abstraction::promised`] |
+//! | `promised[s]` | the messages that wait in the gate, grouped by the step whose records they wait for | [`Abstraction::promised`] |
 //! | `net` | messages | [`Abstraction::message`] |
 //!
-//! The specification's ghost variables (`decided`, `acked`, `answers`) are history, not a function of a state:
-//! `refinement.rs` gathers them beside the run, from the machines' commits and outputs.
+//! The ghost variables of the specification (`decided`, `acked`, `answers`) depend on the history of a run, not on one
+//! state. `refinement.rs` collects them from the machines' commits and outputs.
 //!
-//! The specification keeps whole logs, and says how much of one is a snapshot. A machine has forgotten those entries:
-//! they are the ones that were committed up to there ([`Names::committed`]).
+//! The specification keeps whole logs, and records how many entries a snapshot has replaced. A machine has discarded
+//! those entries, so the mapping takes them from the committed history ([`Names::committed`]).
 //!
-//! An entry that opens a session is "one more kind of entry" which the specification leaves out. Here it is
-//! the first write of a session of its own ([`Names::opening`]), which has as little effect on others.
+//! The specification has no entries that open a session. The mapping represents such an entry as the first write of a
+//! separate session ([`Names::opening`]), which does not affect other sessions either.
 
 mod incoming;
 
@@ -33,28 +33,28 @@ use quorate_raft::{
 };
 use quorate_refinement::{Value, mapping};
 
-/// The specification's names for servers and sessions, and the history that only the specification keeps.
+/// Supplies the specification's names for servers and sessions, and the history that only the specification keeps.
 pub trait Names {
-    /// An element of `Server`.
+    /// The element of `Server` that represents `node`.
     fn server(&self, node: NodeId) -> Value {
         Value::model(node.to_string())
     }
 
-    /// An element of `Session`.
+    /// The element of `Session` that represents `session`.
     fn session(&self, session: SessionId) -> Value {
         Value::model(session.to_string())
     }
 
-    /// The element of `Session` that stands for the entry which opens a session with this nonce.
+    /// The element of `Session` that represents the entry which opens a session with this nonce.
     fn opening(&self, nonce: u64) -> Value {
         Value::model(format!("open{nonce}"))
     }
 
-    /// How much was committed anywhere when the read with this identifier arrived: the specification's
-    /// ghost `must`.
+    /// The highest index that any server had committed when this read arrived. The specification calls it `must`.
     fn must(&self, read: u64) -> u64;
 
-    /// The committed entries up to this one, for which a snapshot stands. None, unless snapshots are compared.
+    /// The committed entries up to the given index, which a snapshot replaces. The default returns no entries, which is
+    /// enough for runs without snapshots.
     fn committed(&self, _upto: Index) -> Vec<Value> {
         Vec::new()
     }
@@ -66,29 +66,29 @@ pub struct Abstraction<N> {
     names: N,
 }
 
-/// `node[s]` of a server that is down.
+/// The value of `node[s]` for a server that is down.
 pub fn down() -> Value {
     Value::record([("role", Value::string("Down"))])
 }
 
 impl<N: Names> Abstraction<N> {
-    /// The abstraction that uses these names.
+    /// Creates an abstraction that uses `names`.
     pub fn new(names: N) -> Self {
         Abstraction { names }
     }
 
-    /// The names.
+    /// The names that this abstraction uses.
     pub fn names(&self) -> &N {
         &self.names
     }
 
-    /// `node[s]` of a server that is up.
+    /// The value of `node[s]` for a server that is running.
     pub fn machine<S: StateMachine>(&self, raft: &Raft<S>) -> Value {
         let (role, votes, lead) = match raft.role() {
             Role::Follower => ("Follower", &[][..], no_lead()),
             Role::PreCandidate(votes) => ("PreCandidate", &votes[..], no_lead()),
             Role::Candidate(votes) => ("Candidate", &votes[..], no_lead()),
-            Role::Leader(leader) => ("Leader", &[][..], self.lead(leader)),
+            Role::Leader(leader) => ("Leader", &[][..], self.leader_state(leader)),
         };
         let votes = votes.iter().map(|voter| self.names.server(*voter));
         Value::record([
@@ -102,11 +102,11 @@ impl<N: Names> Abstraction<N> {
             ("leader", self.server_or_nil(raft.leader())),
             ("votes", Value::set(votes)),
             ("lead", lead),
-            ("word", self.word(raft)),
+            ("word", self.lease_promise(raft)),
         ])
     }
 
-    fn word<S: StateMachine>(&self, raft: &Raft<S>) -> Value {
+    fn lease_promise<S: StateMachine>(&self, raft: &Raft<S>) -> Value {
         let leader = match raft.promise() {
             None | Some(Promise::Forgotten) => None,
             Some(Promise::To(leader)) => Some(leader),
@@ -117,7 +117,7 @@ impl<N: Names> Abstraction<N> {
         ])
     }
 
-    fn lead<S: StateMachine>(&self, leader: &Leader<S>) -> Value {
+    fn leader_state<S: StateMachine>(&self, leader: &Leader<S>) -> Value {
         let proposals = leader
             .proposals()
             .iter()
@@ -142,7 +142,7 @@ impl<N: Names> Abstraction<N> {
         ])
     }
 
-    /// `disk[s]`.
+    /// The value of `disk[s]`.
     pub fn durable<C: Clone + Eq>(&self, durable: &Durable<C>) -> Value {
         Value::record([
             ("term", term(durable.term)),
@@ -152,7 +152,7 @@ impl<N: Names> Abstraction<N> {
         ])
     }
 
-    /// `unsynced[s]`, from the records of each step that is not durable yet, oldest step first.
+    /// The value of `unsynced[s]`. `batches` has the records of each step that is not durable yet, oldest first.
     pub fn unsynced<'a, C: 'a>(&self, batches: impl IntoIterator<Item = &'a [Record<C>]>) -> Value {
         let batch = |records: &'a [Record<C>]| {
             let mut written = Position::default();
@@ -166,8 +166,8 @@ impl<N: Names> Abstraction<N> {
         Value::sequence(batches.into_iter().map(batch))
     }
 
-    /// `promised[s]`, from the gate and the number of records in each step that is not durable yet, oldest first.
-    /// Outputs to the application are left out.
+    /// The value of `promised[s]`, without the outputs to the application. `batches` has the number of records in each
+    /// step that is not durable yet, oldest first.
     pub fn promised<S: StateMachine>(
         &self,
         node: NodeId,
@@ -177,7 +177,7 @@ impl<N: Names> Abstraction<N> {
         mapping::promised(gate, batches, |to, message| self.message(node, to, message))
     }
 
-    /// An element of `net`.
+    /// The element of `net` that represents a message.
     pub fn message<C>(&self, from: NodeId, to: NodeId, message: &Message<C>) -> Value {
         let (kind, own) = self.content(message);
         let envelope = [
@@ -189,7 +189,7 @@ impl<N: Names> Abstraction<N> {
         Value::record(envelope.into_iter().chain(own))
     }
 
-    /// The kind of a message, and the fields of its own.
+    /// The specification's name for the kind of a message, and the fields that are specific to that kind.
     fn content<C>(&self, message: &Message<C>) -> (&'static str, Vec<(&'static str, Value)>) {
         match message {
             Message::RequestPreVote { last, .. } => {
@@ -254,7 +254,8 @@ impl<N: Names> Abstraction<N> {
         }
     }
 
-    /// `written` is the position of the snapshot whose last part precedes the record in its step.
+    /// Maps a record. `written` is the position of the latest snapshot part in the same step, which `SnapshotComplete`
+    /// needs because it has no position of its own.
     fn record<C>(&self, record: &Record<C>, written: Position) -> Value {
         match record {
             Record::Vote { term: at, vote } => Value::record([
@@ -291,7 +292,7 @@ impl<N: Names> Abstraction<N> {
         }
     }
 
-    /// The log that a snapshot at this position stands for.
+    /// The log entries that a snapshot at this position replaces.
     fn committed(&self, at: Position) -> Value {
         Value::sequence(self.names.committed(at.index))
     }
@@ -306,7 +307,7 @@ impl<N: Names> Abstraction<N> {
         Value::sequence(entries.into_iter().map(|entry| self.entry(entry)))
     }
 
-    /// An entry of a log.
+    /// The specification's value for a log entry.
     pub fn entry<C>(&self, entry: &Entry<C>) -> Value {
         named_entry(&self.names, entry)
     }
@@ -321,7 +322,7 @@ impl<N: Names> Abstraction<N> {
     }
 }
 
-/// An entry of a log, by these names.
+/// The specification's value for a log entry, with the servers and sessions named by `names`.
 pub fn named_entry<C>(names: &impl Names, entry: &Entry<C>) -> Value {
     let (session, sequence) = named(names, &entry.payload);
     Value::record([
@@ -355,12 +356,12 @@ pub fn nil() -> Value {
     Value::model("Nil")
 }
 
-/// `NoLead`: what a server knows as a leader when it is none.
+/// The specification's `NoLead`: the value of the field `lead` for a server that is not a leader.
 fn no_lead() -> Value {
     Value::record([("first", Value::Int(0))])
 }
 
-/// How much of a log is a snapshot.
+/// The number of entries that a snapshot has replaced.
 fn base<C>(log: &Log<C>) -> Value {
     Value::number(log.base().index.0)
 }

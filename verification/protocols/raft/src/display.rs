@@ -1,4 +1,4 @@
-//! Nodes in words, for counterexamples and the explorer.
+//! Describes nodes in text, for counterexamples and the explorer.
 
 use super::{Digits, RaftModel};
 use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -38,7 +38,8 @@ pub(super) const NOTATION: &[(&str, &str)] = &[
     ),
 ];
 
-/// The commands that a leader has taken and not appended: the timer Replicate appends them, at a copy of the leader here.
+/// The number of commands that a leader has queued and can append now. To count them, this fires the timer `Replicate`
+/// on a copy of the leader.
 pub(super) fn waiting(model: &RaftModel, raft: &Raft<Digits>) -> u64 {
     let Some(leader) = raft.leader().filter(|_| raft.is_leader()) else {
         return 0;
@@ -58,7 +59,7 @@ fn role(raft: &Raft<Digits>) -> &'static str {
     }
 }
 
-/// The columns of a node, with the names of the paper's Figure 2. `waiting` counts its pending commands.
+/// Describes a node as columns, with the names of the paper's Figure 2. `waiting` is the number of its queued commands.
 pub(super) fn columns(raft: &Raft<Digits>, waiting: u64) -> Vec<Field> {
     let node = |node: Option<NodeId>| node.map(|node| node.to_string()).unwrap_or_default();
     let log = (raft.log().base().index.0 + 1..).zip(raft.log().entries());
@@ -81,14 +82,15 @@ pub(super) fn columns(raft: &Raft<Digits>, waiting: u64) -> Vec<Field> {
     columns
 }
 
-/// A node in one line, in a model in which `joins` nodes are not members at first. `waiting` counts its pending commands.
+/// Describes a node in one line. `joins` is the number of nodes in the model that are not initial members, and
+/// `waiting` is the number of the node's queued commands.
 pub(super) fn line(raft: &Raft<Digits>, joins: u32, waiting: u64) -> String {
     let role = role(raft);
     let vote = raft.vote().map(|vote| format!(", voted for {vote}"));
     let mut line = format!("{role} in term {}{}", raft.term(), vote.unwrap_or_default());
     match (raft.role(), raft.leader()) {
         (Role::Follower, Some(leader)) => line += &format!(" · follows {leader}"),
-        // A joining node has no vote, and one that has promised a lease does not stand.
+        // A joining node, or one that is bound by a lease promise, starts no election when its timer fires.
         (Role::Follower, None) if joins == 0 && raft.promise().is_none() => {
             line += " · no leader, a candidate when Election fires next";
         }

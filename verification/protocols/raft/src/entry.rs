@@ -1,4 +1,5 @@
-//! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
+//! Raft's entry in the table of protocols. The checking engines are instantiated for Raft here, so unit tests are built
+//! without this module.
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
@@ -10,7 +11,7 @@ pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "a command and two leaders",
-    // Raft has the largest searches, so they are compiled for its types.
+    // Raft has the largest searches, so `Typed` compiles the search for Raft's own types to make it faster.
     configurations: |scope| {
         let models = crate::scope(scope).into_iter();
         Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn Configuration>))

@@ -1,17 +1,17 @@
-//! The model of time for leases: which timers fire before which.
+//! The timing assumption for leases, and their properties.
 //!
-//! The model fires an armed timer at any moment, in any order. Leases rest on one order: a promise outlasts every lease that counts
-//! on it, although the clocks of two members differ in speed. So the model needs no clocks: the timer that ends a promise waits for the
-//! leaders' timers.
+//! The model fires armed timers at any moment and in any order. Leases depend on one ordering: a follower's promise
+//! outlasts every lease that relies on it, even if the clocks run at different rates. The model needs no clocks for
+//! that. It does not fire a follower's promise timer until the timers of those leases have fired.
 
 use super::{Digits, Limits, Op, RaftModel};
 use quorate_machine::NodeId;
 use quorate_model::{Property, Protocol, State};
 use quorate_raft::{Leader, Lease, Message, Progress, Raft, Role, StateMachine, Term, Timer};
 
-/// Whether a leader counts on the promise of `node`, or will when it hears of it. What ends that is its timer, whatever the leader
-/// itself believes.
-pub(super) fn is_counted<P, S>(state: &State<P>, node: NodeId) -> bool
+/// Whether a leader's lease relies on a promise of `node`, including a promise that is still in flight. A lease counts
+/// only while its timer is armed, even if a faulty leader still considers it valid.
+pub(super) fn is_promise_relied_on<P, S>(state: &State<P>, node: NodeId) -> bool
 where
     P: Protocol<Machine = Raft<S>>,
     S: StateMachine,
@@ -39,8 +39,9 @@ where
     })
 }
 
-/// Whether `raft` may ask for promises once more: when all is committed, and the last question was answered.
-pub(super) fn may_ask<S: StateMachine>(raft: &Raft<S>, times: u64) -> bool {
+/// Whether `raft` may send another lease request. It must have sent fewer than `times`, its whole log must be
+/// committed, and a follower must have answered the previous request.
+pub(super) fn may_request_lease<S: StateMachine>(raft: &Raft<S>, times: u64) -> bool {
     let Role::Leader(leader) = raft.role() else {
         return false;
     };
@@ -50,8 +51,8 @@ pub(super) fn may_ask<S: StateMachine>(raft: &Raft<S>, times: u64) -> bool {
     asked < times && !asks && is_idle && is_answered
 }
 
-/// The invariant on which reads under a lease rest, for configurations without reads. It fails many steps before a client
-/// could see a stale value, so these configurations are small enough to add a fault.
+/// The invariant that makes reads under a lease safe, for configurations without reads. It fails many steps before a
+/// client could see a stale value, so these configurations are small enough to include a fault.
 pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     let exclusive = |state: &State<RaftModel>, model: &RaftModel| {
         let leading = || {
@@ -80,7 +81,8 @@ pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     (limits.leases > 0 && !has_reads(limits)).then(|| property.given(is_held))
 }
 
-/// The number of lease requests of a leader in `term`. Without reads, a lease matters only if a later term can follow.
+/// The number of lease requests that the leader of `term` may send. Without reads, a lease matters only if a later term
+/// can follow.
 pub(super) fn requests(limits: &Limits, term: Term) -> u64 {
     match term < Term(limits.terms) || has_reads(limits) {
         true => limits.leases,
@@ -92,7 +94,7 @@ fn has_reads(limits: &Limits) -> bool {
     limits.scripts.iter().flatten().any(|op| *op == Op::Read)
 }
 
-/// Whether node `id` leads, and would answer a read without asking its followers.
+/// Whether node `id` is a leader that would answer a read without contacting its followers.
 fn holds_lease(id: NodeId, raft: &Raft<Digits>) -> bool {
     let Role::Leader(leader) = raft.role() else {
         return false;
@@ -109,7 +111,7 @@ fn holds_lease(id: NodeId, raft: &Raft<Digits>) -> bool {
     })
 }
 
-/// Evidence that leases do what they are there for.
+/// Reachability properties, which show that a configuration exercises leases.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
     if has_reads(limits) {

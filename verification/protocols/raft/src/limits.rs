@@ -11,29 +11,30 @@ pub(super) const WAITING: &str = "waiting promises per node";
 /// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// The highest term.
+    /// The highest term that a node may reach.
     pub terms: u64,
-    /// The longest log.
+    /// The maximum number of entries in a log.
     pub entries: u64,
-    /// Requests sent again.
+    /// The maximum number of retries of client requests.
     pub retries: u8,
-    /// Crashes of all nodes together.
+    /// The maximum number of crashes, for all nodes together.
     pub crashes: u8,
-    /// Disks that are lost.
+    /// The maximum number of disks that are lost.
     pub lost_disks: u8,
-    /// Messages that arrive twice.
+    /// The maximum number of messages that are delivered twice.
     pub duplications: u8,
-    /// Messages in flight.
+    /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// Steps whose records are not durable yet, per node.
+    /// The maximum number of steps per node whose records are not durable yet.
     pub unsynced: usize,
-    /// Promises that wait for a node's disk; a node whose disk has stalled may ask again and again.
+    /// The maximum number of messages and outputs that wait for a node's disk. Without this bound, a node with a
+    /// stalled disk could queue requests for ever.
     pub waiting: usize,
-    /// Nodes that stand for election, counted from the first; the others vote.
+    /// The number of nodes, from the first one on, that may start an election. The other nodes only vote.
     pub candidates: u32,
-    /// Entries in one append.
+    /// The maximum number of entries in one AppendEntries request.
     pub batch: usize,
     /// The initial contents of the disks, if they are not empty.
     pub disks: Vec<Durable<u8>>,
@@ -45,34 +46,34 @@ pub struct Limits {
     pub pre_vote: bool,
     /// Whether a leader steps down when no quorum answers it (check-quorum).
     pub check_quorum: bool,
-    /// Whether answers that are too late to count are still delivered, to test that the protocol ignores them.
-    /// Otherwise the model assumes this and drops them.
+    /// Whether replies that are too late to have an effect are still delivered, to test that the protocol ignores them.
+    /// Otherwise the model drops them.
     pub late_answers: bool,
     /// Whether the heartbeat timer fires.
     pub heartbeats: bool,
     /// Whether clients open their sessions themselves. The limit is then one session, so opening a second one
     /// expires the first.
     pub open_sessions: bool,
-    /// Leadership hand-overs that may be requested, at any moment.
+    /// The maximum number of leadership transfers. An operator may request one at any moment.
     pub hand_overs: u8,
-    /// Times that a leader asks its followers for lease promises, to answer reads under a lease.
+    /// The maximum number of lease requests per leader. 0 disables leases.
     pub leases: u64,
-    /// The number of nodes, at the end of the list, that are not members at first.
+    /// The number of nodes, at the end of the list, that are not initial members.
     pub joins: u32,
-    /// The voters that an operator asks for, one change after the other.
+    /// The sets of voters that an operator requests, in order.
     pub changes: Vec<Vec<u32>>,
     /// Whether a leader may abandon adding new members, at any moment.
     pub gives_up: bool,
-    /// Snapshots that nodes take of their own state, at any moment.
+    /// The maximum number of snapshots. A node may take one at any moment.
     pub snapshots: u8,
-    /// Bytes in a part of a snapshot.
+    /// The size of a snapshot part, in bytes.
     pub part_bytes: usize,
     /// The operations of each client, in order.
     pub scripts: Vec<Vec<Op>>,
 }
 
 impl Default for Limits {
-    /// Three nodes, two terms, one command, and a network and disks without faults.
+    /// The default has three nodes, two terms and one command, and no crashes, duplicates or lost disks.
     fn default() -> Self {
         Limits {
             nodes: 3,
@@ -108,7 +109,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Changes the limit that reports print as `name`, and returns whether that is possible.
+    /// Sets the limit that reports call `name`. Returns false if that limit cannot be set to this value.
     pub(super) fn set(&mut self, name: &str, limit: u64) -> bool {
         let flag = |field: &mut bool| {
             *field = limit == 1;
@@ -142,7 +143,7 @@ impl Limits {
     }
 }
 
-/// The bounds as reports print them.
+/// Converts the limits to the bounds that reports print.
 pub(super) fn bounds(limits: &Limits) -> Bounds {
     let mut bounds = Bounds {
         crashes: limits.crashes,

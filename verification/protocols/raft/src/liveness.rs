@@ -1,25 +1,27 @@
 //! Liveness of Raft: a leader is eventually elected, and submitted commands are applied.
 //!
-//! The clients, the general guarantees and their assumptions are those of [`quorate_verify_consensus::liveness`].
+//! [`quorate_verify_consensus::liveness`] defines the clients, the general guarantees and their assumptions.
 //!
 //! # Further guarantees
 //!
-//! - **A change of members ends**: after an operator has asked for it, there comes a moment when those members decide alone.
-//! - **A hand-over ends**: without faults the successor leads; if it is never asked to, the leader takes commands again.
+//! - **A membership change ends.** After an operator has requested new voters, they eventually become the only voters.
+//! - **A leadership transfer ends.** Without faults, the successor becomes the leader. If the successor never receives
+//!   the request, the old leader accepts commands again.
 //!
 //! # Assumptions
 //!
 //! The timing assumption is that of the paper's section 5.6: *broadcast time ≪ election timeout ≪ mean time between
-//! failures*. A leader's quorum check is due when every running follower has answered it.
+//! failures*. A leader's quorum check becomes due only after every running follower has replied.
 //!
-//! Each assumption is dropped in some configuration ([`scope`]), and the property is then refuted by a lasso.
-//! Without timing two candidates depose each other for ever, with every message delivered, every disk
-//! synced and every timer fired: what Fischer, Lynch and Paterson proved of all such protocols.
+//! For each assumption, some configuration ([`scope`]) drops it and must find a counterexample: a *lasso*, which is a
+//! run that ends in a cycle. Without the timing assumption, two candidates can depose each other for ever, although
+//! every message is delivered, every disk syncs and every timer fires. Fischer, Lynch and Paterson proved that every
+//! deterministic consensus protocol has such a run.
 //!
 //! # The model
 //!
-//! Terms are told apart relative to each other alone (see `terms.rs`), so their
-//! number has no bound: an election that fails for ever is a cycle in the graph.
+//! States are compared by the relations between their terms, not by the term numbers (see `terms.rs`). So terms need no
+//! upper bound, and elections that fail for ever form a cycle in the state graph.
 
 mod limits;
 mod scopes;
@@ -41,13 +43,14 @@ use quorate_raft::{
 use quorate_verify_consensus::OPERATOR;
 use quorate_verify_consensus::liveness::{self as shared, Progress, TimerClass};
 
-/// The members are those that an operator has asked for.
+/// The name of the property that the voters which an operator has requested eventually take effect.
 pub const CHANGED: &str = "a change of members ends";
 
-/// Without faults, a hand-over elects the node that the leader has chosen.
+/// The name of the property that a leadership transfer without faults elects the chosen successor.
 pub const SUCCEEDS: &str = "the chosen successor leads";
 
-/// A model of Raft for liveness checking. `RaftLiveness::new` takes a name, [`Limits`] and what is [`Missing`].
+/// A model of Raft for liveness checking. `RaftLiveness::new` takes a name, [`Limits`], and the assumption to drop
+/// ([`Missing`]).
 pub type RaftLiveness = shared::Model<Limits>;
 
 /// The clients of a [`RaftLiveness`], and its history variables.
@@ -56,9 +59,10 @@ pub type Asked = shared::Asked<Operator>;
 /// The operator's requests so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Operator {
-    /// The number of hand-overs that were requested.
+    /// The number of leadership transfers that were requested.
     hand_overs: u8,
-    /// The node that a leader has chosen last, where no fault can keep it from leading.
+    /// The successor that a leader chose last. It is recorded only in configurations where no fault can make the
+    /// transfer fail.
     successor: Option<NodeId>,
     /// Whether a change of members was requested.
     changes: bool,
@@ -101,13 +105,14 @@ impl Progress for Limits {
 
     fn is_due(moment: &Moment<'_, RaftLiveness>) -> bool {
         match moment.timer {
-            // Heartbeats reach every running node long before.
+            // The leader abandons a change only if a node is down, because heartbeats reach every running node long
+            // before this timeout.
             Timer::Learners => moment.state.nodes().any(|node| node.up().is_none()),
-            _ => all_are_heard(moment) && moment.protocol.is_at_rest(moment.state),
+            _ => all_have_replied(moment) && moment.protocol.is_at_rest(moment.state),
         }
     }
 
-    /// A leader that hands over may hold the command back.
+    /// During a leadership transfer, the leader may have queued the command without appending it.
     fn holds(leader: &Raft<Digits>, session: SessionId) -> bool {
         successor(leader).is_some()
             || leader.log().entries().any(|entry| match entry.payload {
@@ -148,16 +153,16 @@ impl Progress for Limits {
                 .fair(Pattern::timers_of("Promise"), Fairness::Strong);
         }
         if self.hand_overs_fail {
-            // The timer is due between two heartbeats only.
+            // The timer is enabled only between two heartbeats, not continuously, so it needs strong fairness.
             liveness = liveness
                 .lossy(Pattern::deliveries_of("HandOver"))
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
         if self.leases || !self.change.is_empty() {
-            // Each repeated change or election adds a log entry, and each renewal of a lease is numbered, so some runs
-            // reach a bound before their goal. A hand-over repeats, for example, if the successor's request for a vote
-            // overtakes the leader's release and the old leader is elected again. That goes on only while the
-            // successor's election timer never fires first, which is unfair.
+            // Some runs reach a bound before their goal, because each repeated change or election adds a log entry, and
+            // each lease renewal has a new number. For example, a leadership transfer repeats if the successor's
+            // RequestVote overtakes the `HandOver` message and the old leader is elected again. That can continue only
+            // if the successor's election timer never fires first, which is an unfair run.
             liveness = liveness.continue_beyond_bounds();
         }
         liveness.assume_held_back(Pattern::timers_of("Lease"))
@@ -190,7 +195,7 @@ impl Progress for Limits {
         (terms::spread(state) > self.spread).then_some("difference between terms")
     }
 
-    /// See [`Limits::leases`].
+    /// The lease timer never fires; [`Limits::leases`] explains why.
     fn fires(&self, _: &State<RaftLiveness>, _: NodeId, timer: Timer) -> bool {
         timer != Timer::Lease
     }
@@ -279,7 +284,7 @@ impl Progress for Limits {
 }
 
 impl Limits {
-    /// Whether this leader knows that the members are those that were asked for.
+    /// Whether `raft` is a leader that has completed and committed the requested membership change.
     fn has_changed(&self, raft: &Raft<Digits>) -> bool {
         let members = raft.members();
         let voters = members.voters.iter().map(|voter| voter.0);
@@ -295,8 +300,8 @@ fn successor(raft: &Raft<Digits>) -> Option<NodeId> {
     }
 }
 
-/// Every running node has answered the leader whose quorum check it is since the last one.
-fn all_are_heard(moment: &Moment<'_, RaftLiveness>) -> bool {
+/// Whether every running member has replied since the previous quorum check of the leader `moment.node`.
+fn all_have_replied(moment: &Moment<'_, RaftLiveness>) -> bool {
     let nodes = || moment.protocol.nodes().iter().zip(moment.state.nodes());
     let leader = nodes().find(|(id, _)| **id == moment.node);
     let role = leader.and_then(|(_, node)| node.machine()).map(Raft::role);

@@ -1,4 +1,4 @@
-//! Properties of a group whose members change, beside the paper's.
+//! Additional safety properties for a group whose members change.
 
 use super::{Digits, Limits, Observed, RaftModel};
 use quorate_machine::NodeId;
@@ -11,7 +11,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
         let name = "a node knows the members that it has committed";
         all.push(Property::always_because(name, members_are_known));
     }
-    if readds(limits) {
+    if can_add_again(limits) {
         let name = "acknowledgements of an earlier membership do not count";
         all.push(Property::always_because(name, added_members_begin_empty));
     }
@@ -19,7 +19,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
 }
 
 /// Whether a member can be added a second time.
-fn readds(limits: &Limits) -> bool {
+fn can_add_again(limits: &Limits) -> bool {
     limits.changes.len() > 1
 }
 
@@ -30,14 +30,14 @@ pub(super) fn progress(raft: &Raft<Digits>) -> &[Progress] {
     }
 }
 
-/// The members that a leader has added and that have not taken a step since, after this step of `node`.
+/// Returns the members that have not taken a step since a leader added them, updated for this step of `node`.
 pub(super) fn silent(
     limits: &Limits,
     observed: &Observed,
     node: NodeId,
     [before, after]: [&Raft<Digits>; 2],
 ) -> Vec<NodeId> {
-    if !readds(limits) {
+    if !can_add_again(limits) {
         return Vec::new();
     }
     let members = progress(after).iter().map(|of| of.member);
@@ -46,7 +46,8 @@ pub(super) fn silent(
     earlier.filter(|id| *id != node).chain(added).collect()
 }
 
-/// A member may return with an empty disk, so only an acknowledgement that it gives afterwards says anything.
+/// Checks that an added member's matchIndex is 0 until that member takes a step. It may have returned with an empty
+/// disk, so its earlier acknowledgements must not count.
 fn added_members_begin_empty(state: &State<RaftModel>, _: &RaftModel) -> Result<(), String> {
     state.machines().flat_map(progress).try_for_each(|of| {
         let (member, matched) = (of.member, of.matched);

@@ -1,4 +1,5 @@
-//! Raft's part of the shared safety model: its configuration, its history variables, its operator and its bounds.
+//! The Raft-specific part of the shared safety model: the nodes' configuration, the history variables, the operator's
+//! requests and the bounds.
 
 use crate::{Digits, Limits, RaftModel, display, leases, limits, members, properties, steps};
 use quorate_machine::NodeId;
@@ -29,7 +30,7 @@ impl<S: StateMachine> Inspect<S> for RaftProtocol {
     }
 
     fn matches_disk(raft: &Raft<S>, disk: &Durable<S::Command>) -> bool {
-        properties::believes(raft, disk)
+        properties::memory_matches_disk(raft, disk)
     }
 
     fn members(entry: &Self::Entry) -> Option<&Members> {
@@ -45,7 +46,7 @@ impl<S: StateMachine> Inspect<S> for RaftProtocol {
 pub struct Observed {
     /// The leader of each term, and the term in which each entry was committed.
     pub(crate) past: invariants::History<u8>,
-    /// The number of hand-overs that were requested.
+    /// The number of leadership transfers that were requested.
     hand_overs: u8,
     /// The number of changes of members that were requested.
     changes: u8,
@@ -65,7 +66,7 @@ impl Limits {
     }
 
     /// Whether `members` has exactly the voters that the last configured membership change requests.
-    pub(crate) fn is_asked(&self, members: &Members) -> bool {
+    pub(crate) fn is_requested(&self, members: &Members) -> bool {
         let last = self.changes.last();
         last.is_some_and(|voters| {
             members
@@ -92,7 +93,8 @@ impl Limits {
         })
     }
 
-    /// The disk with a snapshot in place of the entries up to `last`.
+    /// Returns `disk` with its entries up to `last` replaced by a snapshot. `state` is the replicated state before the
+    /// first entry.
     fn with_snapshot(
         &self,
         mut state: Replicated<Digits>,
@@ -120,7 +122,7 @@ impl Limits {
     }
 }
 
-/// Whether a message to a node with this disk is an answer that comes too late to count.
+/// Whether `message` is too late to have any effect on a receiver with this disk.
 pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool {
     match *message {
         // A granted vote counts only in its own term. A rejection matters only if it reports a later term.
@@ -132,7 +134,7 @@ pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool
         | Message::HandOver { term, .. }
         | Message::Lease { term, .. }
         | Message::Promised { term, .. } => term < receiver.term,
-        // These are answered even if they are late.
+        // A late request still has an effect, because the receiver replies to it.
         Message::RequestPreVote { .. }
         | Message::RequestVote { .. }
         | Message::Append { .. }
@@ -203,10 +205,10 @@ impl Safety for Limits {
             Timer::Heartbeat => {
                 self.heartbeats
                     || machine.is_some_and(|raft| {
-                        leases::may_ask(raft, leases::requests(self, raft.term()))
+                        leases::may_request_lease(raft, leases::requests(self, raft.term()))
                     })
             }
-            Timer::Promise => !leases::is_counted(state, node),
+            Timer::Promise => !leases::is_promise_relied_on(state, node),
             Timer::Election => {
                 machine.is_some_and(|raft| {
                     let stands = raft.leader().is_none();
@@ -314,7 +316,8 @@ impl Safety for Limits {
         }
     }
 
-    /// Candidates are interchangeable, and so are the other nodes, unless initial disks or changes of members name them.
+    /// The nodes that may start an election are interchangeable, and so are the remaining nodes. Initial disks and
+    /// membership changes refer to specific nodes, so they disable the symmetry.
     fn symmetry(&self) -> Symmetry<Raft<Digits>> {
         if !self.disks.is_empty() || !self.changes.is_empty() {
             return Symmetry::default();

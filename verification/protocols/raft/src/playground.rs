@@ -1,11 +1,11 @@
-//! The configuration with which the explorer opens.
+//! The configuration that the explorer shows first.
 
 use crate::Op::{Append, Read};
 use crate::{Limits, RaftModel};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
-/// Several writes and a read, with room for crashes and changes of leader.
+/// Returns a configuration with several writes and a read, whose bounds allow crashes and changes of leader.
 pub fn playground() -> Box<dyn Configuration> {
     let limits = Limits {
         terms: 9,

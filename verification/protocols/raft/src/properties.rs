@@ -1,4 +1,4 @@
-//! Raft's own invariants and reachability properties, beside those that every replicated log has.
+//! The invariants and reachability properties that Raft adds to those of all replicated logs.
 
 use super::{Digits, Limits, RaftModel};
 use quorate_machine::Machine;
@@ -9,7 +9,7 @@ use quorate_raft::{
 
 type Found = State<RaftModel>;
 
-/// Whether `agree` holds of any two machines; if not, `what` says what each of the two has.
+/// Checks that `agree` holds for every pair of running machines. The error describes both machines with `what`.
 fn every_pair(
     state: &Found,
     model: &RaftModel,
@@ -28,9 +28,10 @@ fn every_pair(
     Ok(())
 }
 
-/// The paper's Figure 3, except for state-machine safety, which is shared. What a single step must not do (terms
-/// and commit go back, a leader overwrites its log, a committed entry changes, two leaders of one term
-/// at different times) is refused as it happens, by [`Protocol::stepped`].
+/// The invariants of the paper's Figure 3, except for state-machine safety, which the shared model checks.
+///
+/// [`Protocol::stepped`] checks the properties of single steps: terms and commit indices never decrease, a leader never
+/// overwrites its log, a committed entry never changes, and a term never gets a second leader.
 pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = vec![
         Property::always_because("election safety", |state: &Found, model| {
@@ -74,13 +75,13 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
             })
         }),
     ];
-    // Only a snapshot that is taken or installed writes the record that this property is about.
+    // This property concerns the record `SnapshotBegun`, which is written only when a snapshot is taken or installed.
     if limits.snapshots > 0 || !limits.saved.is_empty() {
         all.push(Property::always_because(
             "recovery needs no record from before a snapshot",
             |state: &Found, model| {
                 model.running(state).try_for_each(|(id, up)| {
-                    ensure(needs_nothing_before(up), || {
+                    ensure(needs_no_earlier_records(up), || {
                         let (disk, records) = (&up.durable, &up.unsynced);
                         format!("{id} has {disk:?} on its disk and writes {records:?}")
                     })
@@ -91,11 +92,12 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     all
 }
 
-/// Whether somebody voted for itself in the latest term that a node is in: a term is entered to stand
-/// in it, or on hearing of one who does. Asking before (pre-vote) is not enough.
+/// Whether some node has voted for itself in the highest term of any node. A node may enter a term only as a candidate,
+/// or after learning of that term from another node. A pre-vote must not begin a term.
 fn begun_by_a_candidate(state: &Found, model: &RaftModel) -> bool {
     if state.nodes().any(Node::is_lost) {
-        return true; // its vote is lost, too
+        // The candidate's vote may have been on the lost disk.
+        return true;
     }
     let nodes = || model.nodes().iter().zip(state.nodes());
     let votes = nodes().flat_map(|(&id, node)| {
@@ -104,22 +106,25 @@ fn begun_by_a_candidate(state: &Found, model: &RaftModel) -> bool {
         let votes = memory.into_iter().chain([(disk.term, disk.vote)]);
         votes.map(move |(term, vote)| (term, vote == Some(id)))
     });
-    // Ordered by term; in one term, a vote for itself is the greater.
+    // The maximum has the highest term, and is `true` if any node has voted for itself in that term.
     let latest = votes.max().unwrap_or_default();
     latest.0 == Term(0) || latest.1
 }
 
-/// Whether a restart would find what `raft` believes.
-pub(crate) fn believes<S: StateMachine>(raft: &Raft<S>, disk: &Durable<S::Command>) -> bool {
+/// Whether the term, vote, log and snapshot in memory equal those on `disk`, and the members agree with the log.
+pub(crate) fn memory_matches_disk<S: StateMachine>(
+    raft: &Raft<S>,
+    disk: &Durable<S::Command>,
+) -> bool {
     raft.term() == disk.term
         && raft.vote() == disk.vote
         && *raft.log() == disk.log
         && raft.snapshot() == disk.saved.snapshot.as_ref()
-        && members_follow(raft)
+        && members_match_log(raft)
 }
 
-/// Whether the members that count are those of the last configuration in the log.
-fn members_follow<S: StateMachine>(raft: &Raft<S>) -> bool {
+/// Whether the configuration in effect is the last one in the log.
+fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     let (at, _) = raft.members_at();
     let is_change = |payload: &Payload<_>| matches!(payload, Payload::Members(_));
     let mut later = raft.log().after(at);
@@ -131,9 +136,9 @@ fn members_follow<S: StateMachine>(raft: &Raft<S>) -> bool {
     is_there && !later.any(|entry| is_change(&entry.payload))
 }
 
-/// Whether the records of a step that begins a snapshot lead to the same disk without those before them, once the snapshot is
-/// complete: production releases those before.
-fn needs_nothing_before(up: &Up<Raft<Digits>>) -> bool {
+/// Whether a snapshot that is being begun would, once complete, give the same durable state without the earlier
+/// records. In production, those records are deleted.
+fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
     let begins = |record: &Record<u8>| matches!(record, Record::SnapshotBegun { .. });
     let Some(first) = up.unsynced.iter().position(|step| step.iter().any(begins)) else {
         return true;
@@ -148,12 +153,13 @@ fn needs_nothing_before(up: &Up<Raft<Digits>>) -> bool {
     complete(Durable::default(), first) == complete((*up.durable).clone(), 0)
 }
 
-/// Evidence that the model reaches what it is there to explore.
+/// Reachability properties, which show that a configuration reaches the situations that it is meant to explore.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
     let begun = limits.disks.iter().map(|disk| disk.term.0).max();
-    // The nodes are in a term in which nobody leads any more, if they have a past.
-    // Of two founders, each needs the other's vote, so the earlier leader has stepped down by then.
+    // The following properties need two terms with a leader. The term on the initial disks has none, so it does not
+    // count. A group of two is excluded: a candidate needs the old leader's vote, so that leader has stepped down
+    // before the new one is elected.
     let is_pair = limits.nodes <= 2 && limits.joins == 0;
     if limits.terms > 1 + begun.unwrap_or(0) && !is_pair {
         if limits.candidates > 1 || limits.hand_overs > 0 {
@@ -164,7 +170,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
         }
         all.push(Property::sometimes(
             "a new leader leaves uncommitted entries behind",
-            |s: &Found, _| s.machines().any(|leader| leaves_behind(leader, s)),
+            |s: &Found, _| s.machines().any(|leader| lacks_an_older_entry(leader, s)),
         ));
         all.push(Property::sometimes(
             "an entry of a later term is committed",
@@ -208,7 +214,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
             |s: &Found, model: &RaftModel| {
                 s.machines().any(|raft| {
                     let (members, (_, is_committed)) = (raft.members(), raft.members_at());
-                    is_committed && members.is_settled() && model.own().is_asked(members)
+                    is_committed && members.is_settled() && model.own().is_requested(members)
                 })
             },
         ));
@@ -221,7 +227,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
                         let is_later = raft.log().term_at(at) > Some(Term(1));
                         is_later
                             && raft.members().is_settled()
-                            && model.own().is_asked(raft.members())
+                            && model.own().is_requested(raft.members())
                     })
                 },
             ));
@@ -250,8 +256,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     all
 }
 
-/// Whether `leader` lacks an entry that another node got in an earlier term.
-fn leaves_behind(leader: &Raft<Digits>, state: &Found) -> bool {
+/// Whether `leader` lacks the last entry of another node, and that entry is from an earlier term.
+fn lacks_an_older_entry(leader: &Raft<Digits>, state: &Found) -> bool {
     leader.is_leader()
         && state.machines().any(|other| {
             let last = other.log().last();

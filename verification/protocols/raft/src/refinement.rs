@@ -1,25 +1,27 @@
-//! Raft within the bounds of `MCRaft.tla`, beside `MCRaftRefine.tla`. Steps and history are mapped here, variables in `abstraction.rs`.
+//! Runs Raft within the bounds of `MCRaft.tla`, for comparison with `MCRaftRefine.tla`. This module maps the steps and
+//! the history, and `abstraction.rs` maps the variables.
 //!
-//! The nodes run [`quorate_raft::Raft`] in the model checker's own [`System`]: the same steps, gates, disks and
-//! crashes. Their environment is the specification's:
+//! The nodes run [`quorate_raft::Raft`] in the model checker's [`System`], with its usual steps, gates, disks and
+//! crashes. Their environment follows the specification:
 //!
-//! - **The network is all that was ever sent**, and receiving removes nothing: every delivery is one that
-//!   leaves the message in the network. Nothing is forgotten as having no effect any more.
-//! - **Clients are free**: any session may write any of its numbers, and anyone may read, at any leader and at
-//!   any time. An identifier of a read says how much was committed when it arrived.
-//! - **Any server may take a snapshot** at any time. Its application serialises the state, in as many parts as the
+//! - **The network keeps every message that was ever sent.** A delivery leaves the message in the network, and no
+//!   message is dropped for being too late.
+//! - **Clients have no scripts.** At any time and at any leader, a session may write with any of its sequence numbers,
+//!   and a client may read. The identifier of a read is the highest committed index at its arrival.
+//! - **Any server may take a snapshot at any time.** Its application serialises the state into as many parts as the
 //!   specification has, and returns them one by one.
-//! - **Bounds are guards**, and count what the specification's `spent` counts.
+//! - **An action is disabled once its bound is reached.** The counters are those of the specification's variable
+//!   `spent`.
 //!
-//! The history is the specification's ghost variables, derived from the Rust run: `decided` from the machines' commit,
-//! `acked` and `answers` from their outputs to the application, when these are promised.
+//! The history consists of the specification's ghost variables. `decided` is derived from the machines' commit indices.
+//! `acked` and `answers` are derived from the machines' outputs when these are produced, before they wait for the disk.
 
 mod bounds;
 
 pub use crate::abstraction;
 pub use bounds::{Bounds, MayReceive};
 
-use super::leases::{is_counted, may_ask};
+use super::leases::{is_promise_relied_on, may_request_lease};
 use abstraction::{Abstraction, Names, down, incoming, named_entry};
 use quorate_machine::NodeId;
 use quorate_model::{Action, Node, Protocol, Request, State, System, Up};
@@ -36,7 +38,7 @@ use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The comparison with `specs/raft`.
+/// The entry that compares the machine with the specification in `specs/raft`.
 pub static COMPARED: Compared = Compared {
     folder: "raft",
     ci: &[
@@ -49,7 +51,7 @@ pub static COMPARED: Compared = Compared {
     compare: |text, graph| graph.with(&RaftSubject::new(Bounds::parse(text)?)),
 };
 
-/// The replicated state, of which the specification says nothing.
+/// An empty state machine, because the specification does not model the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Nothing;
 
@@ -69,12 +71,13 @@ impl StateMachine for Nothing {
     }
 }
 
-/// The session with this position among the specification's. Beyond any index that a log within bounds has.
+/// The id of the session at `position` in the specification's list. Session ids are log indices, so these ids are
+/// higher than any index within the bounds.
 fn session(position: usize) -> SessionId {
     SessionId(1_000_000 + position as u64)
 }
 
-/// The nodes.
+/// The group of Raft nodes that is compared with the specification.
 pub type Members = mapping::Members<Raft<Nothing>>;
 
 fn members(bounds: &Bounds) -> Members {
@@ -102,14 +105,14 @@ fn members(bounds: &Bounds) -> Members {
         .losing_disks(bounds.lost_disks)
 }
 
-/// The nodes that stand for these servers.
+/// The node ids of the specification's `servers`.
 fn named(bounds: &Bounds, servers: &[String]) -> Vec<NodeId> {
     let all = (1..).map(NodeId).zip(&bounds.servers);
     let named = all.filter(|(_, server)| servers.contains(server));
     named.map(|(node, _)| node).collect()
 }
 
-/// The specification's names.
+/// Maps nodes and sessions to their names in the specification.
 struct Specified<'a> {
     bounds: &'a Bounds,
     history: &'a History,
@@ -137,7 +140,7 @@ impl Names for Specified<'_> {
     }
 }
 
-/// What the specification counts in `spent`.
+/// The counters of the specification's variable `spent`, which enforce the bounds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Spent {
     elections: u8,
@@ -157,18 +160,18 @@ pub struct History {
     decided: Vec<(Entry<()>, Term)>,
     /// The writes that some leader has answered.
     acked: BTreeSet<(SessionId, u64)>,
-    /// For each answered read, what it had to see and what it saw.
+    /// For each answered read, the commit index that it had to see and the one that it saw.
     answers: BTreeSet<(u64, Index)>,
 }
 
-/// Raft, to be compared with `MCRaftRefine.tla`.
+/// The Rust side of the comparison with `MCRaftRefine.tla`.
 pub struct RaftSubject {
     bounds: Bounds,
     system: System<Members>,
 }
 
 impl RaftSubject {
-    /// Raft within these bounds.
+    /// Creates a group of Raft nodes with these bounds.
     pub fn new(bounds: Bounds) -> Self {
         RaftSubject {
             system: System::new(Arc::new(members(&bounds))),
@@ -183,7 +186,8 @@ impl RaftSubject {
         })
     }
 
-    /// The specification's name of what happens; `None` if it is out of bounds.
+    /// The specification's name for `action`, or `None` if the bounds disable the action or the specification does not
+    /// have it.
     fn name(
         &self,
         state: &State<Members>,
@@ -201,20 +205,21 @@ impl RaftSubject {
                     MayReceive::OneIsBehind => {
                         let is_first = envelope.message.term() == Term(1);
                         let may_append = !is_first || envelope.to == NodeId(2);
-                        disks_at_rest(state) && (name != "ReceivesAppend" || may_append)
+                        disks_are_synced(state) && (name != "ReceivesAppend" || may_append)
                     }
                     MayReceive::SecondMoves => {
                         let is_first = envelope.message.term() == Term(1);
                         let ends = [envelope.from, envelope.to];
                         let is_with_first = ends.contains(&NodeId(1));
-                        disks_at_rest(state)
+                        disks_are_synced(state)
                             && ends.contains(&NodeId(2))
                             && is_first == is_with_first
                     }
                 };
                 may_receive.then_some(name)
             }
-            // The same without the message afterwards.
+            // These actions remove a message, which the specification's network never does. `Duplicate` is the only
+            // delivery.
             Action::Deliver(_) | Action::Lose(_) => None,
             Action::Timeout(node, Timer::Election) => {
                 let raft = machine(state, *node)?;
@@ -230,7 +235,7 @@ impl RaftSubject {
             }
             Action::Timeout(node, Timer::Heartbeat) => {
                 let raft = machine(state, *node)?;
-                let asks = bounds.asks_once && raft.term() == Term(1) && may_ask(raft, 1);
+                let asks = bounds.asks_once && raft.term() == Term(1) && may_request_lease(raft, 1);
                 (bounds.heartbeats || asks).then_some("Beats")
             }
             Action::Timeout(_, Timer::Quorum) => Some("Checks"),
@@ -239,7 +244,7 @@ impl RaftSubject {
             Action::Timeout(_, Timer::Learners) => None,
             Action::Timeout(_, Timer::Lease) => Some("EndsLease"),
             Action::Timeout(node, Timer::Promise) => {
-                (!is_counted(state, NodeId(*node as u32 + 1))).then_some("EndsPromise")
+                (!is_promise_relied_on(state, NodeId(*node as u32 + 1))).then_some("EndsPromise")
             }
             Action::Sync(_) => Some("Syncs"),
             Action::Crash(_) => Some("Crashes"),
@@ -270,7 +275,7 @@ impl RaftSubject {
         }
     }
 
-    /// What clients may ask of a leader.
+    /// The writes and the read that clients may send to a leader.
     fn commands(&self, history: &History) -> Vec<Command<Nothing>> {
         let sessions = (0..self.bounds.sessions.len()).map(session);
         let writes = sessions.flat_map(|session| {
@@ -287,7 +292,7 @@ impl RaftSubject {
         writes.chain([read]).collect()
     }
 
-    /// To whom a leader may hand over: those that are in step.
+    /// The leadership transfers that a leader may begin: one to each follower whose log is known to match.
     fn hand_overs(&self, node: NodeId, raft: &Raft<Nothing>) -> Vec<Command<Nothing>> {
         let Role::Leader(leader) = raft.role() else {
             return Vec::new();
@@ -298,7 +303,7 @@ impl RaftSubject {
         to.map(|to| Command::HandOver { to }).collect()
     }
 
-    /// A change of members that an operator may ask for and the leader does not refuse.
+    /// The membership change that the operator requests, if the leader would accept it now.
     fn change(&self, raft: &Raft<Nothing>) -> Option<Command<Nothing>> {
         let Role::Leader(leader) = raft.role() else {
             return None;
@@ -315,7 +320,8 @@ impl RaftSubject {
         })
     }
 
-    /// What the application of any server may ask: a snapshot, if there is something new, and to write the next part of it.
+    /// The snapshot commands that are possible at a server: begin a snapshot if new entries are committed, and write
+    /// the next part of an incomplete one.
     fn snapshot_commands(
         &self,
         state: &State<Members>,
@@ -328,7 +334,7 @@ impl RaftSubject {
         take.into_iter().chain(save).collect()
     }
 
-    /// The next part of the snapshot that the server takes, from the copy of the state that its application was given.
+    /// The next part of the server's own snapshot, serialised from the copy of the state that the machine has output.
     fn next_part(&self, state: &State<Members>, raft: &Raft<Nothing>) -> Option<Part> {
         let incoming = Some(incoming(raft)).filter(|incoming| incoming.is_own())?;
         let copy = state
@@ -494,9 +500,10 @@ impl Subject for RaftSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Promises for the same step leave together, into a network that is a set: their order and number
-            // make no difference, and while a disk is slow the same is promised again and again. What is said
-            // to the application is in the history by now.
+            // Hash the waiting messages as the specification's sets. Messages that wait for the same step are sent
+            // together into a network that is a set, so their order and duplicates do not matter. A node with a slow
+            // disk would otherwise produce new states by queuing the same message repeatedly. Waiting outputs are
+            // omitted, because the history already has them.
             let steps = up.unsynced.iter().map(Vec::len);
             abstraction.promised(*id, up.gate(), steps).hash(hasher);
         }
@@ -522,7 +529,8 @@ impl Subject for RaftSubject {
             "Reads" => history.spent.reads += 1,
             "HandsOver" => history.spent.hand_overs += 1,
             "ChangesMembers" => history.spent.changes += 1,
-            // Nothing is committed or answered; the copy of the state overtakes what waits for the disk.
+            // This step commits and answers nothing. Skip its outputs, because the copy of the state is output ahead of
+            // those that wait for the disk.
             "TakesSnapshot" => {
                 history.spent.snapshots += 1;
                 return history;
@@ -531,7 +539,8 @@ impl Subject for RaftSubject {
         }
         let node = position(&step.action);
         let (Some(_), Some(raft)) = (machine(before, node), machine(after, node)) else {
-            return history; // a crash or a recovery
+            // The step is a crash or a recovery.
+            return history;
         };
         let known = history.decided.len();
         let news = raft.log().after(Index(known as u64));
@@ -566,16 +575,17 @@ fn machine(state: &State<Members>, node: usize) -> Option<&Raft<Nothing>> {
     up(state, node).map(|up| &up.machine)
 }
 
-fn disks_at_rest(state: &State<Members>) -> bool {
+fn disks_are_synced(state: &State<Members>) -> bool {
     let mut up = state.nodes().filter_map(Node::up);
     up.all(|up| up.unsynced.is_empty())
 }
 
-/// `InTurn`: the first two servers stand for odd and even terms, each while the other leads the term before.
+/// The specification's `InTurn`: the first server is the candidate in odd terms, and the second in even terms. An
+/// election begins only when all disks are synced and, after term 1, while the previous term has a leader.
 fn is_in_turn(state: &State<Members>, node: usize, term: Term) -> bool {
     let leads_before = |raft: &Raft<Nothing>| raft.is_leader() && raft.term().next() == term;
     let is_next = term == Term(1) || state.machines().any(leads_before);
-    disks_at_rest(state) && node as u64 == (term.0 + 1) % 2 && is_next
+    disks_are_synced(state) && node as u64 == (term.0 + 1) % 2 && is_next
 }
 
 fn receives(message: &Message<()>) -> &'static str {

@@ -1,4 +1,4 @@
-//! The bounds within which Raft is checked.
+//! The configurations in which Raft's safety is checked.
 
 mod combinations;
 mod damage;
@@ -9,14 +9,14 @@ use quorate_model::Scope;
 use quorate_raft::{Durable, Entry, Index, Log, Members, Payload, SessionId, Term};
 use std::sync::Arc;
 
-/// A snapshot with one session, which `scripts` must have, is longer, and so has two parts.
+/// A part size that splits a snapshot with one session into two parts. A configuration that uses it needs a client in
+/// `scripts`, so that the session exists.
 const PART_BYTES: usize = 30;
 
-/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs: bounds that are
-/// wide everywhere at once would be out of reach.
+/// The configurations of a scope. Each targets one feature, with bounds that are wide enough to expose its bugs. A
+/// configuration with wide bounds for all features would have too many states.
 ///
-/// Messages are reordered and lost in all of them; crash, duplication and retries are on where the name
-/// says so.
+/// All configurations reorder and lose messages. Crashes, duplicates and retries occur where the name mentions them.
 pub fn scope(scope: Scope) -> Vec<RaftModel> {
     let configurations = match scope {
         Scope::Quick => quick(),
@@ -45,7 +45,7 @@ fn no_clients() -> Limits {
     }
 }
 
-/// A command under the options that production uses.
+/// Limits for one command with the production settings: pre-vote and check-quorum.
 fn production() -> Limits {
     Limits {
         in_flight: 1,
@@ -126,7 +126,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 ..production()
             },
         ),
-        // These two are small enough for the actor model.
+        // The next two configurations are small enough to be checked as a stateright actor model too.
         (
             "three nodes, two terms and one message in flight",
             Limits {
@@ -182,7 +182,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 terms: 1,
                 batch: 1,
                 duplications: 1,
-                // Two clients, so that two appends are on their way at once.
+                // Two clients are needed to have two AppendEntries requests in flight at once.
                 candidates: 1,
                 scripts: vec![vec![Op::Append(1)], vec![Op::Append(2)]],
                 ..base()
@@ -205,7 +205,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 candidates: 1,
                 duplications: 1,
                 crashes: 1,
-                ..away(3)
+                ..one_member_behind(3)
             },
         ),
         (
@@ -215,7 +215,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 candidates: 1,
                 retries: 1,
                 scripts: vec![vec![Op::Append(1)]],
-                ..away(4)
+                ..one_member_behind(4)
             },
         ),
         (
@@ -298,7 +298,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
             Limits {
                 snapshots: 1,
                 terms: 3,
-                ..away(4)
+                ..one_member_behind(4)
             },
         ),
         (
@@ -307,7 +307,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
                 snapshots: 1,
                 candidates: 1,
                 lost_disks: 1,
-                ..away(4)
+                ..one_member_behind(4)
             },
         ),
         (
@@ -330,7 +330,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
                 part_bytes: PART_BYTES,
                 saved: vec![2, 1],
                 scripts: vec![Vec::new()],
-                ..away(3)
+                ..one_member_behind(3)
             },
         ),
         (
@@ -420,7 +420,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
     ]
 }
 
-/// An operator asks for these voters, some of whom may join.
+/// Limits for a membership change to `voters`, in a group with `founders` initial members and `joins` further nodes.
 fn changing(founders: u32, joins: u32, voters: &[u32]) -> Limits {
     Limits {
         nodes: founders + joins,
@@ -494,7 +494,7 @@ fn deep() -> Vec<(&'static str, Limits)> {
                 snapshots: 1,
                 terms: 3,
                 crashes: 1,
-                ..away(4)
+                ..one_member_behind(4)
             },
         ),
         (
@@ -613,8 +613,8 @@ fn deep() -> Vec<(&'static str, Limits)> {
     ]
 }
 
-/// The leader of term 1 has removed the second of four members, by a change of one member in one step. Only its own disk has
-/// the entry (Ongaro, raft-dev, 2015).
+/// Returns disks on which the leader of term 1 has removed the second of four members in a single step, without joint
+/// consensus. Only the leader's disk has that entry (Ongaro, raft-dev, 2015).
 fn one_at_a_time() -> Vec<Durable<u8>> {
     let first = Some(NodeId(1));
     let change = Entry {
@@ -629,8 +629,9 @@ fn one_at_a_time() -> Vec<Durable<u8>> {
     vec![leader, others(), others(), others()]
 }
 
-/// Two members have committed a command while the third was away.
-fn away(entries: u64) -> Limits {
+/// Limits in which two members have committed a command, and the third has an empty log. A log may have up to `entries`
+/// entries.
+fn one_member_behind(entries: u64) -> Limits {
     let command = Entry {
         term: Term(1),
         payload: Payload::Write {
@@ -650,14 +651,16 @@ fn away(entries: u64) -> Limits {
     }
 }
 
-/// The leader of term 1 got two entries to nobody; the others have committed one in their place.
+/// Returns disks on which the third node, the leader of term 1, has two entries that it never replicated. The other two
+/// nodes have committed an entry of term 2 in their place.
 fn replaced_tail() -> Vec<Durable<u8>> {
     let others = || disk(Term(2), Some(NodeId(2)), &[noop(1), noop(2)]);
     let tail = disk(Term(1), Some(NodeId(3)), &[noop(1), noop(1), noop(1)]);
     vec![others(), others(), tail]
 }
 
-/// The leader of term 1 got two entries to nobody before the others went on without it.
+/// Returns disks on which the first node has the longest log, but with two entries of term 1 that it never replicated.
+/// The other two nodes have committed an entry of term 2. Also returns the term of each commit.
 fn longer_but_older() -> (Vec<Durable<u8>>, Vec<Term>) {
     let second = Some(NodeId(2));
     let disks = vec![
@@ -668,8 +671,8 @@ fn longer_but_older() -> (Vec<Durable<u8>>, Vec<Term>) {
     (disks, vec![Term(1), Term(2)])
 }
 
-/// The disks of Figure 8 (b): the leader of term 1 got a command to nobody, a second node has led term
-/// 2 by itself, and all have crashed.
+/// Returns the disks of Figure 8 (b), and the term of each commit. The leaders of terms 1 and 2 have each appended an
+/// entry at index 2 without replicating it, and then all nodes have crashed.
 pub(crate) fn figure_8() -> (Vec<Durable<u8>>, Vec<Term>) {
     let command = Entry {
         term: Term(1),

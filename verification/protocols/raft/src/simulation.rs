@@ -1,13 +1,13 @@
-//! Raft, simulated.
+//! The randomised simulation of Raft.
 //!
-//! Two to seven founders with a configuration drawn from the seed: with and without pre-vote and check-quorum, large and
-//! tiny batches and windows, long and short election timeouts. An operator has leaders hand over. In some groups nodes
-//! take snapshots, and in some they join and leave. The clients and the shared properties are those of
-//! [`quorate_verify_consensus::simulation`].
+//! Each run draws its configuration from the seed: two to seven initial members, pre-vote and check-quorum on or off,
+//! large or tiny batches and windows, and long or short election timeouts. An operator requests leadership transfers.
+//! In some runs the nodes take snapshots, and in some the members change. [`quorate_verify_consensus::simulation`]
+//! supplies the clients and the shared properties.
 //!
 //! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. Those that compare whole
-//! logs are evaluated when a step has changed a log, a commit index, a term, a vote or a role: nothing else can make
-//! them fail.
+//! logs are evaluated only after a step has changed a log, a commit index, a term, a vote or a role, because no other
+//! step can violate them.
 
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
 
@@ -23,7 +23,8 @@ const ELECTION: &str = "election safety";
 const MATCHING: &str = "log matching";
 const VOTE: &str = "a vote stands for its term, across crashes";
 
-/// The numbers of founders, each as often as it is drawn. Large groups are rare because their runs are slow.
+/// The number of initial members is drawn from this list, so repeated values are more likely. Large groups are rare
+/// because their runs are slow.
 const FOUNDERS: &[u32] = &[2, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 6, 7];
 
 fn violation(found: invariants::Contradiction) -> Violation {
@@ -31,31 +32,35 @@ fn violation(found: invariants::Contradiction) -> Violation {
     Violation::new(name, found.detail)
 }
 
-/// A group in one run. `RaftGroup::drawn` takes a generator and a [`Mutant`].
+/// The simulated group of one run. `RaftGroup::drawn` takes a random generator and a [`Mutant`].
 pub type RaftGroup = Group<RaftRun>;
 
-/// Raft's part of a run: the operator, and the history that the paper's invariants need.
+/// The Raft-specific state of a run: the operator, and the history that the paper's invariants need.
 pub struct RaftRun {
     ids: Vec<NodeId>,
-    /// Each node as it was when it last changed.
+    /// A copy of each node from its last change, for comparison with its next state.
     before: Vec<Option<Raft<Ledger>>>,
     past: invariants::History<u64>,
     votes: BTreeMap<(usize, Term), NodeId>,
     /// The nodes whose records have been damaged.
     damaged: BTreeSet<usize>,
-    /// Requests to nodes to hand over.
+    /// The number of leadership transfers that the operator has requested.
     hand_overs: u64,
     /// Whether an operator changes the members.
     changes_members: bool,
-    /// The entry that each node has last named as that of the members.
+    /// For each node, the index of the latest configuration that it has reported.
     members_at: Vec<Index>,
-    /// Changes that an operator has asked for.
+    /// The number of membership changes that the operator has requested.
     changes: u64,
 }
 
 impl RaftRun {
-    /// What can only fail if a node has changed.
-    fn changed(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
+    /// Checks the invariants that can fail only after the state of `node` has changed.
+    fn check_changed_node(
+        &mut self,
+        view: View<'_, Raft<Ledger>>,
+        node: usize,
+    ) -> Result<(), Violation> {
         let Some(raft) = view.machine(node) else {
             return Ok(());
         };
@@ -82,7 +87,8 @@ impl RaftRun {
         Ok(())
     }
 
-    /// What an operator asks of `node`: that any of the nodes be the members, and more than one, since a disk may be lost.
+    /// Returns a request to `node` for a random set of voters. The set has at least two nodes, because one disk may be
+    /// lost.
     fn change(&mut self, node: usize, random: &mut Random) -> Command<Ledger> {
         self.changes += 1;
         let mut voters = self.ids.clone();
@@ -95,8 +101,8 @@ impl RaftRun {
         }
     }
 
-    /// What a disk says of a vote stands for its term, whatever crashed since.
-    fn voted(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
+    /// Checks that the vote on a node's disk never changes within a term, even across crashes.
+    fn check_vote(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
         let Some((disk, vote)) = view.durable(node).and_then(|disk| Some((disk, disk.vote?)))
         else {
             return Ok(());
@@ -113,8 +119,8 @@ impl RaftRun {
         })
     }
 
-    /// Whether something changed that the comparisons read.
-    fn is_news(&self, node: usize, raft: &Raft<Ledger>) -> bool {
+    /// Whether the node's term, vote, leadership, last entry or commit index has changed since its last check.
+    fn has_changed(&self, node: usize, raft: &Raft<Ledger>) -> bool {
         let told = |raft: &Raft<Ledger>| {
             let end = (raft.log().last(), raft.commit());
             (raft.term(), raft.vote(), raft.is_leader(), end)
@@ -136,7 +142,7 @@ impl Simulate for RaftRun {
         let clients = random.within(2..=6) as usize;
         let election_ticks = random.within(10..=40) as u32;
         let spread = random.within(5..=40) as u32;
-        // The slowest clock takes four times as long as the fastest.
+        // A promise must outlast two leases, even on a clock that runs four times as fast as the leader's.
         let lease = match mutant == Mutant::None && random.percent(50) {
             true => random.within(1..=u64::from(election_ticks / 3)) as u32,
             false => 0,
@@ -197,8 +203,8 @@ impl Simulate for RaftRun {
             _ => {}
         }
         if view.is_damaged(node) {
-            // A damaged candidate and a damaged voter may both forget a term without a leader. The candidate has stopped, so
-            // it cannot count that vote any more.
+            // If the records of a candidate and its voter are both damaged, both may forget a term that had no leader.
+            // Voting again in that term is safe, because the candidate has stopped and cannot count the old vote.
             self.votes
                 .retain(|_, vote| !view.is_damaged(vote.0 as usize - 1));
             self.damaged.insert(node);
@@ -211,10 +217,10 @@ impl Simulate for RaftRun {
         let safe = invariants::election_safety(view.machines().map(|(_, raft)| raft));
         Violation::unless(safe, ELECTION, || who.to_string())?;
         if what == Happened::Synced {
-            self.voted(view, node)?;
+            self.check_vote(view, node)?;
         }
-        if self.is_news(node, raft) {
-            self.changed(view, node)?;
+        if self.has_changed(node, raft) {
+            self.check_changed_node(view, node)?;
         }
         Ok(())
     }
@@ -238,7 +244,7 @@ impl Simulate for RaftRun {
     }
 
     fn have_converged(one: &Raft<Ledger>, other: &Raft<Ledger>) -> bool {
-        // The logs begin after different snapshots.
+        // The logs cannot be compared directly, because they may begin after different snapshots.
         let (one, other) = (one.log(), other.log());
         one.last() == other.last() && invariants::log_matching(one, other)
     }

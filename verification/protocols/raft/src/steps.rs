@@ -5,7 +5,8 @@ use quorate_machine::NodeId;
 use quorate_raft::invariants::History;
 use quorate_raft::{Raft, Role};
 
-/// The reasons for which `quorate_raft::invariants` refuses a step. A test compares them with its source.
+/// The errors with which `quorate_raft::invariants` rejects a step. A test compares this list with that module's
+/// source.
 pub(crate) const OF_LIBRARY: &[&str] = &[
     "terms never go back",
     "a vote stands for its term",
@@ -24,12 +25,17 @@ pub(crate) const OF_LIBRARY: &[&str] = &[
 ];
 
 const PRE_VOTE_KEEPS_TERM: &str = "asking for pre-votes enters no term";
-const LOYAL: &str = "a node that hears its leader does not help to depose it";
+const PROTECTS_LEADER: &str = "a node that hears its leader does not help to depose it";
 const LEADER_VOTES: &str = "a leader is a voting member";
 const ONE_LEADER: &str = "election safety: two leaders in one term never occur";
 
-/// The reasons for which the functions below refuse a step.
-pub(crate) const OF_MODEL: &[&str] = &[PRE_VOTE_KEEPS_TERM, LOYAL, LEADER_VOTES, ONE_LEADER];
+/// The errors with which the functions below reject a step.
+pub(crate) const OF_MODEL: &[&str] = &[
+    PRE_VOTE_KEEPS_TERM,
+    PROTECTS_LEADER,
+    LEADER_VOTES,
+    ONE_LEADER,
+];
 
 /// Checks that a step respects pre-vote and check-quorum, which prevent needless elections. A pre-vote must not raise
 /// the term, and a node that knows a leader must not raise its term to vote for another node, except in a hand-over.
@@ -50,7 +56,7 @@ pub(crate) fn check_disruption(
     let is_rival = |candidate| candidate != node && successor != Some(candidate);
     let helps = entered && after.vote().is_some_and(is_rival);
     if (limits.pre_vote || limits.check_quorum) && before.leader().is_some() && helps {
-        return Err(LOYAL);
+        return Err(PROTECTS_LEADER);
     }
     Ok(())
 }

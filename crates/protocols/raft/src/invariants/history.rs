@@ -1,4 +1,5 @@
-//! The properties that need a group's past: the model, the simulator, tests and the check of event logs all use this one.
+//! The properties that depend on a group's history. The model checker, the simulator, the tests and the check of event
+//! logs share this implementation.
 
 use super::{committed_is_durable_among, leader_completeness};
 use crate::{Entry, Index, Log, Members, Payload, Position, Raft, StateMachine, Term};
@@ -16,12 +17,12 @@ pub struct Committed<C> {
     pub by: Term,
 }
 
-/// A node's state that contradicts the history.
+/// Describes how a node's state contradicts the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contradiction {
     /// The violated property.
     pub property: &'static str,
-    /// The nodes and entries.
+    /// A description of the nodes and entries that are involved.
     pub detail: String,
 }
 
@@ -31,9 +32,10 @@ impl fmt::Display for Contradiction {
     }
 }
 
-/// All leaders and committed entries of a group so far, whatever has crashed since.
+/// All leaders and committed entries that a group has had. Unlike the nodes' own state, the history survives crashes.
 ///
-/// Methods with a parameter `after` look only at entries after that index, so that a long log can be followed step by step.
+/// Methods with a parameter `after` check only the entries after that index, so that a caller can check a long log
+/// incrementally.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History<C> {
     committed: Vec<Committed<C>>,
@@ -42,7 +44,7 @@ pub struct History<C> {
 }
 
 impl<C: Clone + Eq + fmt::Debug> History<C> {
-    /// The history of a new group.
+    /// Creates the history of a new group with the initial members `founders`.
     pub fn new(founders: impl IntoIterator<Item = NodeId>) -> Self {
         History {
             committed: Vec::new(),
@@ -74,7 +76,7 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         &self.members.1
     }
 
-    /// Adds the next committed entry.
+    /// Adds the next committed entry, which was committed in the term `by`.
     pub fn push(&mut self, entry: Entry<C>, by: Term) {
         if let Payload::Members(members) = &entry.payload {
             self.members = (self.commit().next(), members.clone());
@@ -82,13 +84,14 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         self.committed.push(Committed { entry, by });
     }
 
-    /// Whether [`History::record`] has something to add.
+    /// Whether `raft` is a leader, or has committed an entry, that the history does not have yet.
     pub fn lacks<S: StateMachine<Command = C>>(&self, raft: &Raft<S>) -> bool {
         raft.commit() > self.commit()
             || raft.is_leader() && !self.leaders.contains_key(&raft.term())
     }
 
-    /// Adds a node's leadership and its committed entries. Entries after a gap are left out.
+    /// Records the node as the leader of its term if it is one, and adds its newly committed entries. Adds no entries
+    /// if the node has already compacted the next one that the history needs.
     pub fn record<S: StateMachine<Command = C>>(&mut self, id: NodeId, raft: &Raft<S>) {
         if raft.is_leader() {
             self.leaders.entry(raft.term()).or_insert(id);
@@ -100,11 +103,12 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         }
     }
 
-    /// Election safety and state-machine safety, over all time.
+    /// Checks election safety and state-machine safety against the whole history.
     ///
     /// # Errors
     ///
-    /// If another node has led this node's term, or has committed another entry.
+    /// Fails if this node is a leader in a term that had another leader, or if another node has committed a different
+    /// entry at the same index.
     pub fn check<S: StateMachine<Command = C>>(
         &self,
         id: NodeId,
@@ -139,11 +143,11 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         }
     }
 
-    /// Leader completeness.
+    /// Checks leader completeness.
     ///
     /// # Errors
     ///
-    /// If this node leads without an entry that was committed in an earlier term.
+    /// Fails if this node is a leader and lacks an entry that was committed in an earlier term.
     pub fn check_leader<S: StateMachine<Command = C>>(
         &self,
         id: NodeId,
@@ -166,11 +170,11 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         }
     }
 
-    /// Committed is durable.
+    /// Checks the property "committed is durable".
     ///
     /// # Errors
     ///
-    /// If a committed entry is not on the disks of a majority of the members.
+    /// Fails if a committed entry is not on the disks of a majority of the members.
     pub fn check_disks<'a>(
         &self,
         disk: impl Fn(NodeId) -> Option<&'a Log<C>>,

@@ -1,6 +1,7 @@
-//! Raft's messages and durable records. A command is opaque here: the application's own encoding.
+//! The protobuf (proto3) schema of Raft's messages and records. Commands are opaque bytes in the application's own
+//! encoding.
 //!
-//! The bytes are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
+//! A tag must never change its meaning, so a new field gets a new tag.
 
 use quorate_replicated::wire::format::{Entry, Part, Position};
 
@@ -161,7 +162,7 @@ pub(crate) struct SnapshotBegun {
     pub(crate) own: bool,
     #[prost(uint64, tag = "3")]
     pub(crate) term: u64,
-    /// Absent if the node has not voted in the term.
+    /// The vote is absent if the node has not voted in the term.
     #[prost(uint32, optional, tag = "4")]
     pub(crate) vote: Option<u32>,
 }
@@ -173,7 +174,7 @@ pub(crate) struct SnapshotComplete {}
 pub(crate) struct Vote {
     #[prost(uint64, tag = "1")]
     pub(crate) term: u64,
-    /// Absent if the node has not voted in the term.
+    /// The vote is absent if the node has not voted in the term.
     #[prost(uint32, optional, tag = "2")]
     pub(crate) vote: Option<u32>,
 }

@@ -1,4 +1,4 @@
-//! Messages and records round-trip, and have the bytes and the meaning that prost gives them.
+//! Tests that messages and records round-trip, and that the hand-written encoder and decoder agree with prost.
 
 use super::*;
 use crate::{Members, Part, Payload, SessionId};
@@ -7,7 +7,7 @@ use quorate_replicated::wire::{decode_entries, encode_entries};
 use quorate_wire::protobuf::encode;
 use std::sync::Arc;
 
-/// Of every encoded length, and often zero, which protobuf leaves out.
+/// Generates numbers of every encoded length. Zero is frequent, because protobuf omits a field with that value.
 fn numbers() -> impl Strategy<Value = u64> {
     (any::<u64>(), 0..80_u32).prop_map(|(number, shift)| number.checked_shr(shift).unwrap_or(0))
 }
@@ -117,7 +117,7 @@ fn messages() -> impl Strategy<Value = Message<Bytes>> {
 
 proptest! {
     #[test]
-    fn messages_come_back(message in messages()) {
+    fn messages_round_trip(message in messages()) {
         prop_assert_eq!(Message::decode(encode(&message)), Ok(message));
     }
 
@@ -138,7 +138,7 @@ proptest! {
         prop_assert_eq!(encode(&Record::Append { after, entries }), expected);
     }
 
-    /// Also if a byte is changed, the end is cut off, or the fields are repeated.
+    /// The decoders must also agree if a byte is changed, the end is cut off, or the fields are repeated.
     #[test]
     fn an_append_is_read_as_prost_reads_it(entries in entries(), prev in positions(), byte: u8, cut in 0..16_usize) {
         let entries = encode_entries(&entries[..entries.len().min(2)]);
@@ -203,7 +203,7 @@ proptest! {
     }
 
     #[test]
-    fn records_come_back(after: u64, entries in entries(), term: u64, vote: Option<u32>) {
+    fn records_round_trip(after: u64, entries in entries(), term: u64, vote: Option<u32>) {
         let append = Record::Append { after: Index(after), entries };
         prop_assert_eq!(Record::decode(encode(&append)), Ok(append));
         let vote = Record::<Bytes>::Vote { term: Term(term), vote: vote.map(NodeId) };
@@ -211,7 +211,7 @@ proptest! {
     }
 
     #[test]
-    fn records_of_snapshots_come_back(
+    fn snapshot_records_round_trip(
         at in positions(), part in parts(), own: bool, term: u64, vote: Option<u32>,
     ) {
         let (term, vote) = (Term(term), vote.map(NodeId));
@@ -229,7 +229,7 @@ proptest! {
         let _ = Timer::decode(bytes);
     }
 
-    /// Bytes that are almost a message: one changed, or the end cut off.
+    /// The input is a valid message with one byte changed, or with its end cut off.
     #[test]
     fn no_damaged_message_panics(message in messages(), at: prop::sample::Index, byte: u8) {
         let mut bytes = encode(&message).to_vec();

@@ -1,5 +1,5 @@
-//! What a message claims about its sender's disk. The checkers hold every message on the wire against
-//! [`Machine::backed`], so a claim that it does not see is a bug that nobody finds.
+//! Tests of [`Machine::backed`], which decides whether a sender's disk supports what a message claims. The checkers
+//! apply it to every message in flight, so they would miss a durability bug that it overlooks.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Machine, NodeId};
@@ -9,7 +9,7 @@ const TERM: Term = Term(3);
 const CANDIDATE: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 
-/// A disk that has entered `term`, voted, and has `entries` entries.
+/// Returns a disk with this term and vote, and a log of `entries` entries.
 fn disk(term: u64, vote: Option<NodeId>, entries: usize) -> Durable<()> {
     let entry = Entry {
         term: Term(1),
@@ -31,7 +31,7 @@ fn backed(message: &Message<()>, disk: &Durable<()>) -> bool {
 }
 
 #[test]
-fn a_vote_is_on_disk_before_the_candidate_hears_of_it() {
+fn a_granted_vote_is_backed_by_the_vote_on_disk() {
     let vote = Message::Voted {
         term: TERM,
         granted: true,
@@ -40,7 +40,7 @@ fn a_vote_is_on_disk_before_the_candidate_hears_of_it() {
     assert!(!backed(&vote, &disk(3, None, 0)), "not written yet");
     assert!(!backed(&vote, &disk(3, Some(OTHER), 0)), "a second vote");
     assert!(!backed(&vote, &disk(2, Some(CANDIDATE), 0)), "an old vote");
-    // In a later term the disk no longer tells; it did when the vote left.
+    // A later term has overwritten the vote, which was on disk when it was sent.
     assert!(backed(&vote, &disk(4, None, 0)));
 }
 
@@ -66,14 +66,14 @@ fn an_acknowledgement_is_backed_by_every_entry_up_to_it() {
     assert!(backed(&acknowledgement, &disk(3, None, 2)));
     assert!(backed(&acknowledgement, &disk(3, None, 5)));
     assert!(!backed(&acknowledgement, &disk(3, None, 1)));
-    // With the entries, but in a term that a crash would take back.
+    // The disk has the entries but not the term, so a crash would revert the term.
     assert!(!backed(&acknowledgement, &disk(2, None, 2)));
-    // Its entries may have been replaced since.
+    // In a later term, another leader may have replaced the acknowledged entries.
     assert!(backed(&acknowledgement, &disk(4, None, 1)));
 }
 
 #[test]
-fn whoever_speaks_in_a_term_has_entered_it_on_disk() {
+fn a_message_is_backed_only_if_its_term_is_on_disk() {
     let last = Position::default();
     let messages = [
         Message::RequestVote { term: TERM, last },
@@ -99,7 +99,7 @@ fn whoever_speaks_in_a_term_has_entered_it_on_disk() {
 }
 
 #[test]
-fn asking_before_an_election_claims_nothing() {
+fn pre_vote_messages_need_nothing_on_disk() {
     let last = Position::default();
     let (question, granted) = (Message::RequestPreVote { term: TERM, last }, true);
     let answer = Message::PreVoted {
@@ -110,9 +110,10 @@ fn asking_before_an_election_claims_nothing() {
     assert!(backed(&answer, &disk(2, None, 0)));
 }
 
-/// A member that is restarted during a transfer forgets the parts, and may begin a snapshot of its own.
+/// A member that restarts during a transfer discards the parts that it has received, and may begin a snapshot of its
+/// own.
 #[test]
-fn a_request_for_a_part_outlives_the_parts_before_it() {
+fn a_request_for_a_snapshot_part_is_backed_by_the_term_alone() {
     let installing = Message::Installing {
         term: TERM,
         at: Position {

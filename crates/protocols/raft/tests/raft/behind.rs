@@ -1,5 +1,5 @@
-//! A member that returns far behind its leader: what is in flight to it is limited, in entries and in bytes, so each step of
-//! the leader is short; and what it lacks is sent once.
+//! Tests of a follower that is far behind its leader. The data in flight to it is limited in entries and in bytes,
+//! which keeps the leader's steps short. The missing data is sent only once.
 
 use bytes::{BufMut, Bytes};
 use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
@@ -9,7 +9,7 @@ use quorate_raft::{
 };
 use std::collections::VecDeque;
 
-/// A state that stays as it is. Commands are what they are said to take in bytes.
+/// A state machine whose state never changes. A command is a number, which it reports as its size in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Stored(Bytes);
 
@@ -58,7 +58,8 @@ impl Member {
         }
     }
 
-    /// One event and all that follows from it on this member; returns what it sends.
+    /// Handles `event`, and then the syncs, zero-tick timers and messages to itself that it causes. Returns the
+    /// messages that the member sends.
     fn step(&mut self, event: Event<Node>) -> Vec<Message<usize>> {
         let mut fx = Effects::new();
         let (config, host, env) = (&self.config, &mut self.host, &mut self.env);
@@ -86,7 +87,7 @@ impl Member {
     }
 }
 
-/// What a leader has sent.
+/// The amount of data that a leader has sent.
 #[derive(Debug, Default)]
 struct Sent {
     entries: usize,
@@ -110,16 +111,16 @@ impl Sent {
     }
 }
 
-/// Brings up an empty member from a leader with this disk. Returns what the leader has sent, in all, and the most that was
-/// in flight at a time.
-fn bring_up(disk: Durable<usize>) -> (Sent, Sent) {
+/// Lets an empty follower catch up with a leader that starts from `disk`. Returns the total that the leader has sent,
+/// and the most that was in flight at one time.
+fn catch_up(disk: Durable<usize>) -> (Sent, Sent) {
     let mut leader = Member::start(1, disk);
     let mut follower = Member::start(2, Durable::default());
     let mut to_follower = VecDeque::from(leader.step(Event::Timeout(Timer::Election)));
     let mut to_leader = VecDeque::new();
     let (mut all, mut most) = (Sent::default(), Sent::default());
     loop {
-        // The follower is slower than the leader, which has its answers before it goes on.
+        // Deliver to the leader first. This models a slow follower, and keeps the leader's window full.
         if let Some(message) = to_leader.pop_front() {
             let sent = leader.receive(2, message);
             sent.iter().for_each(|message| all.add(message));
@@ -170,20 +171,20 @@ fn disk(records: impl IntoIterator<Item = Record<usize>>) -> Durable<usize> {
 
 #[test]
 fn small_entries_in_flight_are_limited_in_number() {
-    let (all, most) = bring_up(disk([append(0, 100_000, 10)]));
+    let (all, most) = catch_up(disk([append(0, 100_000, 10)]));
     assert_eq!(most.entries, 16 * 1024);
     assert!(all.entries <= 100_000 + 1024, "{all:?}");
 }
 
 #[test]
 fn large_entries_in_flight_are_limited_in_bytes() {
-    let (all, most) = bring_up(disk([append(0, 10_000, 100_000)]));
+    let (all, most) = catch_up(disk([append(0, 10_000, 100_000)]));
     assert!(most.bytes <= 16 << 20, "{most:?}");
     assert!(most.bytes > 14 << 20, "{most:?}");
     assert!(all.entries <= 10_000 + 1024, "{all:?}");
 }
 
-/// However many entries the follower lacks: those that the snapshot has replaced cost nothing.
+/// The limit holds however many entries the follower lacks, because the entries that the snapshot covers are not sent.
 #[test]
 fn one_part_of_a_snapshot_is_in_flight() {
     let at = Position {
@@ -209,7 +210,7 @@ fn one_part_of_a_snapshot_is_in_flight() {
     });
     let records = [begun].into_iter().chain(parts);
     let records = records.chain([Record::SnapshotComplete, append(1_000_000, 500, 10)]);
-    let (all, most) = bring_up(disk(records));
+    let (all, most) = catch_up(disk(records));
     assert!(most.bytes <= 500 * 10, "{most:?}");
     assert!(all.bytes <= 50_100 + 2 * 500 * 10, "{all:?}");
 }

@@ -1,12 +1,13 @@
-//! Raft's part of a scripted cluster: its own commands, and the paper's invariants after every event.
+//! The Raft-specific part of a scripted cluster. It adds the commands below, and checks the paper's invariants after
+//! every event.
 //!
 //! | command | effect |
 //! |---|---|
-//! | `disk n1 term=6 vote=n2 log=1,1,4` | restarts a node from this disk; the log is given by its terms |
-//! | `join n4` | starts a node with an empty disk, to be added |
-//! | `members n1 [after 0] n1 n2 n4` | asks `n1` for these voters, based on the configuration in that entry |
-//! | `inject n2->n1 append term=5 prev=1@1` | see `parse.rs` for the messages |
-//! | `expect n1 vote=n2 last=3@2 disk=2@1 members=…` | `last` and `disk` are the ends of the logs in memory and on disk |
+//! | `disk n1 term=6 vote=n2 log=1,1,4` | restarts a node from this disk; `log` lists the term of each entry |
+//! | `join n4` | starts a node with an empty disk that is not a member yet |
+//! | `members n1 [after 0] n1 n2 n4` | asks `n1` to change to these voters; `after` is the index of the configuration that the request is based on |
+//! | `inject n2->n1 append term=5 prev=1@1` | delivers an arbitrary message; `parse.rs` has the syntax |
+//! | `expect n1 vote=n2 last=3@2 disk=2@1 members=…` | checks a node; `last` and `disk` are its last entries in memory and on disk |
 
 mod parse;
 pub(crate) mod render;
@@ -22,7 +23,7 @@ type Member = Raft<Register>;
 
 pub(crate) type Cluster = quorate_scripts::Cluster<Replicas<RaftScript>>;
 
-/// The leaders and the committed entries so far.
+/// The state of Raft's checks in a script: all leaders and committed entries so far.
 pub(crate) struct RaftScript {
     past: History<Op>,
 }
@@ -30,7 +31,7 @@ pub(crate) struct RaftScript {
 impl ScriptedConsensus for RaftScript {
     type Machine = Member;
 
-    /// Scripts decide when a leader replicates.
+    /// A script fires the timer `Replicate` explicitly, so that it controls when a leader replicates.
     const RUN_FIRES_IMMEDIATE_TIMERS: bool = false;
 
     fn new(members: &[NodeId]) -> Self {
@@ -138,7 +139,7 @@ impl ScriptedConsensus for RaftScript {
     }
 }
 
-/// The records of a compaction must give the same state with the earlier records and without them.
+/// Checks that the records of a compaction give the same durable state whether or not the earlier records are deleted.
 fn check_compacted(raft: &Member, node: &Node<Member>) {
     let records = raft.compact(node.config(), None);
     #[allow(deprecated, reason = "the former name must give the same records")]
@@ -149,7 +150,7 @@ fn check_compacted(raft: &Member, node: &Node<Member>) {
         Member::apply(&mut all, record);
         Member::apply(&mut alone, record);
     }
-    // A restart forgets a snapshot that is not complete.
+    // Ignore an incomplete snapshot, because a restart discards it.
     let known = |durable: &Durable<Op>| {
         let snapshot = durable.saved.snapshot.clone();
         (durable.term, durable.vote, durable.log.clone(), snapshot)

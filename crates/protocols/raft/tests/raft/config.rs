@@ -1,4 +1,4 @@
-//! What a node cannot run with is refused before it runs.
+//! Tests that an invalid configuration is rejected before a node starts.
 
 use quorate_machine::NodeId;
 use quorate_raft::{Config, ConfigError, Index, StateMachine};
@@ -15,8 +15,8 @@ impl StateMachine for Nothing {
     fn query(&self, _: &()) {}
 }
 
-/// The verdict on a configuration that is good but for `change`.
-fn verdict(change: impl FnOnce(&mut Config<Nothing>)) -> Result<(), ConfigError> {
+/// Applies `change` to a valid configuration, and validates the result.
+fn validate_with(change: impl FnOnce(&mut Config<Nothing>)) -> Result<(), ConfigError> {
     let mut config = Config::new(NodeId(2), [1, 2, 3].map(NodeId), Nothing);
     change(&mut config);
     config.validate()
@@ -24,63 +24,71 @@ fn verdict(change: impl FnOnce(&mut Config<Nothing>)) -> Result<(), ConfigError>
 
 #[test]
 fn members_are_each_listed_once_in_order_and_with_the_node_itself() {
-    assert_eq!(verdict(|_| ()), Ok(()));
-    assert_eq!(verdict(|config| config.members = vec![NodeId(2)]), Ok(()));
-    let refused = verdict(|config| config.id = NodeId(4));
+    assert_eq!(validate_with(|_| ()), Ok(()));
+    assert_eq!(
+        validate_with(|config| config.members = vec![NodeId(2)]),
+        Ok(())
+    );
+    let refused = validate_with(|config| config.id = NodeId(4));
     assert_eq!(refused, Err(ConfigError::NotAMember(NodeId(4))));
-    // Majorities are counted over this list: who is in it twice would count twice.
+    // Majorities are counted over this list, so a member that is listed twice would count twice.
     for members in [vec![1, 2, 2], vec![2, 1, 3], vec![]] {
-        let refused = verdict(|config| config.members = members.into_iter().map(NodeId).collect());
+        let refused =
+            validate_with(|config| config.members = members.into_iter().map(NodeId).collect());
         assert!(refused.is_err(), "{refused:?}");
     }
 }
 
 #[test]
-fn a_follower_hears_its_leader_before_it_stands() {
-    assert_eq!(verdict(|config| config.election_ticks = 11..=11), Ok(()));
+fn the_election_timeout_must_exceed_the_heartbeat_interval() {
+    assert_eq!(
+        validate_with(|config| config.election_ticks = 11..=11),
+        Ok(())
+    );
     let refusals = [
-        verdict(|config| config.election_ticks = 10..=20),
-        verdict(|config| config.election_ticks = 3..=20),
-        verdict(|config| config.heartbeat_ticks = 0),
+        validate_with(|config| config.election_ticks = 10..=20),
+        validate_with(|config| config.election_ticks = 3..=20),
+        validate_with(|config| config.heartbeat_ticks = 0),
     ];
     for refused in refusals {
         let is_it = matches!(refused, Err(ConfigError::ElectionBeforeHeartbeat { .. }));
         assert!(is_it, "{refused:?}");
     }
     #[expect(clippy::reversed_empty_ranges, reason = "that is refused")]
-    let refused = verdict(|config| config.election_ticks = 30..=20);
+    let refused = validate_with(|config| config.election_ticks = 30..=20);
     assert_eq!(refused, Err(ConfigError::EmptyElectionRange));
 }
 
 #[test]
-fn a_limit_of_zero_would_stop_everything() {
+fn count_limits_must_not_be_zero() {
     let zero = |name| Err(ConfigError::ZeroLimit(name));
-    let refused = verdict(|config| config.batch_entries = 0);
+    let refused = validate_with(|config| config.batch_entries = 0);
     assert_eq!(refused, zero("batch_entries"));
-    let refused = verdict(|config| config.window_entries = 0);
+    let refused = validate_with(|config| config.window_entries = 0);
     assert_eq!(refused, zero("window_entries"));
-    let refused = verdict(|config| config.max_waiting = 0);
+    let refused = validate_with(|config| config.max_waiting = 0);
     assert_eq!(refused, zero("max_waiting"));
-    let refused = verdict(|config| config.max_sessions = 0);
+    let refused = validate_with(|config| config.max_sessions = 0);
     assert_eq!(refused, zero("max_sessions"));
-    // A batch always takes one entry, and a queue one command, however long.
-    assert_eq!(verdict(|config| config.batch_bytes = 0), Ok(()));
-    assert_eq!(verdict(|config| config.max_waiting_bytes = 0), Ok(()));
+    // A byte limit of zero is valid, because an empty batch or queue always accepts one command of any size.
+    assert_eq!(validate_with(|config| config.batch_bytes = 0), Ok(()));
+    assert_eq!(validate_with(|config| config.max_waiting_bytes = 0), Ok(()));
 }
 
-/// Limits of bytes hold, if roughly, for a state machine that does not say how long its commands are.
+/// With this default, the byte limits still apply approximately to a state machine that does not report the size of its
+/// commands.
 #[test]
-fn a_command_is_as_long_as_in_memory_unless_it_says_otherwise() {
+fn the_default_size_of_a_command_is_its_size_in_memory() {
     assert_eq!(Nothing::size_bytes(&7), 8);
 }
 
-/// A refusal reaches whoever wrote the configuration.
+/// The author of the configuration reads this error, so it must name the setting or its values.
 #[test]
-fn a_refusal_says_what_is_wrong_with_what() {
-    let refused = verdict(|config| config.max_sessions = 0);
+fn errors_name_the_invalid_setting_or_its_values() {
+    let refused = validate_with(|config| config.max_sessions = 0);
     let text = refused.map_err(|error| error.to_string());
     assert_eq!(text, Err("max_sessions must be at least 1".to_owned()));
-    let refused = verdict(|config| config.election_ticks = 3..=20);
+    let refused = validate_with(|config| config.election_ticks = 3..=20);
     let text = refused.map_or_else(|error| error.to_string(), |()| String::new());
     assert!(
         text.contains("3 ticks") && text.contains("10 ticks"),

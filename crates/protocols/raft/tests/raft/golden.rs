@@ -1,4 +1,4 @@
-//! Scenarios of Raft as scripts with their transcripts, one file each in `scripts/`.
+//! Golden tests of Raft. Each file in `scripts/` has the commands of one scenario and their expected output.
 //!
 //! The commands are those of `quorate_scripts` and of [`crate::cluster`].
 

@@ -1,4 +1,5 @@
-//! A new member may take long to learn a large state: it is given up only if it does not answer.
+//! Tests that the leader keeps waiting for a new member that replies. Such a member may need a long time to receive a
+//! large state.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Machine, NodeId, TimerEffect};
@@ -19,18 +20,18 @@ fn each_answer_gives_a_new_member_more_time() {
         timers.any(|timer| matches!(timer, TimerEffect::Arm(Timer::Learners, _)))
     };
     let term = Term(1);
-    let hear = |from, message| Event::Receive { from, message };
+    let receive = |from, message| Event::Receive { from, message };
     let acknowledge = |from, matched| {
         let message = Message::Appended {
             term,
             matched: Index(matched),
             round: 0,
         };
-        hear(from, message)
+        receive(from, message)
     };
     gives_time(Event::Timeout(Timer::Election));
     let granted = true;
-    gives_time(hear(OWN, Message::Voted { term, granted }));
+    gives_time(receive(OWN, Message::Voted { term, granted }));
     gives_time(acknowledge(OWN, 1));
     let change = Command::ChangeMembers {
         after: Index(0),

@@ -1,4 +1,5 @@
-//! A start has the whole log after the snapshot to apply: not in one step, in which a leader would be silent.
+//! Tests that a restarted node applies a long log in many steps. A leader could send no heartbeats during one long
+//! step.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Host, ManualEnvironment, NodeId};

@@ -1,4 +1,4 @@
-//! A state machine for tests that are not about one.
+//! An empty state machine, for tests that do not depend on the replicated state.
 
 use quorate_raft::{Index, StateMachine};
 

@@ -1,4 +1,4 @@
-//! Random schedules, random lies, and the log against a naive one.
+//! Property tests: random schedules, arbitrary messages, and a comparison of the log with a naive implementation.
 
 use crate::cluster::{Cluster, render};
 use proptest::prelude::*;
@@ -12,8 +12,8 @@ use quorate_scripts::consensus::{Op, Register, Replicas};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a schedule does. Numbers pick among what there is at the moment; what does not apply is
-/// skipped.
+/// One action of a random schedule. Its numbers select among the nodes, links or messages that exist when it runs. An
+/// action that is not possible is skipped.
 #[derive(Clone, Debug)]
 enum Action {
     Fire(usize, Timer),
@@ -59,7 +59,8 @@ fn command() -> impl Strategy<Value = Command<Register>> {
         2 => any::<u64>().prop_map(|id| Command::Read { id, query: () }),
         2 => Just(Command::Snapshot),
         2 => voters().prop_map(|voters| Command::ChangeMembers {
-            after: Index(0), // until it is given to a node
+            // `perform` replaces this with the index of the receiving node's configuration.
+            after: Index(0),
             voters,
             context: Default::default(),
         }),
@@ -68,7 +69,7 @@ fn command() -> impl Strategy<Value = Command<Register>> {
 
 fn action() -> impl Strategy<Value = Action> {
     let pick = any::<usize>;
-    // Mostly in order, sometimes not.
+    // Most messages are delivered in order, and some are reordered.
     let nth = || prop_oneof![5 => Just(0), 1 => 0..9usize];
     let deliver = (pick(), nth(), prop::bool::weighted(0.1));
     prop_oneof![
@@ -129,7 +130,8 @@ fn perform(cluster: &mut Cluster, action: Action) -> Result {
     }
 }
 
-/// Ends all faults. Some node must then win an election, a change of members end, and all members reach the same log.
+/// Ends all faults, and checks that the group converges: a leader is elected, any membership change ends, and all
+/// members get the same log.
 fn converge(cluster: &mut Cluster) -> Result {
     cluster.partition(Vec::new());
     let ids: Vec<NodeId> = cluster.nodes().keys().copied().collect();
@@ -150,7 +152,7 @@ fn converge(cluster: &mut Cluster) -> Result {
         if agree(cluster)? {
             return Ok(());
         }
-        // Nobody hears a leader for a while, and one stands.
+        // Make every node forget its leader, and then let one node start an election.
         for id in &ids {
             if cluster.machine(*id)?.leader().is_some() {
                 cluster.fire(*id, Timer::Election)?;
@@ -190,7 +192,7 @@ fn agree(cluster: &Cluster) -> Result<bool> {
 }
 
 fn message() -> impl Strategy<Value = Message<Op>> {
-    // Small numbers meet the state at hand, the largest meet the arithmetic.
+    // Small numbers are likely to match the node's state, and the largest ones test for overflow.
     let number = || prop_oneof![8 => 0..5u64, 1 => Just(u64::MAX), 1 => Just(u64::MAX - 1)];
     let term = move || number().prop_map(Term);
     let index = move || number().prop_map(Index);
@@ -204,7 +206,7 @@ fn message() -> impl Strategy<Value = Message<Op>> {
     let entries = prop::collection::vec(entry, 0..4);
     let append = (term(), position(), entries, index(), number());
     let conflict = (term(), index(), position(), number());
-    // A state that can be read, in one part, or something else.
+    // A snapshot part has either a whole valid state, or empty data that cannot be loaded.
     let state = Replicated::new(Register(7)).save(usize::MAX).remove(0);
     let data = prop_oneof![Just(state), Just(Default::default())];
     let part = (position(), number(), any::<bool>(), data);
@@ -262,7 +264,7 @@ fn event() -> impl Strategy<Value = Event<Raft<Register>>> {
     ]
 }
 
-/// A log that is only what its description says.
+/// A naive implementation of `Log::last_at_most`, for comparison.
 fn naive_last_at_most(terms: &[u64], index: u64, term: u64) -> u64 {
     let within = (1..=index).zip(terms).filter(|(_, of)| **of <= term);
     within.last().map_or(0, |(index, _)| index)
@@ -286,10 +288,10 @@ fn terms() -> impl Strategy<Value = Vec<u64>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: crate::scaled(64, 256), ..ProptestConfig::default() })]
 
-    /// Whatever is lost, late, doubled, cut off or killed, every property holds after every step, and
-    /// afterwards the group comes to one log.
+    /// Messages are lost, delayed and duplicated, the network is partitioned, and nodes crash. Every invariant must
+    /// hold after every step, and the group must converge afterwards.
     #[test]
-    fn schedules(
+    fn random_schedules_are_safe_and_converge(
         size in 3..=5u32,
         pre_vote: bool,
         check_quorum: bool,
@@ -317,9 +319,9 @@ proptest! {
         }
     }
 
-    /// No message, timer or command panics a node or breaks what must hold of it by itself.
+    /// No message, timer or command may make a node panic or violate the invariants of a single node.
     #[test]
-    fn lies(
+    fn arbitrary_events_keep_the_invariants_of_a_node(
         members in 1..5u32,
         pre_vote: bool,
         events in prop::collection::vec(event(), 1..60),
@@ -341,7 +343,7 @@ proptest! {
     }
 
     #[test]
-    fn the_log_is_what_a_naive_one_is(
+    fn the_log_matches_a_naive_implementation(
         ours in terms(),
         theirs in terms(),
         after in 0..14u64,
@@ -359,7 +361,8 @@ proptest! {
         prop_assert_eq!(log.matching(log.position(Index(after)), &offered), same);
 
         let kept = ours.iter().take(after as usize);
-        let follow = theirs.iter().filter(|_| after as usize <= ours.len()); // never behind a gap
+        // A splice beyond the end of the log appends nothing, because it would leave a gap.
+        let follow = theirs.iter().filter(|_| after as usize <= ours.len());
         let expected: Vec<Entry<Op>> = kept.chain(follow).copied().map(entry).collect();
         log.splice(Index(after), offered);
         prop_assert!(log.entries().eq(&expected));

@@ -1,8 +1,8 @@
-//! A start from a log whose front is released.
+//! Tests of recovery after the records before a snapshot have been released for deletion.
 //!
-//! A snapshot releases the records before it. A crash can bring some of them back, from any one on, so a start may read
-//! all, none or a part of them, and must come to the same disk. What it must not do is to return with entries that a
-//! later record has truncated (etcd-io/etcd#22442).
+//! A crash can interrupt the deletion, so recovery may read any suffix of those records. It must reach the same durable
+//! state in every case. In particular, it must not restore entries that a later record has truncated
+//! (etcd-io/etcd#22442).
 
 use crate::nothing::Nothing;
 use quorate_machine::Machine;
@@ -18,7 +18,7 @@ fn read(records: &[Record<()>]) -> Durable<()> {
     disk
 }
 
-/// Every record of one to three entries of one term, after any entry of the log.
+/// Returns all records that append one to three entries of a single term, after any index of `log`.
 fn appends(log: &Log<()>) -> Vec<Record<()>> {
     let mut all = Vec::new();
     for after in 0..=log.last().index.0 {
@@ -37,7 +37,8 @@ fn appends(log: &Log<()>) -> Vec<Record<()>> {
     all
 }
 
-/// The records of every snapshot that may follow: the node's own up to any entry, a leader's up to any that is not there.
+/// Returns the records of each snapshot that could follow `log`: the node's own snapshot at any entry, and a leader's
+/// snapshot at any position that the log lacks.
 fn snapshots(log: &Log<()>) -> Vec<Vec<Record<()>>> {
     let positions = (1..=log.last().index.0 + 1).flat_map(|index| {
         (1..=TERMS).map(move |term| Position {
@@ -71,7 +72,7 @@ fn snapshots(log: &Log<()>) -> Vec<Vec<Record<()>>> {
 }
 
 #[test]
-fn released_records_bring_nothing_back() {
+fn released_records_do_not_restore_truncated_entries() {
     let mut histories = vec![Vec::new()];
     let mut checked = 0;
     for _ in 0..3 {

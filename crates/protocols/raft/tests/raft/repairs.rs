@@ -1,4 +1,4 @@
-//! The repair of damaged logs.
+//! Tests of the repair of damaged logs.
 
 use quorate_machine::{Machine, NodeId, Piece, Remains, Repair};
 use quorate_raft::{
@@ -26,7 +26,8 @@ fn noop(after: u64, term: u64) -> Piece<Record<Op>> {
     append(after, term, Payload::Noop)
 }
 
-/// Repairs `n1` from these logs of `n1`, `n2` and so on, in a group that the first `founders` have begun.
+/// Repairs `n1` from `logs`, which are the logs of `n1`, `n2` and so on. The first `founders` nodes are the initial
+/// members.
 fn repair(founders: u32, logs: &[Pieces]) -> Repair<Record<Op>> {
     let config = Config::new(NodeId(1), (1..=founders).map(NodeId), Register(0));
     let mut logs = (1..)
@@ -81,9 +82,10 @@ fn logs_without_outlines_are_repaired_if_each_has_appended_after_its_gap() {
     assert_eq!(what, "the latest term and vote");
 }
 
-/// The gaps may hold an entry of term 2 at index 1, which a majority has acknowledged.
+/// The gaps may have held an entry of term 2 at index 1 that a majority acknowledged, so the third node's entry of term
+/// 1 cannot replace it.
 #[test]
-fn an_old_entry_does_not_stand_in_for_an_unknown_predecessor() {
+fn an_old_entry_does_not_replace_an_unknown_predecessor() {
     let damaged = vec![Piece::Gap, vote(3, 1), noop(1, 3)];
     let (what, rest) = lost(repair(
         3,
@@ -113,14 +115,14 @@ fn majorities_are_those_of_the_voters() {
         };
         Vec::from_iter((1..=5).map(log))
     };
-    // Two of five nodes are a majority of the old or of the new voters.
+    // The two damaged nodes are a majority of the old voters in the first case, and of the new voters in the second.
     assert_eq!(lost(repair(3, &logs([1, 2]))).0, "any entries after 2");
     assert_eq!(lost(repair(3, &logs([1, 5]))).0, "any entries after 2");
     assert_eq!(
         complete(repair(3, &logs([1, 1]))).log.last().index,
         Index(2)
     );
-    // The log of a voter is missing from the list.
+    // The repair also fails if the log of one voter is not available.
     assert_eq!(lost(repair(3, &logs([1, 1])[..4])).0, "any entries after 2");
 }
 

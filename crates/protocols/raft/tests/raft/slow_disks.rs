@@ -1,5 +1,5 @@
-//! Three members in virtual time, on disks whose syncs take longer than the election timeout: one leader serves slowly. If only
-//! its own disk is slow, another one leads.
+//! Tests of three members in virtual time, with syncs that take longer than the election timeout. If all disks are
+//! slow, the group keeps one leader. If only the leader's disk is slow, another member takes over.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Delays, Effects, Environment, Event, Host, NodeId, Ticks, Timers, Turn};
@@ -7,7 +7,7 @@ use quorate_raft::{Command, Config, Durable, Message, Output, Raft, Record, Time
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Milliseconds.
+/// A time or a duration, in milliseconds.
 type Time = u64;
 
 const TICK: Time = 10;
@@ -18,7 +18,7 @@ struct NodeEnvironment {
     now: Time,
     random: u64,
     timers: Timers<Timer, Duration>,
-    /// Records that the sync under way does not cover.
+    /// The number of written records that the sync in progress does not cover.
     written: u64,
     sent: Vec<(NodeId, Message<()>)>,
     answered: u64,
@@ -55,19 +55,20 @@ struct Member {
     host: Host<Raft<Nothing>>,
     env: NodeEnvironment,
     inbox: VecDeque<(Time, Event<Raft<Nothing>>)>,
-    /// How long a sync takes.
+    /// The duration of a sync.
     sync: Time,
-    /// When the sync under way ends, and how many records it covers.
+    /// The end time of the sync in progress, and the number of records that it covers.
     syncing: Option<(Time, u64)>,
     delays: Delays<Duration>,
-    /// Notices of slow disks, with their senders.
+    /// The arrival time and the sender of each notice in which a member reported that its disk is slow.
     notices: Vec<(Duration, NodeId)>,
 }
 
 impl Member {
     fn new(id: NodeId, seed: u64, sync: Time) -> Self {
         let config = Config::new(id, (1..=3).map(NodeId), Nothing);
-        // Members whose generators began at the same distance for every seed would never draw the same.
+        // Scramble the seed. If the members' generators always started the same distance apart, they would never draw
+        // the same timeout.
         let random = (seed * 1_000 + u64::from(id.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut env = NodeEnvironment {
             now: 0,
@@ -89,7 +90,7 @@ impl Member {
         }
     }
 
-    /// When the member has something to do.
+    /// The next time at which the member has work to do.
     fn next(&self, now: Time) -> Time {
         if self.host.own().len() > 0 || self.env.timers.zeros() > 0 {
             return now;
@@ -104,7 +105,7 @@ impl Member {
         next.unwrap_or(Time::MAX).max(now)
     }
 
-    /// Returns the members that are due a notice.
+    /// Runs one turn of the member. Returns the members that it must notify of its slow disk.
     fn turn(&mut self, now: Time) -> Vec<NodeId> {
         self.env.now = now;
         let synced = self.syncing.take_if(|(end, _)| *end <= now);
@@ -136,7 +137,7 @@ impl Member {
 struct Group {
     now: Time,
     members: Vec<Member>,
-    /// Who has stopped for good.
+    /// The member that has stopped permanently, if any.
     stopped: Option<NodeId>,
 }
 
@@ -158,7 +159,8 @@ impl Group {
         up.find(|member| member.host.machine.is_leader())
     }
 
-    /// The next moment at which something happens. Whoever leads is asked for something ten times a second.
+    /// Advances to the next time at which a member has work, and runs the turns that are due. The leader gets ten
+    /// requests per second.
     fn step(&mut self) {
         let members = self.members.iter();
         let up = members.filter(|member| Some(member.config.id) != self.stopped);
@@ -190,8 +192,8 @@ impl Group {
         }
     }
 
-    /// Runs until a leader has answered something; returns when, and who it is.
-    fn serves(&mut self) -> (Time, NodeId) {
+    /// Runs until a leader has answered a request, and returns the time and that leader.
+    fn run_until_answer(&mut self) -> (Time, NodeId) {
         let before: Vec<u64> = self.answered();
         while self.now < 600_000 {
             self.step();
@@ -207,8 +209,9 @@ impl Group {
         panic!("nobody serves");
     }
 
-    /// Runs for a while in which `leader` leads, and answers all that is not too new for its disk.
-    fn stays(&mut self, leader: NodeId, duration: Time) {
+    /// Runs for `duration`. Asserts that `leader` stays the leader, and answers all requests except the latest ones,
+    /// which may still wait for a disk.
+    fn assert_leader_stays(&mut self, leader: NodeId, duration: Time) {
         let at = leader.0 as usize - 1;
         let (begin, before) = (self.now, self.answered()[at]);
         while self.now < begin + duration {
@@ -229,7 +232,7 @@ impl Group {
     }
 }
 
-/// Longer than the election timeout of one second, and much longer.
+/// Sync times in milliseconds, from fast to ten times the election timeout of one second.
 const SLOW: [Time; 7] = [5, 900, 1_100, 1_500, 2_500, 5_000, 10_000];
 
 /// Asserts that a group with these sync times begins to serve, and keeps its first leader.
@@ -237,13 +240,13 @@ fn serves_under_one_leader(syncs: [Time; 3]) {
     let sync = syncs.into_iter().fold(0, Time::max);
     for seed in 0..crate::scaled(1, 5) {
         let mut group = Group::new(seed, syncs);
-        let (begin, first) = group.serves();
-        // A vote takes two syncs, and the first entry two more.
+        let (begin, first) = group.run_until_answer();
+        // The election takes two syncs, and committing the first entry takes two more.
         assert!(
             begin < 5_000 + 6 * sync,
             "{sync} ms: nothing before {begin}"
         );
-        group.stays(first, 30_000 + 6 * sync);
+        group.assert_leader_stays(first, 30_000 + 6 * sync);
     }
 }
 
@@ -259,12 +262,12 @@ fn a_leader_stays_when_all_disks_become_slow() {
     for sync in SLOW {
         for seed in 0..crate::scaled(1, 5) {
             let mut group = Group::new(seed, [5; 3]);
-            let (_, first) = group.serves();
+            let (_, first) = group.run_until_answer();
             group
                 .members
                 .iter_mut()
                 .for_each(|member| member.sync = sync);
-            group.stays(first, 30_000 + 6 * sync);
+            group.assert_leader_stays(first, 30_000 + 6 * sync);
         }
     }
 }
@@ -274,44 +277,44 @@ fn a_leader_stays_when_a_followers_disk_becomes_slow() {
     for sync in SLOW {
         for seed in 0..crate::scaled(1, 5) {
             let mut group = Group::new(seed, [5; 3]);
-            let (_, first) = group.serves();
+            let (_, first) = group.run_until_answer();
             let followers = group.members.iter_mut();
             let mut followers = followers.filter(|member| member.config.id != first);
             followers.next().unwrap().sync = sync;
-            group.stays(first, 30_000);
+            group.assert_leader_stays(first, 30_000);
         }
     }
 }
 
 #[test]
-fn another_leads_when_only_the_leaders_disk_becomes_slow() {
+fn the_leader_is_replaced_when_only_its_disk_becomes_slow() {
     for sync in [2_500, 5_000, 10_000, 600_000] {
         for seed in 0..crate::scaled(4, 20) {
             let mut group = Group::new(seed, [5; 3]);
-            let (begin, first) = group.serves();
+            let (begin, first) = group.run_until_answer();
             group.members[first.0 as usize - 1].sync = sync;
             let (end, second) = loop {
-                match group.serves() {
+                match group.run_until_answer() {
                     (_, leader) if leader == first => {}
                     other => break other,
                 }
             };
             let taken = end - begin;
             assert!(taken < 10_000, "{sync} ms, seed {seed}: after {taken}");
-            group.stays(second, 30_000);
+            group.assert_leader_stays(second, 30_000);
         }
     }
 }
 
-/// The other two may both stand for election, and each then waits for the vote of the third.
+/// In the worst case both other members become candidates, and each waits for the vote of the member whose disk hangs.
 #[test]
-fn a_disk_that_hangs_keeps_the_others_waiting_for_half_a_minute_at_most() {
+fn a_leader_whose_disk_hangs_is_replaced_within_30_seconds() {
     for seed in 0..crate::scaled(60, 200) {
         let mut group = Group::new(seed, [5; 3]);
-        let (begin, first) = group.serves();
+        let (begin, first) = group.run_until_answer();
         group.members[first.0 as usize - 1].sync = 3_600_000;
         let end = loop {
-            match group.serves() {
+            match group.run_until_answer() {
                 (_, leader) if leader == first => {}
                 (end, _) => break end,
             }
@@ -332,9 +335,9 @@ fn a_leader_that_stops_is_replaced_on_slow_disks_too() {
     ] {
         for seed in 0..crate::scaled(4, 20) {
             let mut group = Group::new(seed, [sync; 3]);
-            let (begin, first) = group.serves();
+            let (begin, first) = group.run_until_answer();
             group.stopped = Some(first);
-            let (end, _) = group.serves();
+            let (end, _) = group.run_until_answer();
             let taken = end - begin;
             assert!(taken < limit, "{sync} ms, seed {seed}: after {taken}");
         }
@@ -352,7 +355,7 @@ fn a_majority_of_slow_disks_gives_slow_service_under_one_leader() {
 fn a_member_with_a_slow_disk_is_not_elected_beside_fast_ones() {
     for seed in 0..crate::scaled(4, 20) {
         let mut group = Group::new(seed, [3_000, 5, 5]);
-        let (_, leader) = group.serves();
+        let (_, leader) = group.run_until_answer();
         assert_ne!(leader, NodeId(1));
     }
 }

@@ -1,17 +1,17 @@
-//! The snapshot that a machine is writing.
+//! Maps the snapshot that a machine is writing to the specification's field `incoming`.
 
 use super::{position, term};
 use quorate_raft::{Position, Raft, StateMachine, Term};
 use quorate_refinement::Value;
 
-/// A snapshot that is not complete yet; the default stands for none.
+/// An incomplete snapshot. The default value means that no snapshot is being written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Incoming {
-    /// The term of the leader that sends it; 0 if it is the machine's own.
+    /// The term of the leader that sends the snapshot, or 0 if the machine takes it itself.
     leader: Term,
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub(crate) at: Position,
-    /// The number of parts that are there.
+    /// The number of parts that have been written.
     pub(crate) parts: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The bounds of a configuration of liveness.
+//! The bounds of a liveness configuration.
 
 use quorate_model::Bounds;
 use quorate_raft::Durable;
@@ -6,26 +6,27 @@ use quorate_raft::Durable;
 /// The limits and options of one liveness configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Commands, each of a client of its own.
+    /// The number of commands. Each has its own client.
     pub commands: u8,
-    /// Leadership hand-overs that are requested.
+    /// The number of leadership transfers that an operator requests.
     pub hand_overs: u8,
-    /// Whether every request to take over may be lost, so that the leader has to go on.
+    /// Whether all `HandOver` messages may be lost, so that the leader must abandon the transfer.
     pub hand_overs_fail: bool,
-    /// Whether followers promise their votes for a lease. Only a promise can hold anything up, so a lease is granted once and does
-    /// not expire: answers to its renewals are lost, or their numbers would grow for ever.
+    /// Whether the leader requests leases. Only the followers' promises can delay progress, so the leader's lease is
+    /// granted once and never expires. Replies to its renewals are lost, because their numbers would otherwise grow
+    /// without bound.
     pub leases: bool,
-    /// The number of nodes, at the end of the list, that are not members at first.
+    /// The number of nodes, at the end of the list, that are not initial members.
     pub joins: u32,
-    /// The voters that an operator asks for, if any.
+    /// The voters that an operator requests. The list is empty if the members do not change.
     pub change: Vec<u32>,
-    /// Crashes of all nodes together; 255 for any number.
+    /// The maximum number of crashes, for all nodes together. 255 means no limit.
     pub crashes: u8,
-    /// Messages that are lost.
+    /// The maximum number of lost messages.
     pub losses: u8,
-    /// Timers that fire prematurely.
+    /// The maximum number of premature timeouts.
     pub untimely: u8,
     /// Whether candidates run a pre-vote.
     pub pre_vote: bool,
@@ -33,18 +34,20 @@ pub struct Limits {
     pub check_quorum: bool,
     /// The initial contents of the disks, if they are not empty.
     pub disks: Vec<Durable<u8>>,
-    /// Runs in which the terms of nodes and messages are further apart are cut off.
+    /// The maximum difference between the terms of nodes and messages. Runs that exceed it are cut off.
     pub spread: u64,
-    /// Runs with longer logs are cut off.
+    /// The maximum number of entries in a log. Runs that exceed it are cut off.
     pub entries: u64,
-    /// Runs with more messages in flight are cut off.
+    /// The maximum number of messages in flight. Runs that exceed it are cut off.
     pub in_flight: usize,
-    /// Runs with more unsynced steps, or promises waiting, of a node are cut off.
+    /// The maximum number of a node's unsynced steps, and of its messages and outputs that wait for the disk. Runs that
+    /// exceed it are cut off.
     pub unsynced: usize,
 }
 
 impl Default for Limits {
-    /// Three nodes on empty disks, no crash, no loss, every timer in time; elections as in the paper.
+    /// The default has three nodes with empty disks, and no faults. Elections follow the paper, without pre-vote and
+    /// check-quorum.
     fn default() -> Self {
         Limits {
             nodes: 3,
@@ -69,7 +72,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether a leader hands over, and no fault gets in its way.
+    /// Whether the configuration has a leadership transfer, and no fault that could make it fail.
     pub(super) fn hand_over_succeeds(&self) -> bool {
         let faults = [self.crashes, self.losses, self.untimely];
         self.hand_overs > 0 && !self.hand_overs_fail && faults == [0; 3]

@@ -1,12 +1,12 @@
-//! The bounds within which Raft's liveness is checked, and the assumptions that are dropped.
+//! The configurations in which Raft's liveness is checked, each with its bounds and the assumptions that it drops.
 
 use super::{APPLIED, CHANGED, ELECTED, Limits, Missing, RaftLiveness, Superfluous};
 use quorate_machine::NodeId;
 use quorate_model::{Fairness, Pattern, Scope};
 use quorate_raft::{Durable, Entry, Index, Log, Payload, Term};
 
-/// Elections as they are in production: candidates ask first, leaders check that they are heard.
-fn as_run() -> Limits {
+/// The election settings of production: pre-vote and check-quorum.
+fn production() -> Limits {
     Limits {
         pre_vote: true,
         check_quorum: true,
@@ -14,7 +14,7 @@ fn as_run() -> Limits {
     }
 }
 
-/// The configurations of a scope.
+/// Returns the liveness configurations of `scope`.
 pub fn scope(scope: Scope) -> Vec<RaftLiveness> {
     let configurations = match scope {
         Scope::Quick => quick(),
@@ -62,7 +62,7 @@ fn quick() -> Vec<Named> {
             "elections with production settings, and a lost message",
             Limits {
                 losses: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -113,7 +113,7 @@ fn quick() -> Vec<Named> {
             "a command with production settings",
             Limits {
                 commands: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![(
                 "appends that arrive",
@@ -139,7 +139,7 @@ fn quick() -> Vec<Named> {
                 nodes: 2,
                 commands: 1,
                 hand_overs: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -150,7 +150,7 @@ fn quick() -> Vec<Named> {
                 commands: 1,
                 hand_overs: 1,
                 hand_overs_fail: true,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -162,7 +162,7 @@ fn quick() -> Vec<Named> {
                 change: vec![2],
                 entries: 6,
                 losses: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![
                 (
@@ -179,7 +179,7 @@ fn quick() -> Vec<Named> {
                 ),
             ]),
         ),
-        ("no timing assumption", unbounded(), Missing::Timing),
+        ("no timing assumption", small_bounds(), Missing::Timing),
         (
             "votes are lost without limit",
             Limits::default(),
@@ -189,7 +189,7 @@ fn quick() -> Vec<Named> {
             "crashes without limit",
             Limits {
                 crashes: u8::MAX,
-                ..unbounded()
+                ..small_bounds()
             },
             Missing::Crashes,
         ),
@@ -197,15 +197,16 @@ fn quick() -> Vec<Named> {
             "a majority stays down",
             Limits {
                 crashes: 2,
-                ..as_run()
+                ..production()
             },
             Missing::Recovery,
         ),
     ]
 }
 
-/// Where something is missing runs go anywhere: the nearest lassos are looked for.
-fn unbounded() -> Limits {
+/// Small bounds for configurations that drop an assumption. Their state spaces would be very large, and a short
+/// counterexample is enough.
+fn small_bounds() -> Limits {
     Limits {
         spread: 2,
         entries: 1,
@@ -225,7 +226,7 @@ fn ci() -> Vec<Named> {
                 change: vec![1, 2],
                 entries: 6,
                 crashes: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -236,7 +237,7 @@ fn ci() -> Vec<Named> {
                 leases: true,
                 commands: 1,
                 crashes: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![(
                 "lease promises that expire",
@@ -251,7 +252,7 @@ fn ci() -> Vec<Named> {
                 nodes: 2,
                 leases: true,
                 hand_overs: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -262,7 +263,7 @@ fn ci() -> Vec<Named> {
                 joins: 1,
                 change: vec![2, 3],
                 entries: 7,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -274,7 +275,7 @@ fn ci() -> Vec<Named> {
                 entries: 6,
                 crashes: 1,
                 losses: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -286,7 +287,7 @@ fn ci() -> Vec<Named> {
                 change: vec![2],
                 entries: 8,
                 crashes: 2,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -304,7 +305,7 @@ fn ci() -> Vec<Named> {
             Limits {
                 commands: 1,
                 losses: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -326,7 +327,7 @@ fn ci() -> Vec<Named> {
             "elections with production settings, and a crash",
             Limits {
                 crashes: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -359,7 +360,7 @@ fn deep() -> Vec<Named> {
             Limits {
                 commands: 1,
                 crashes: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -367,7 +368,7 @@ fn deep() -> Vec<Named> {
             "elections with production settings, and a premature timeout",
             Limits {
                 untimely: 1,
-                ..as_run()
+                ..production()
             },
             without(vec![]),
         ),
@@ -382,7 +383,8 @@ fn deep() -> Vec<Named> {
     ]
 }
 
-/// The leader of term 1 has got its first entry to the second node and to itself, not to the first.
+/// Returns disks on which the third node was the leader of term 1. Its first entry is on the second and third disks,
+/// but not on the first.
 fn one_is_behind() -> Vec<Durable<u8>> {
     let disk = |vote: Option<NodeId>, entries: usize| {
         let mut log = Log::default();

@@ -1,15 +1,15 @@
-//! States of Raft without the numbers of their terms.
+//! Compares states of Raft regardless of their absolute term numbers.
 //!
-//! Terms only grow, so an election that fails for ever never returns to a state: in the model as it is, no cycle could
-//! show it. But Raft never asks what number a term has. It asks which of two terms is later, whether they are the same,
-//! and, of the terms that elections are about (those of nodes, disks and messages), whether one is the next after
-//! another. The terms of log entries and of positions in logs are only ever compared.
+//! Terms only grow, so a run in which elections fail for ever never repeats a state, and a search for cycles would miss
+//! it. But Raft does not depend on the absolute number of a term. For the terms of log entries and positions, it only
+//! tests which of two is higher, or whether they are equal. For the *live terms*, which are the current terms of nodes,
+//! disks and messages, it also tests whether one directly follows another.
 //!
-//! So states are taken for one if they agree after **renumbering**: let *m* be the lowest term that an
-//! election is about. Terms from *m* on are moved down together, which keeps their distances; terms below
-//! *m*, which only log entries have, are numbered 1, 2, 3 in their order; *m* comes next. It is a
-//! bisimulation: what the machine does in one of two such states it does in the other, with the terms of
-//! the other. A test here runs two systems whose terms differ side by side, step by step.
+//! So two states count as the same if they are equal after **renumbering**. Let *m* be the lowest live term. The terms
+//! below *m*, which occur only in log entries and positions, become 1, 2, 3 and so on, in their order. *m* gets the
+//! next number, and all higher terms keep their distance from *m*. This equivalence is a bisimulation: equivalent
+//! states allow the same steps, which lead to equivalent states. A test below checks that on two systems with different
+//! terms.
 
 use super::RaftLiveness;
 use crate::Digits;
@@ -22,17 +22,18 @@ use quorate_raft::{
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// What of a state makes a difference: digests of its parts after renumbering.
+/// The canonical form of a state: the digests of its parts after their terms are renumbered.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
-    /// Sorted: the order in a state is that of its own hashes.
+    /// The digests of the messages. They are sorted, because their order in a state depends on the original term
+    /// numbers.
     network: Vec<u128>,
     clients: u64,
     crashes: u8,
 }
 
-/// The canonical form of a state. Crashes count if there is a limit to them.
+/// Returns the canonical form of a state. It includes the number of crashes only if that number is limited.
 pub(super) fn canonical_state(
     digests: &Digests,
     model: &RaftLiveness,
@@ -64,7 +65,8 @@ pub(super) fn canonical_state(
     }
 }
 
-/// The digests of the parts of states, by renumbering and by hash: there are far fewer parts than states.
+/// A cache of the digests of nodes and messages, keyed by renumbering and by hash. Many states share the same nodes and
+/// messages.
 #[derive(Default)]
 pub(super) struct Digests(Mutex<HashMap<Renumbering, Parts>>);
 
@@ -88,7 +90,8 @@ struct Disk {
     log: Vec<Entry<u8>>,
 }
 
-/// Everything that [`Up`] and [`Raft`] have. A leader's own state knows of no terms.
+/// The state of a running node, from [`Up`] and [`Raft`], after renumbering. `role` needs no renumbering, because a
+/// leader's state contains no terms.
 #[derive(PartialEq, Eq, Hash)]
 struct Running {
     term: Term,
@@ -105,7 +108,7 @@ struct Running {
     timers: Vec<Timer>,
 }
 
-/// How far apart the terms are that elections are about.
+/// The difference between the highest and the lowest live term.
 pub(super) fn spread(state: &State<RaftLiveness>) -> u64 {
     let mut terms = Vec::new();
     live_terms(state, &mut terms);
@@ -113,7 +116,7 @@ pub(super) fn spread(state: &State<RaftLiveness>) -> u64 {
     low.zip(high).map_or(0, |(low, high)| high.0 - low.0)
 }
 
-/// The terms that elections are about.
+/// Collects the live terms: the current terms of all nodes, disks and messages.
 fn live_terms(state: &State<RaftLiveness>, out: &mut Vec<Term>) {
     out.extend(state.network().map(|envelope| envelope.message.term()));
     for node in state.nodes() {
@@ -135,7 +138,7 @@ fn live_terms(state: &State<RaftLiveness>, out: &mut Vec<Term>) {
     }
 }
 
-/// The terms of entries and positions: of logs, and of what is said of logs.
+/// Collects the terms of all log entries and positions, in logs, records and messages.
 fn log_terms(state: &State<RaftLiveness>, out: &mut Vec<Term>) {
     for envelope in state.network() {
         of_message(&envelope.message, out);
@@ -180,12 +183,12 @@ fn of_message(message: &Message<u8>, out: &mut Vec<Term>) {
     }
 }
 
-/// New numbers for the terms of one state.
+/// Maps the terms of one state to their canonical numbers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Renumbering {
-    /// The lowest term that an election is about.
+    /// The lowest live term.
     low: Term,
-    /// The terms below it that log entries have, each once, ascending.
+    /// The terms below `low` that occur in log entries and positions, in ascending order and without duplicates.
     past: Vec<Term>,
 }
 
@@ -202,7 +205,7 @@ impl Renumbering {
         Renumbering { low, past }
     }
 
-    /// A term that an election is about, or that a log entry has.
+    /// Renumbers a term, which must occur in the state.
     fn term(&self, term: Term) -> Term {
         let past = self.past.len() as u64;
         match term.0.checked_sub(self.low.0) {
@@ -211,7 +214,7 @@ impl Renumbering {
         }
     }
 
-    /// Before the first entry there is no term.
+    /// Renumbers a position. Index 0 has no entry, so its term stays unchanged.
     fn position(&self, position: Position) -> Position {
         match position.index {
             Index(0) => position,
@@ -282,7 +285,7 @@ impl Renumbering {
                 after: *after,
                 entries: self.entries(entries.iter()),
             },
-            // The models of liveness take no snapshots.
+            // The other records belong to snapshots, which the liveness models do not take.
             other => other.clone(),
         }
     }
@@ -301,7 +304,8 @@ impl Renumbering {
         }
     }
 
-    /// The promises of a node, each with the number of outstanding records that it waits for.
+    /// The messages and outputs that wait for a node's disk, each with the number of unsynced records that it waits
+    /// for.
     fn waiting(&self, up: &Up<Raft<Digits>>) -> Vec<(u64, Promise<Raft<Digits>>)> {
         let waiting = up.gate().waiting_for_records();
         waiting
@@ -349,7 +353,8 @@ mod tests {
     use std::collections::{HashSet, VecDeque};
     use std::sync::Arc;
 
-    /// Nodes that differ in terms, votes and logs; only the terms themselves are given.
+    /// Returns a system of three nodes with different terms and logs. `past` has the terms of the log entries, and
+    /// `live` has the nodes' current terms.
     fn system(past: [u64; 2], live: [u64; 2]) -> System<RaftLiveness> {
         let disk = |term: u64, entries: &[u64]| {
             let mut log = Log::default();
@@ -380,7 +385,8 @@ mod tests {
         System::new(Arc::new(model))
     }
 
-    /// The steps from a state: what is done, told without terms, the canonical form and the state that follow.
+    /// Returns all steps from `state`. Each has a description of its action with renumbered terms, the digest of the
+    /// next state's canonical form, and the next state.
     fn steps(
         digests: &Digests,
         system: &System<RaftLiveness>,
@@ -405,16 +411,15 @@ mod tests {
         steps
     }
 
-    /// Two systems whose terms differ in everything that is said to make no difference do the same,
-    /// step by step.
+    /// Two systems whose terms differ, but are equal after renumbering, must allow the same steps in every state.
     #[test]
-    fn what_the_numbers_of_terms_are_makes_no_difference() {
+    fn renumbering_terms_preserves_all_steps() {
         compare_pairs(4_000);
     }
 
     #[test]
     #[ignore = "repeats a test on more states"]
-    fn what_the_numbers_of_terms_are_makes_no_difference_at_length() {
+    fn renumbering_terms_preserves_all_steps_at_length() {
         compare_pairs(12_000);
     }
 
@@ -449,9 +454,9 @@ mod tests {
         );
     }
 
-    /// What does make a difference is not renumbered away.
+    /// Renumbering must preserve the distances between live terms, and the order of the entries' terms.
     #[test]
-    fn distances_of_elections_and_the_order_of_entries_count() {
+    fn renumbering_keeps_distances_of_live_terms_and_order_of_entries() {
         let digest_of_initial = |system: System<RaftLiveness>| {
             digest_of(&canonical_state(
                 &Digests::default(),

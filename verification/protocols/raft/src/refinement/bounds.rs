@@ -1,74 +1,78 @@
-//! The bounds of a configuration of Raft, read from the `.cfg` that TLC reads: so they cannot differ.
+//! The bounds of a refinement check. They are read from the same `.cfg` file that TLC reads, so both sides use the same
+//! bounds.
 
 use quorate_refinement::{BoundsError, Constants, constants};
 
-/// The constants of `MCRaft.tla`, by the same names.
+/// The constants of `MCRaft.tla`. Each field's comment begins with the name in the specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// `Server`.
+    /// `Server`: the names of all servers.
     pub servers: Vec<String>,
-    /// `Session`.
+    /// `Session`: the names of the client sessions.
     pub sessions: Vec<String>,
-    /// `PreVote`.
+    /// `PreVote`: whether an election begins with a pre-vote.
     pub pre_vote: bool,
-    /// `CheckQuorum`.
+    /// `CheckQuorum`: whether a leader steps down if no majority replies.
     pub check_quorum: bool,
-    /// `BatchEntries`.
+    /// `BatchEntries`: the maximum number of entries in one AppendEntries request.
     pub batch_entries: usize,
-    /// `WindowEntries`.
+    /// `WindowEntries`: the maximum number of unacknowledged entries per follower.
     pub window_entries: usize,
-    /// `MaxTerm`.
+    /// `MaxTerm`: the highest term of an election.
     pub max_term: u64,
-    /// `MaxElections`.
+    /// `MaxElections`: the maximum number of elections and pre-votes, for all servers together.
     pub max_elections: u8,
-    /// `MaxForgets`.
+    /// `MaxForgets`: the maximum number of timeouts in which a follower forgets its leader.
     pub max_forgets: u8,
-    /// `MaxCrashes`.
+    /// `MaxCrashes`: the maximum number of crashes, for all servers together.
     pub max_crashes: u8,
-    /// `MaxWrites`.
+    /// `MaxWrites`: the maximum number of submitted writes, including retries.
     pub max_writes: u8,
-    /// `MaxSequence`.
+    /// `MaxSequence`: the highest sequence number of a session.
     pub max_sequence: u64,
-    /// `MaxReads`.
+    /// `MaxReads`: the maximum number of submitted reads.
     pub max_reads: u8,
-    /// `MaxSnapshots`.
+    /// `MaxSnapshots`: the maximum number of snapshots that servers take of their own state.
     pub max_snapshots: u8,
-    /// `MaxHandOvers`.
+    /// `MaxHandOvers`: the maximum number of leadership transfers.
     pub max_hand_overs: u8,
-    /// `MaxChanges`: of members.
+    /// `MaxChanges`: the maximum number of membership changes.
     pub max_changes: u8,
-    /// `Founders`: the first members.
+    /// `Founders`: the initial members.
     pub founders: Vec<String>,
-    /// `Wish`: the voters that an operator asks for.
+    /// `Wish`: the voters that an operator requests.
     pub wish: Vec<String>,
-    /// `Leases`.
+    /// `Leases`: whether leaders use leases.
     pub leases: bool,
-    /// `Parts`: of a snapshot.
+    /// `Parts`: the number of parts of a snapshot.
     pub parts: usize,
-    /// `MaxUnsynced`.
+    /// `MaxUnsynced`: the maximum number of unsynced batches of records per server.
     pub max_unsynced: usize,
-    /// `Heartbeats`.
+    /// `Heartbeats`: whether leaders send heartbeats.
     pub heartbeats: bool,
-    /// `MayBeat <- AsksOnce`: the first leader sends one heartbeat that asks for a lease, when all is committed.
+    /// `MayBeat <- AsksOnce`: the leader of term 1 sends one heartbeat with a lease request, once its whole log is
+    /// committed.
     pub asks_once: bool,
     /// `MayRead <- OnceAsked`: reads go only to leaders that have asked for a lease.
     pub once_asked: bool,
-    /// `MayReceive`.
+    /// `MayReceive`: which messages may be delivered.
     pub may_receive: MayReceive,
-    /// `MayStand <- InTurn`: the first two servers stand in turn, once all disks are synced.
+    /// `MayStand <- InTurn`: the first two servers alternate as candidates, and an election begins only when all disks
+    /// are synced.
     pub in_turn: bool,
-    /// The number of disks that are lost: one in the configurations of `MCRaftRefineLost.tla`.
+    /// `Fits <- FitsBesideTheLost` sets this number of lost disks to 1, in the configurations of
+    /// `MCRaftRefineLost.tla`. Otherwise it is 0.
     pub lost_disks: u8,
 }
 
-/// Which messages are received.
+/// Restricts which messages may be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MayReceive {
-    /// All.
+    /// All messages may be delivered.
     All,
-    /// All but a leader's appends.
+    /// All messages except AppendEntries requests may be delivered.
     NoAppend,
-    /// The third server receives no appends of the first leader, and nobody receives anything before all disks are
+    /// Only the second server receives AppendEntries requests of term 1. Messages are delivered only when all disks are
     /// synced.
     OneIsBehind,
     /// The second server exchanges messages with the first one in term 1, and with the third one in later terms.
@@ -76,15 +80,16 @@ pub enum MayReceive {
 }
 
 impl Bounds {
-    /// The bounds in the text of a `.cfg`.
+    /// Parses the bounds from the text of a `.cfg` file.
     ///
     /// # Errors
     ///
-    /// If a bound is missing, or the text replaces definitions in ways that have no counterpart.
+    /// Fails if a bound is missing or invalid, or if the file overrides a definition in a way that the Rust side does
+    /// not implement.
     pub fn parse(text: &str) -> Result<Self, BoundsError> {
         let (constants, replaced) = constants(text)?;
         let read = Constants(constants);
-        // Definitions, which a configuration may replace.
+        // These bounds are definitions with a default value, which a configuration may override.
         let defined = |name, value| match read.number(name) {
             Err(BoundsError::Missing(_)) => Ok(value),
             replaced => replaced,
@@ -195,7 +200,7 @@ CONSTANTS
     }
 
     #[test]
-    fn what_has_no_counterpart_is_refused() {
+    fn unsupported_configurations_are_rejected() {
         let error = |text: &str| Bounds::parse(text).unwrap_err();
         let replaced = error(&format!("{TEXT}    Promise <- VoteLeavesAtOnce\n"));
         assert!(matches!(replaced, BoundsError::Replaced(..)));

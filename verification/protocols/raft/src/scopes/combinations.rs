@@ -1,9 +1,9 @@
-//! Configurations that combine a feature with a fault that no other configuration of the scope `ci` gives it.
+//! Configurations for the combinations of a feature and a fault that no other configuration of the scope `ci` covers.
 //!
-//! `check --gaps` lists the combinations that are missing. Two nodes are used where they reach every kind of step of the
-//! feature, because three would multiply the states by a hundred or more.
+//! `check --gaps` lists the combinations that are missing. A configuration has two nodes if they are enough to exercise
+//! every kind of step of the feature, because three nodes would multiply the number of states by a hundred or more.
 
-use super::{PART_BYTES, away, base, changing, no_clients};
+use super::{PART_BYTES, base, changing, no_clients, one_member_behind};
 use crate::{Limits, Op};
 
 pub(super) fn all() -> Vec<(&'static str, Limits)> {
@@ -86,7 +86,7 @@ pub(super) fn all() -> Vec<(&'static str, Limits)> {
                 scripts: vec![Vec::new()],
                 candidates: 1,
                 lost_disks: 1,
-                ..away(3)
+                ..one_member_behind(3)
             },
         ),
     ]

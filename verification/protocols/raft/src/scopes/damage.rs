@@ -1,8 +1,9 @@
 //! Configurations in which records are damaged.
 //!
-//! Each damaged record multiplies the states by the number of steps on all disks, so these have few other choices.
+//! Each damaged record multiplies the number of states by the number of steps stored on all disks, so the other bounds
+//! of these configurations are small.
 
-use super::{away, base, changing, no_clients};
+use super::{base, changing, no_clients, one_member_behind};
 use crate::{Limits, RaftModel};
 use quorate_model::Repairs::{FromAnyCopy, FromIntactPeers};
 use quorate_model::Scope;
@@ -27,7 +28,7 @@ pub(super) fn scope(scope: Scope) -> Vec<RaftModel> {
         snapshots: 1,
         candidates: 1,
         in_flight: 1,
-        ..away(4)
+        ..one_member_behind(4)
     };
     let change = Limits {
         terms: 1,

@@ -1,5 +1,5 @@
-//! Raft in the simulator under conditions that the model leaves out: a link with limited bandwidth, and a disk that
-//! returns with less than it has acknowledged.
+//! Simulations of Raft under conditions that the model omits: a link with limited bandwidth, and a disk that loses
+//! acknowledged entries.
 
 use bytes::{Buf, BufMut};
 use quorate_machine::NodeId;
@@ -17,10 +17,10 @@ const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SESSION: SessionId = SessionId(1_000_000);
 const WRITES: u64 = 40;
 const VALUE_BYTES: usize = 100_000;
-/// 1 Mbit/s.
+/// The bandwidth of the slow link, 1 Mbit/s.
 const SLOW_BYTES_PER_SECOND: u64 = 125_000;
 
-/// The number of bytes that were written. A command is the length of its value.
+/// A state machine that counts the bytes written. A command is the length of its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Stored(usize);
 
@@ -61,18 +61,19 @@ enum Alarm {
     Diverged(NodeId),
 }
 
-/// Three nodes, of which the first is elected first, and a client that writes from the second to the fourth second.
+/// Three nodes and one client. The first node wins the first election, and the client writes between 2 s and 4 s of
+/// simulated time.
 #[derive(Default)]
 struct Group {
     configs: Vec<Config<Stored>>,
-    /// `None` for the faults of the seed.
+    /// The faults to inject, or `None` to draw them from the seed.
     script: Option<Vec<(Range<Time>, Fault)>>,
-    /// The node whose disk is rolled back, and by how much.
+    /// The node whose disk is rolled back to an older copy, and the age of that copy.
     rollback: Option<(usize, Time)>,
     /// Whether the links to the third node are slow.
     is_slow: bool,
     takes_snapshot: bool,
-    /// The alarm with which the run ends; without one, all logs must become equal.
+    /// The alarm that the run must raise. If there is none, all nodes must commit the same log.
     expected: Option<Alarm>,
     alarms: BTreeSet<Alarm>,
     /// The last entry that each node has recorded as committed. It survives restarts.
@@ -98,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Each node in `down` is down for the given seconds.
+    /// Returns a group in which each node in `down` is down during the given range of seconds.
     fn with_crashes(down: &[(usize, Range<u64>)]) -> Self {
         let crash = |(node, seconds): &(usize, Range<u64>)| {
             let time = Time::seconds(seconds.start)..Time::seconds(seconds.end);
@@ -245,7 +246,7 @@ impl Subject for Group {
 
     fn calm(&mut self, _: Time) {}
 
-    /// The time that all values take at 70 % of the slow link's rate.
+    /// The time needed to send all values at 70 % of the slow link's bandwidth.
     fn liveness_timeout(&self) -> Time {
         Time::seconds(WRITES * VALUE_BYTES as u64 * 10 / 7 / SLOW_BYTES_PER_SECOND)
     }

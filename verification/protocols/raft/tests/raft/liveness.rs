@@ -1,11 +1,11 @@
-//! Raft's liveness, as far as it takes seconds.
+//! The checks of Raft's liveness that finish within seconds.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 use quorate_model::{LivenessCheck, LivenessReport, Options, Scope, Typed, Verdict, What};
 use quorate_verify_raft::liveness::{self as raft, ELECTED};
 
-/// One configuration of Raft at quick scope.
+/// Checks the configuration with this name in the scope `quick`.
 fn checked(name: &str) -> LivenessReport {
     let mut models = raft::scope(Scope::Quick).into_iter();
     let model = models.find(|model| quorate_model::Protocol::name(model) == name);
@@ -15,13 +15,13 @@ fn checked(name: &str) -> LivenessReport {
 }
 
 #[test]
-fn raft_elects_a_leader_if_every_node_may_be_first() {
+fn a_leader_is_elected_only_with_strongly_fair_election_timers() {
     let report = checked("a node whose log is behind");
     assert!(report.passed(), "{report:?}");
     assert!(!report.cut);
     let finding = report.properties.iter().find(|f| f.without.is_some());
     let trace = finding.and_then(|f| f.trace.as_ref()).expect("a lasso");
-    // Only one node ever stands, and it is the one that cannot win.
+    // In the cycle, only n1 starts elections, and it cannot win because its log is behind.
     let cycle = trace.cycle.as_ref().expect("a cycle");
     let mut fires = trace.steps[cycle.after..].iter();
     assert!(
@@ -31,7 +31,7 @@ fn raft_elects_a_leader_if_every_node_may_be_first() {
 }
 
 #[test]
-fn raft_without_timing_may_go_on_electing_for_ever() {
+fn elections_can_fail_for_ever_without_the_timing_assumption() {
     let report = checked("no timing assumption");
     assert!(report.passed(), "{report:?}");
     let finding = report.property(ELECTED).expect("it was asked for");

@@ -1,5 +1,7 @@
-//! Raft in Rust and in TLA+ are the same within the bounds of one election; and if either is changed, or the
-//! abstraction lies, that is found. `specs/check` fetches TLC; `quorate-refinement` compares larger graphs.
+//! Tests of the refinement check, within the bounds of one election. The Rust machine and the TLA+ specification must
+//! agree, and the check must detect a change to either of them or to the abstraction.
+//!
+//! These tests need TLC, which `specs/check` downloads. `quorate-refinement` compares larger graphs.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
@@ -42,7 +44,7 @@ fn a_specification_without_an_action_is_found_out() {
 
 #[test]
 #[ignore = "needs TLC"]
-fn a_specification_that_does_not_note_its_leader_is_found_out() {
+fn a_specification_that_does_not_record_the_leader_is_found_out() {
     let from = "u == Follow(caught, m.from)\n        matched ==";
     let report = against("Raft.tla", from, "u == caught\n        matched ==");
     assert_eq!(found(&report).name, "ReceivesAppend");
@@ -55,7 +57,7 @@ fn a_specification_that_does_not_note_its_leader_is_found_out() {
 
 #[test]
 #[ignore = "needs TLC"]
-fn a_specification_that_speaks_before_its_disk_has_it_is_found_out() {
+fn a_specification_that_sends_before_the_sync_is_found_out() {
     let from = "    IF t.records = <<>> THEN [t EXCEPT !.before = @ \\cup messages]\n";
     let to = "    IF TRUE THEN [t EXCEPT !.before = @ \\cup messages]\n";
     let report = against("Raft.tla", from, to);
@@ -80,7 +82,7 @@ fn what_only_the_specification_does_is_counted() {
     assert!(report.states_not_reached > 0);
 }
 
-/// Raft with a machine or an abstraction that is not what it should be.
+/// Wraps Raft with a deliberately wrong configuration or abstraction.
 struct Changed {
     raft: RaftSubject,
     never_commits: bool,

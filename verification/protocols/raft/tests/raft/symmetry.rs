@@ -3,7 +3,8 @@
 use quorate_model::{Configuration, Options, Tuning, Typed};
 use quorate_verify_raft::{Limits, RaftModel};
 
-/// The ratio of the states without symmetry to those with it, after a comparison of all verdicts and traces.
+/// Checks that symmetry reduction changes no verdict or trace, and returns the factor by which it reduces the number of
+/// states.
 fn reduction(limits: &Limits) -> f64 {
     let mut plain = Tuning::default();
     plain.ignore_symmetry();

@@ -1,11 +1,11 @@
-//! Raft's disks and messages in a script.
+//! Parses the disks and messages that a script describes.
 
 use quorate_raft::{Durable, Entry, Index, Log, Message, Part, Payload, Position, Term};
 use quorate_scripts::consensus::Op;
 use quorate_scripts::parse::{node, number};
 use quorate_scripts::{Options, Result};
 
-/// `3@2`: index 3 of term 2.
+/// Parses a position: `3@2` is the entry at index 3 with term 2.
 fn position(word: &str) -> Result<Position> {
     let parts = word.split_once('@');
     let (index, term) = parts.ok_or_else(|| format!("{word} is no position"))?;
@@ -15,7 +15,7 @@ fn position(word: &str) -> Result<Position> {
     })
 }
 
-/// `1,1,2`: entries of these terms, without effect.
+/// Parses a list of terms, such as `1,1,2`, into no-op entries with those terms.
 fn entries(word: &str) -> Result<Vec<Entry<Op>>> {
     let terms = word.split(',').filter(|term| !term.is_empty());
     terms
@@ -28,7 +28,7 @@ fn entries(word: &str) -> Result<Vec<Entry<Op>>> {
         .collect()
 }
 
-/// `term=6 vote=n2 log=1,1,4`.
+/// Parses a disk, such as `term=6 vote=n2 log=1,1,4`.
 pub(super) fn disk(words: &[&str]) -> Result<Durable<Op>> {
     let mut fields = Options::new(words)?;
     let mut log = Log::default();
@@ -42,7 +42,8 @@ pub(super) fn disk(words: &[&str]) -> Result<Durable<Op>> {
     fields.finish().map(|()| disk)
 }
 
-/// A message as anybody could make it up: `append term=5 prev=1@1 entries=3,2 commit=0 round=0`.
+/// Parses a message, which need not obey the protocol. An example is
+/// `append term=5 prev=1@1 entries=3,2 commit=0 round=0`.
 pub(super) fn message(words: &[&str]) -> Result<Message<Op>> {
     let Some((kind, rest)) = words.split_first() else {
         return Err("which message?".into());

@@ -1,4 +1,4 @@
-//! Raft's records and nodes in a transcript.
+//! Formats Raft's records and nodes for the transcript of a script.
 
 use super::Cluster;
 use quorate_raft::{Entry, Flow, Index, Record, Role};
@@ -72,7 +72,7 @@ pub(crate) fn status(cluster: &Cluster) -> Vec<String> {
     lines
 }
 
-/// The terms of a log, as the paper draws them.
+/// Formats a log as the terms of its entries, as the paper's figures do.
 pub(crate) fn terms<'a>(entries: impl Iterator<Item = &'a Entry<Op>>) -> String {
     let terms: Vec<String> = entries.map(|e| e.term.0.to_string()).collect();
     format!("[{}]", terms.join(" "))
