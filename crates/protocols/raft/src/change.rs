@@ -14,10 +14,10 @@
 //! abandoned only in the first step: when the learners stop replying ([`Timer::Learners`]), or when the operator
 //! requests the old voters.
 //!
-//! A leader that is being removed transfers its leadership in the second step, and its successor takes the third. So
-//! every node is a member according to its own log, and no leader has to count majorities without itself. Removed
-//! members do not receive the third entry. They request votes until they are stopped, but nodes that know a leader
-//! ignore these requests.
+//! A leader that is being removed transfers its leadership in the second step, and its successor takes the third. So a
+//! leader is always a voter, and never has to count majorities without itself. Removed members do not receive the third
+//! entry, so their own logs still list them as members. They request votes until they are stopped, but nodes that know
+//! a leader ignore these requests.
 
 use crate::{
     Config, Index, Members, Output, Payload, Raft, Refusal, Request, Role, StateMachine, Timer,

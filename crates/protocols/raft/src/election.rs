@@ -12,9 +12,9 @@ use quorate_machine::{Effects, NodeId};
 const CANDIDATE_TIMEOUT_FACTOR: u32 = 3;
 
 impl<S: StateMachine> Raft<S> {
-    /// Handles the election timeout, which has two stages. First the node forgets its leader, which allows it to vote
-    /// for another node. After a random delay, the timer fires again and the node starts an election. So a node with a
-    /// working leader neither votes nor starts an election, and two nodes rarely become candidates at the same time.
+    /// Handles the election timeout, which has two stages. First the node forgets its leader, and so stops protecting
+    /// that leader from other candidates. After a random delay, the timer fires again and the node starts an election.
+    /// The random delay makes it rare that two nodes become candidates at the same time.
     pub(crate) fn on_election_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.is_leader() {
             return;
@@ -23,8 +23,8 @@ impl<S: StateMachine> Raft<S> {
             let (start, end) = (*config.election_ticks.start(), *config.election_ticks.end());
             fx.arm(Timer::Election, 1..=end.saturating_sub(start).max(1));
         } else if !self.members().has_vote(config.id) {
-            // A node without a vote starts no election. The AppendEntries request that makes it a voter arms the timer
-            // again.
+            // A node that is not a voter starts no election. The AppendEntries request that makes it a voter arms the
+            // timer again.
         } else if self.is_vote_blocked(config.id) {
             // A node that is bound by a lease promise must not vote for itself either.
             fx.arm(Timer::Election, config.election_ticks.clone());
@@ -306,7 +306,8 @@ impl<S: StateMachine> Raft<S> {
         if !leader.check_quorum(&self.members.latest().1, config.id) {
             self.become_follower(config, None, fx);
         } else if is_too_slow {
-            // Check again at once. No follower is marked active by then, so the leader steps down.
+            // This leader's disk is too slow. Check again at once: no follower is marked active by then, so the leader
+            // steps down.
             fx.arm(Timer::Quorum, 0..=0);
         } else {
             Self::arm_quorum_timer(config, fx);

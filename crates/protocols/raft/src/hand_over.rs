@@ -3,9 +3,9 @@
 //! A transfer lets a leader stop without making the group wait for an election timeout. The leader chooses an
 //! up-to-date follower as its successor, appends the queued commands, and holds later commands back. Once the successor
 //! has stored the whole log, the leader sends [`Message::HandOver`] to all followers. The successor starts an election
-//! at once. The other nodes, including the leader, may vote for it although they know a live leader. The transfer takes
-//! two syncs and two round trips. The old leader then refuses the commands that it held back, and names the successor
-//! in the refusal.
+//! at once. The other followers forget their leader, so they can vote at once. The leader may vote for its successor
+//! too. The transfer takes two syncs and two round trips. The old leader then refuses the commands that it held back,
+//! and names the successor in the refusal.
 //!
 //! If no other node takes over within an election timeout ([`Timer::HandOver`]), the leader appends the commands that
 //! it held back. A transfer ends when the leader steps down, and does not resume if the same node is elected again.
@@ -31,8 +31,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Chooses the successor among the other voters whose logs are known to match. If `to` is given, only that node is
-    /// considered.
+    /// Chooses the successor among the other voters whose logs are known to match. Prefers an active follower, and then
+    /// the highest matchIndex. If `to` is given, only that node is considered.
     pub(crate) fn successor(&self, config: &Config<S>, to: Option<NodeId>) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else {
             return None;

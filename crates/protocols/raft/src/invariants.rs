@@ -79,8 +79,8 @@ fn both_have_after<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> Index {
     a.base().index.max(b.base().index)
 }
 
-/// State-machine safety: two nodes agree on the entries that both have committed. If a snapshot hides some entries and
-/// the nodes have the same commitIndex, their states must be equal.
+/// State-machine safety: two nodes agree on the entries that both have committed. If a snapshot has replaced some
+/// entries and the nodes have the same commitIndex, their states must be equal.
 pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
     let from = both_have_after(a.log(), b.log());
     let shared = a.commit().min(b.commit()).0.saturating_sub(from.0) as usize;

@@ -10,15 +10,17 @@
 //! than two leases, plus a margin for the difference between the members' clock rates. The clocks need not show the
 //! same time. Safety also depends on these rules:
 //!
-//! - The leader checks its lease only when a timer of zero ticks fires, because the driver fires all other due timers
-//!   first. At any other moment, the process may have been paused beyond the end of the lease.
+//! - The leader checks its lease only at the end of a turn, when its timer of zero ticks fires. The driver fires all
+//!   other due timers first, including the one that ends the lease. At any other moment, the process may have been
+//!   paused beyond the end of the lease.
 //! - A restarted member does not know what it has promised, so it votes for no node during the full duration of a
 //!   promise ([`Promise::Forgotten`]).
 //! - A leader that transfers its leadership releases its followers from their promises. It uses no lease for the rest
 //!   of its term, even if the transfer fails.
 //!
-//! A replica uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by a quarter. The model
-//! represents these durations only by the order in which the timers fire, and the simulator uses clocks that drift.
+//! A replica of the crate `quorate` uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by a
+//! quarter. The model represents these durations only by the order in which the timers fire, and the simulator uses
+//! clocks that drift.
 //!
 //! The driver reads its clock after it has taken the events of a turn. So a read is never answered under a lease that
 //! had expired when the read arrived, however long the process was paused. On Linux, the clock also advances while the
@@ -29,7 +31,7 @@
 use crate::{Config, Durable, Leader, Members, Message, Raft, Role, StateMachine, Term, Timer};
 use quorate_machine::{Effects, NodeId};
 
-/// A lease promise, which keeps a member from voting.
+/// A lease promise, which restricts a member's votes for a limited time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Promise {
     /// The member has promised to vote for no node other than this leader.

@@ -6,15 +6,17 @@
 //! Ongaro's dissertation, *Consensus: Bridging Theory and Practice* (2014). Figures and sections are those of the paper,
 //! unless a comment names the dissertation.
 //!
-//! [`Raft`] does no I/O and reads no clock. In each *step*, [`Machine::step`] handles one event: a command, a message or
-//! a timeout. The step returns records to persist, messages to send and timers to arm. The code that performs these
-//! effects is the *driver*. It works in *turns*, each of which handles all events that have arrived.
+//! [`Raft`] does no I/O and reads no clock. In each *step*, [`Machine::step`] handles one event: a command, a message
+//! or a timeout. The step produces *effects*: records to persist, messages to send, timers to arm and outputs for the
+//! application. The code that performs these effects is the *driver*. The driver works in *turns*, each of which
+//! handles all events that have arrived. It measures timers in *ticks*, and makes records durable with a *sync* of the
+//! disk.
 //!
 //! # The paper's names
 //!
 //! | Figure 2 | here |
 //! |---|---|
-//! | server | node; a *member* if it is in the configuration |
+//! | server | node; a *member* if it is in the configuration, and a *voter* if it also counts towards majorities |
 //! | currentTerm, votedFor, log | [`Raft::term`], [`Raft::vote`], [`Raft::log`]; [`Durable`] has the copies on disk |
 //! | commitIndex, lastApplied | [`Raft::commit`] is both |
 //! | nextIndex, matchIndex | [`Progress::next`], [`Progress::matched`] |
@@ -26,8 +28,8 @@
 //!
 //! Most functions in these tables are private methods of [`Raft`]. The TLA+ column names the action or operator in
 //! `specs/raft/Raft.tla`, where the action `Receive` calls the handlers of messages. The last column names a property
-//! that the checkers use to guard the rule. [`invariants`] defines those of Figure 3, and the
-//! crate `quorate-verify-raft` adds the others.
+//! that the model checker tests, and that guards the rule. [`invariants`] defines the properties of Figure 3 and
+//! several others. The rest are in the verification crates; start at `quorate-verify-raft`.
 //!
 //! ## All servers
 //!
@@ -41,7 +43,9 @@
 //! [`on_voted`](Raft::on_voted) and [`record_reply`](Raft::record_reply) call
 //! [`step_down_to_term`](Raft::step_down_to_term). For requests, [`on_append`](Raft::on_append) and
 //! [`on_install`](Raft::on_install) also note the new leader, and [`on_request_vote`](Raft::on_request_vote) persists
-//! the new term and its vote in one record.
+//! the new term and its vote in one record. The extensions below make exceptions: a node may ignore RequestVote while
+//! it knows a leader or has made a lease promise. Pre-vote requests, granted pre-votes, and the messages of leases and
+//! leadership transfers do not make a node adopt their term.
 //!
 //! ## Elections (`election.rs`)
 //!
@@ -63,7 +67,7 @@
 //! | The leader sends each follower the entries from its nextIndex on. | [`send_append`](Raft::send_append) | `SendAppends` | a submitted command is applied |
 //! | Reject AppendEntries from an earlier term. | [`on_append`](Raft::on_append) | `OnAppend` | a leader only appends to its log |
 //! | Reject AppendEntries if the log has no entry with prevLogTerm at prevLogIndex. | [`on_append`](Raft::on_append) | `OnAppend` | log matching |
-//! | Truncate the log only at a conflicting entry, and append the new entries. | [`on_append`](Raft::on_append) | `OnAppend` | committed entries stay |
+//! | Truncate the log only at a conflicting entry, and append the new entries. | [`on_append`](Raft::on_append) | `OnAppend` | a released message is backed by its sender's disk |
 //! | A follower raises commitIndex to leaderCommit, but not beyond the request's last entry. | [`on_append`](Raft::on_append) | `OnAppend` | state-machine safety |
 //! | If AppendEntries succeeds, the leader updates nextIndex and matchIndex. | [`on_appended`](Raft::on_appended) | `OnAppended` | committed is durable |
 //! | If AppendEntries fails, the leader lowers nextIndex and retries. | [`on_conflicted`](Raft::on_conflicted) | `OnConflicted` | acknowledged entries are not sent again |
@@ -84,10 +88,10 @@
 //! | here | why |
 //! |---|---|
 //! | Requests and replies are separate messages, not RPCs. A reply names the index that it refers to. | Messages may be lost, duplicated and reordered, and the leader keeps no table of open requests. |
-//! | A step does not wait for the disk. Its messages do. | The node can handle further events during a sync. |
+//! | A step does not wait for the disk. Its messages are *released* after the sync. | The node keeps working meanwhile. |
 //! | A node sends its own vote and its own acknowledgement to itself as messages. | They then count only once they are durable, like those of other nodes. |
 //! | The leader sends AppendEntries before its own disk has the entries. | The leader's and the followers' syncs run in parallel (dissertation, section 10.2.1). |
-//! | The leader queues commands until the end of the turn ([`Timer::Replicate`]), and pipelines AppendEntries up to a window ([`Flow`]). | One record, one sync and one round trip serve many commands (dissertation, section 10.2.2). |
+//! | The leader queues commands until the end of the turn ([`Timer::Replicate`]), and pipelines AppendEntries up to a limit of unacknowledged entries, the *window* ([`Flow`]). | One record, one sync and one round trip serve many commands (dissertation, section 10.2.2). |
 //! | A rejection of AppendEntries has a hint of where the logs may match. | The leader skips a whole term per round trip, not one entry (an optimization from section 5.3). |
 //! | A new leader first appends a no-op entry. | Committing it also commits the entries of earlier terms, which reads must see (section 8). |
 //! | commitIndex advances only as entries are applied. | One index serves as commitIndex and lastApplied. |
@@ -102,9 +106,9 @@
 //! | Pre-vote (dissertation, section 9.6; `election.rs`) | A node increments its term only if a majority would vote for it, so a node that returns from a partition does not depose the leader. | [`ask_for_pre_votes`](Raft::ask_for_pre_votes) | `AskForPreVotes` |
 //! | Check-quorum (dissertation, section 6.2; `election.rs`) | A leader that gets no replies from a majority steps down. | [`on_quorum_timeout`](Raft::on_quorum_timeout) | `QuorumCheck` |
 //! | Leadership transfer, or *hand-over* (dissertation, section 3.10; `hand_over.rs`) | A leader that must stop is replaced within two round trips, without an election timeout. | [`hand_over`](Raft::hand_over) | `HandOver` |
-//! | Leader leases (`lease.rs`) | The leader answers reads without a round trip. | [`use_lease`](Raft::use_lease) | `UseLease` |
-//! | Slow disks (`slow_disks.rs`) | Timeouts wait for members whose disks are slow. A leader whose disk is much slower than the others' steps down. | [`waits_for_disks`](Raft::waits_for_disks) | |
-//! | Detection of lost entries (`data_loss.rs`) | Raft assumes that a disk keeps acknowledged entries. Other members can sometimes prove that it has not. | [`disputed`](Raft::disputed), [`contradiction`](Raft::contradiction) | |
+//! | Leader leases (`lease.rs`) | Followers promise not to vote for another node for a limited time, so the leader answers reads without a round trip. | [`use_lease`](Raft::use_lease) | `UseLease` |
+//! | Slow disks (`slow_disks.rs`) | Election and quorum timers pause while a reply waits for a slow disk. A leader whose disk is much slower than the others' steps down. | [`waits_for_disks`](Raft::waits_for_disks) | |
+//! | Detection of lost entries (`data_loss.rs`) | Raft assumes that a disk keeps acknowledged entries. Other members can sometimes prove that a disk has lost some. | [`disputed`](Raft::disputed), [`contradiction`](Raft::contradiction) | |
 //! | Restore (`restore.rs`) | A member that has lost its disk recovers its term and log from all other members. | [`Machine::restore`] | `MCRaftLost.tla` |
 //! | Repair (`repair.rs`) | Damaged records are rebuilt from the intact copies of all members. | [`Machine::repair`] | `MCRaftDamaged.tla` |
 //!
@@ -337,8 +341,8 @@ impl<S: StateMachine> Machine for Raft<S> {
                 durable.vote = *vote;
                 durable.saved.begin(*at);
                 if *own && !durable.log.contains(*at) {
-                    // The log lacks the snapshot's last entry, so the earlier records have been deleted. That happens
-                    // only after a snapshot is complete, so its remaining records follow.
+                    // The log lacks the snapshot's last entry, so the earlier records have been deleted. They are
+                    // deleted only once the snapshot is complete, so the rest of the snapshot follows this record.
                     durable.log = Log::starting_after(*at);
                 }
             }
@@ -462,8 +466,8 @@ impl<S: StateMachine> Machine for Raft<S> {
         Some(halves.map(|(after, entries)| Record::Append { after, entries }))
     }
 
-    /// The driver drops only repeated snapshot parts. A repeated AppendEntries request is small, because it has few
-    /// entries or none.
+    /// Lets the driver drop a repeated snapshot part while the original may still be in transit. AppendEntries does not
+    /// need this, because a repeated request has few entries or none.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         let Message::Install { term, part } = message else {
             return false;
@@ -473,8 +477,8 @@ impl<S: StateMachine> Machine for Raft<S> {
     }
 
     fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
-        // A later term on the sender's disk counts as support: the claim was about an earlier term, whose vote and
-        // entries may have been overwritten since.
+        // A message also counts as backed if the sender's disk has a later term. The vote or the entries that the
+        // message reports may have been overwritten since it was sent.
         let entered = |term: Term| sender.term >= term;
         match *message {
             Message::RequestPreVote { .. }

@@ -64,7 +64,8 @@ pub enum Message<C> {
         term: Term,
         /// The prevLogIndex of the rejected request, or the last index of the rejected snapshot.
         refused: Index,
-        /// The last entry of the sender's log that may match the leader's log.
+        /// The last entry of the sender's log that may match the leader's log. Its index is 0 if the request was
+        /// rejected because of its term.
         hint: Position,
         /// The read round of the rejected request, or 0 if it had none.
         round: u64,

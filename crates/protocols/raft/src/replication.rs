@@ -75,8 +75,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Runs at the end of the driver's turn. Appends all queued commands as one record, and sends them to the
-    /// followers.
+    /// Appends all queued commands as one record, and sends them to the followers. This runs at the end of the driver's
+    /// turn. A new leader, a membership change and a leadership transfer also call it directly.
     pub(crate) fn on_replicate(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -157,8 +157,8 @@ impl<S: StateMachine> Raft<S> {
             Flow::Stream if progress.next <= last => in_flight_bytes::<S>(&self.log, progress),
             _ => 0,
         };
-        // The window is full if it has no room for another whole batch. Below this limit, one more request is sent
-        // whatever its size.
+        // The window limits the unacknowledged bytes, and is full if it has no room for another whole batch. Until
+        // then, the leader sends the next request whatever its size.
         let full_bytes = config.batch_bytes.saturating_mul(WINDOW_BATCHES - 1);
         loop {
             let in_flight = progress
@@ -322,8 +322,9 @@ impl<S: StateMachine> Raft<S> {
         self.advance_membership_change(config, fx);
     }
 
-    /// Handles an acknowledgement that may predate the member's addition, and so does not count. The acknowledgement of
-    /// a snapshot has no read round and always looks that old, so a probe confirms that the snapshot is installed.
+    /// Handles an acknowledgement whose read round is from before the member was added, and which therefore does not
+    /// count. The acknowledgement of a snapshot always has round 0, so the leader sends a probe to confirm that the
+    /// snapshot is installed.
     fn probe_after_snapshot(&mut self, config: &Config<S>, member: NodeId, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.of_mut(member)

@@ -56,8 +56,9 @@ impl<S: StateMachine> Raft<S> {
                 let heard: Vec<NodeId> = heard.map(|of| of.member).collect();
                 is_decided_by(delayed, &heard, members)
             }
-            // A follower with a slow disk starts no election, because its requests would wait for the disk too. If it
-            // is writing a vote, the candidate also needs time after that vote is sent.
+            // A follower with a slow disk starts no election, because its requests would wait for the disk too. If the
+            // disk is writing a vote for another node, that candidate also needs time to receive the vote and become
+            // the leader.
             (Timer::Election, Role::Follower) => own(),
             (Timer::Election, Role::PreCandidate(voters) | Role::Candidate(voters)) => {
                 own() || is_decided_by(delayed, voters, members)

@@ -7,13 +7,14 @@
 //! **Taking a snapshot.** [`Command::Snapshot`](crate::Command::Snapshot) copies the state as of the last committed
 //! entry, and passes the copy to the application in [`Output::Copied`]. The application serialises it on another thread
 //! ([`Replicated::save`]), and returns the parts one by one in [`Command::Save`](crate::Command::Save). Once the last
-//! part is written, the records before [`Record::SnapshotBegun`] may be deleted. So that record repeats the term and
-//! the vote, and the entries after the snapshot are written again behind it.
+//! part is written, the records before [`Record::SnapshotBegun`] may be deleted. That record therefore repeats the term
+//! and the vote, and is followed by a new copy of the entries after the snapshot.
 //!
 //! **Installing a snapshot.** If a follower needs entries that the leader has compacted, the leader sends its snapshot
 //! ([`Message::Install`]). Each part waits for the acknowledgement of the previous one ([`Message::Installing`]). A
 //! transfer is valid only in the term in which it began. The follower keeps its state and its log until it has all
-//! parts. If AppendEntries brings it the snapshot's last entry in the meantime, it discards the partial snapshot.
+//! parts. If it receives the snapshot's last entry through AppendEntries in the meantime, it discards the partial
+//! snapshot when the next part arrives.
 
 use crate::{
     Config, Flow, Message, Output, Position, Raft, Record, Refusal, Replicated, Request, Role,
@@ -42,8 +43,9 @@ impl<S: StateMachine> Raft<S> {
         incoming.any(|incoming| incoming.leader.is_none_or(|term| term == self.term))
     }
 
-    /// Begins a snapshot of this node's own state. Refuses as busy if no new entry is committed, if a snapshot is being
-    /// sent or received, or if the entries after the snapshot are too many to write again in one step.
+    /// Begins a snapshot of this node's own state. Refuses as busy if the state machine does not support snapshots, if
+    /// no new entry is committed, if a snapshot is being sent or received, or if the entries after the snapshot are too
+    /// many to write again in one step.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
         let later = || self.log.after(at.index).map(|entry| &entry.payload);

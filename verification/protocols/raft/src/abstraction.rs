@@ -10,7 +10,7 @@
 //! | `node[s]` | the machine | [`Abstraction::machine`], [`down`] |
 //! | `disk[s]` | `Durable` | [`Abstraction::durable`] |
 //! | `unsynced[s]` | the records of steps that are not durable yet | [`Abstraction::unsynced`] |
-//! | `promised[s]` | the messages that wait in the gate, grouped by the step whose records they wait for | [`Abstraction::promised`] |
+//! | `promised[s]` | the messages that the gate holds until a sync, grouped by the step whose records they wait for | [`Abstraction::promised`] |
 //! | `net` | messages | [`Abstraction::message`] |
 //!
 //! The ghost variables of the specification (`decided`, `acked`, `answers`) depend on the history of a run, not on one

@@ -4,6 +4,10 @@
 //! the simulation, and the properties that all replicated logs share. This crate adds the invariants of the Raft paper,
 //! the checks of leases, leadership transfers and membership changes, and the configurations.
 //!
+//! Here, a *configuration* is a set of options and bounds for one check, not Raft's set of members. A *mutant* is a
+//! patch in `mutants/` that adds a deliberate bug, which some check must detect. A *reachability property* requires
+//! that at least one run reaches a given situation.
+//!
 //! # Why these configurations and properties
 //!
 //! A check finds a bug only if its configuration allows the behaviour that exposes the bug, and a property forbids the
@@ -25,9 +29,9 @@
 //! only with more candidates and crashes than the bounds allow, such as the mutant
 //! `vote-persisted-with-a-new-term-only`.
 //!
-//! Three mutants make truncated entries reappear after a snapshot. To prevent that, recovery reads all records in the
-//! order in which they were written. If a crash has left some records from before the snapshot, recovery ignores their
-//! entries that have no predecessor.
+//! Truncated entries must not reappear after a snapshot, as they do in three mutants. Recovery therefore reads all
+//! records in the order in which they were written. If a crash has left some records from before the snapshot, recovery
+//! ignores any entries in them whose preceding entry is missing.
 //!
 //! # Bugs that only scripts detect
 //!

@@ -47,7 +47,7 @@ pub struct Limits {
     /// Whether a leader steps down when no quorum answers it (check-quorum).
     pub check_quorum: bool,
     /// Whether replies that are too late to have an effect are still delivered, to test that the protocol ignores them.
-    /// Otherwise the model drops them.
+    /// Otherwise the model assumes that it does, and drops them.
     pub late_answers: bool,
     /// Whether the heartbeat timer fires.
     pub heartbeats: bool,

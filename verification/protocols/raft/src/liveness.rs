@@ -15,8 +15,8 @@
 //!
 //! For each assumption, some configuration ([`scope`]) drops it and must find a counterexample: a *lasso*, which is a
 //! run that ends in a cycle. Without the timing assumption, two candidates can depose each other for ever, although
-//! every message is delivered, every disk syncs and every timer fires. Fischer, Lynch and Paterson proved that every
-//! deterministic consensus protocol has such a run.
+//! every message is delivered, every disk syncs and every timer fires. Fischer, Lynch and Paterson proved that, without
+//! a timing assumption, every deterministic consensus protocol that tolerates a crash has a run that never decides.
 //!
 //! # The model
 //!
@@ -112,7 +112,8 @@ impl Progress for Limits {
         }
     }
 
-    /// During a leadership transfer, the leader may have queued the command without appending it.
+    /// Whether the leader has the command of `session`. This is always true during a leadership transfer, because the
+    /// leader may have queued the command without appending it.
     fn holds(leader: &Raft<Digits>, session: SessionId) -> bool {
         successor(leader).is_some()
             || leader.log().entries().any(|entry| match entry.payload {

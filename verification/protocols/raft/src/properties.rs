@@ -136,8 +136,8 @@ fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     is_there && !later.any(|entry| is_change(&entry.payload))
 }
 
-/// Whether a snapshot that is being begun would, once complete, give the same durable state without the earlier
-/// records. In production, those records are deleted.
+/// If an unsynced step begins a snapshot, checks that the completed snapshot gives the same durable state with and
+/// without the records of earlier steps. In production, those records are deleted.
 fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
     let begins = |record: &Record<u8>| matches!(record, Record::SnapshotBegun { .. });
     let Some(first) = up.unsynced.iter().position(|step| step.iter().any(begins)) else {
@@ -157,9 +157,9 @@ fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
     let begun = limits.disks.iter().map(|disk| disk.term.0).max();
-    // The following properties need two terms with a leader. The term on the initial disks has none, so it does not
-    // count. A group of two is excluded: a candidate needs the old leader's vote, so that leader has stepped down
-    // before the new one is elected.
+    // The following properties need two terms with a leader. The term on the initial disks does not count, because all
+    // nodes start as followers. A group of two is excluded: a candidate needs the old leader's vote, so that leader has
+    // stepped down before the new one is elected.
     let is_pair = limits.nodes <= 2 && limits.joins == 0;
     if limits.terms > 1 + begun.unwrap_or(0) && !is_pair {
         if limits.candidates > 1 || limits.hand_overs > 0 {

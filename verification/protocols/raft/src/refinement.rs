@@ -1,8 +1,8 @@
 //! Runs Raft within the bounds of `MCRaft.tla`, for comparison with `MCRaftRefine.tla`. This module maps the steps and
 //! the history, and `abstraction.rs` maps the variables.
 //!
-//! The nodes run [`quorate_raft::Raft`] in the model checker's [`System`], with its usual steps, gates, disks and
-//! crashes. Their environment follows the specification:
+//! The nodes run [`quorate_raft::Raft`] in the model checker's [`System`], with its usual steps, disks, crashes and
+//! gates, which hold messages until a sync. Their environment follows the specification:
 //!
 //! - **The network keeps every message that was ever sent.** A delivery leaves the message in the network, and no
 //!   message is dropped for being too late.

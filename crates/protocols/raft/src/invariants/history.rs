@@ -84,7 +84,7 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         self.committed.push(Committed { entry, by });
     }
 
-    /// Whether `raft` is a leader, or has committed an entry, that the history does not have yet.
+    /// Whether the history has yet to record that `raft` leads its term, or an entry that `raft` has committed.
     pub fn lacks<S: StateMachine<Command = C>>(&self, raft: &Raft<S>) -> bool {
         raft.commit() > self.commit()
             || raft.is_leader() && !self.leaders.contains_key(&raft.term())

@@ -75,7 +75,8 @@ pub enum MayReceive {
     /// Only the second server receives AppendEntries requests of term 1. Messages are delivered only when all disks are
     /// synced.
     OneIsBehind,
-    /// The second server exchanges messages with the first one in term 1, and with the third one in later terms.
+    /// The second server exchanges messages with the first one in term 1, and with the third one in later terms. No
+    /// other messages are delivered, and these only when all disks are synced.
     SecondMoves,
 }
 
