@@ -1,13 +1,13 @@
 //! Acceptors: phases 1b and 2b.
 //!
-//! An acceptor answers from its disk alone, and never goes back: what it has promised bounds what it will
-//! accept, and what it accepts it has also promised. Both records are durable before the answer leaves.
+//! An acceptor's answers depend only on its durable state. Its promised ballot never decreases, it accepts no proposal
+//! below that ballot, and accepting a ballot also promises it. Each answer is sent only after its record is durable.
 
 use crate::{Acceptor, Ballot, Config, Instance, Message, Paxos, Proposal, Record};
 use quorate_machine::{Effects, NodeId, Value};
 
 impl<K: Value + Ord, V: Value> Paxos<K, V> {
-    /// Phase 1b.
+    /// Phase 1b: promises `ballot` and reports the last accepted proposal, unless a higher ballot was promised.
     pub(crate) fn on_prepare(
         &mut self,
         config: &Config,
@@ -16,7 +16,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         ballot: Ballot,
         fx: &mut Effects<Self>,
     ) {
-        let Some(acceptor) = self.asked(config, from, &key, ballot, fx) else {
+        let Some(acceptor) = self.acceptor_for(config, from, &key, ballot, fx) else {
             return;
         };
         let accepted = acceptor.accepted.clone();
@@ -31,10 +31,10 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             accepted,
         };
         fx.send(from, answer);
-        self.give_way(config, &key, ballot, fx);
+        self.back_off_if_preempted(config, &key, ballot, fx);
     }
 
-    /// Phase 2b.
+    /// Phase 2b: accepts `proposal`, unless a higher ballot was promised.
     pub(crate) fn on_accept(
         &mut self,
         config: &Config,
@@ -44,13 +44,13 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         fx: &mut Effects<Self>,
     ) {
         let ballot = proposal.ballot;
-        let Some(acceptor) = self.asked(config, from, &key, ballot, fx) else {
+        let Some(acceptor) = self.acceptor_for(config, from, &key, ballot, fx) else {
             return;
         };
         let known = acceptor.accepted.as_ref().map(|known| known.ballot);
         if known != Some(ballot) {
-            // To accept is to promise as well: an acceptor that a proposal reached before it was asked to
-            // promise must not accept a lower one afterwards.
+            // Accepting a ballot also promises it. Otherwise an acceptor that has missed the `Prepare` could accept a
+            // lower ballot afterwards.
             acceptor.promised = ballot;
             acceptor.accepted = Some(proposal.clone());
             let key = key.clone();
@@ -61,12 +61,14 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             ballot,
         };
         fx.send(from, answer);
-        self.give_way(config, &key, ballot, fx);
+        self.back_off_if_preempted(config, &key, ballot, fx);
     }
 
-    /// The acceptor that `from` asks about a ballot of its own, if the ballot is not too late; if it is, or
-    /// nothing is left to ask about, the answer is given here.
-    fn asked(
+    /// Returns the acceptor of `key` if it may promise or accept `ballot`.
+    ///
+    /// Otherwise this function replies that the key is released, that it is decided, or that a higher ballot was
+    /// promised. It sends no reply if the ballot is invalid or the node has no room for the key.
+    fn acceptor_for(
         &mut self,
         config: &Config,
         from: NodeId,
@@ -75,7 +77,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         fx: &mut Effects<Self>,
     ) -> Option<&mut Acceptor<V>> {
         if ballot.node != from || ballot.round == 0 {
-            return None; // nobody else's ballot, and none that is below all
+            return None; // A proposer may use only its own ballots, and rounds start at 1.
         }
         let key = key.clone();
         if self.state.is_released(&key) {

@@ -4,25 +4,26 @@ use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The number of an attempt to decide. Unique, since the node that made it is part of it and makes each
-/// round durable before anybody hears of it; totally ordered, by round and then by node.
+/// The paper's proposal number. Ballots are ordered by round and then by node.
+///
+/// A ballot is unique, because it contains its proposer's id, and the proposer makes it durable before sending it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Grows with every attempt that the node knows of.
+    /// The proposer picks a round above all rounds that it knows for the key.
     pub round: u64,
     /// The proposer.
     pub node: NodeId,
 }
 
 impl Ballot {
-    /// Below every ballot that is ever used.
+    /// A placeholder that is lower than every ballot that a proposer uses.
     pub const NONE: Ballot = Ballot {
         round: 0,
         node: NodeId(0),
     };
 }
 
-/// No ballot yet.
+/// The default is [`Ballot::NONE`].
 impl Default for Ballot {
     fn default() -> Self {
         Ballot::NONE
@@ -44,7 +45,7 @@ impl fmt::Display for Ballot {
     }
 }
 
-/// A value under a ballot. Under one ballot only one value is ever proposed.
+/// A value and the ballot under which it was proposed. Each ballot proposes at most one value.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Proposal<V> {
     pub ballot: Ballot,
@@ -59,21 +60,22 @@ impl<V: fmt::Debug> fmt::Debug for Proposal<V> {
 
 /// A node's state for one decision, in memory and on disk.
 ///
-/// A node that knows the decided value needs nothing else: it no longer promises or accepts, but answers with it.
+/// A node that knows the decided value keeps only that value. It answers `Prepare` and `Accept` with the value, and no
+/// longer promises or accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Instance<V> {
-    /// Not known to be decided.
+    /// This node does not know a decided value.
     Open(Acceptor<V>),
-    /// Decided, for ever.
+    /// The decided value, which never changes.
     Decided(V),
 }
 
-/// An acceptor's memory of one decision.
+/// An acceptor's state for one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Acceptor<V> {
-    /// No proposal of a lower ballot will be accepted.
+    /// The highest promised ballot. The acceptor accepts no proposal with a lower one.
     pub promised: Ballot,
-    /// The proposal that was accepted last, and hence under the highest ballot.
+    /// The last accepted proposal, which is also the one with the highest ballot.
     pub accepted: Option<Proposal<V>>,
 }
 
@@ -93,7 +95,7 @@ impl<V> Default for Instance<V> {
 }
 
 impl<V> Instance<V> {
-    /// The acceptor's memory, unless the decision is known.
+    /// The acceptor's state, or `None` if the decided value is known.
     pub fn acceptor(&self) -> Option<&Acceptor<V>> {
         match self {
             Instance::Open(acceptor) => Some(acceptor),

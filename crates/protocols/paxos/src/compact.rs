@@ -1,14 +1,14 @@
-//! Log compaction: records that describe the durable state, one decision after the other.
+//! Log compaction: records that rebuild the durable state, one key at a time.
 //!
-//! They may stand after any number of other records, whose decisions they bring to where they are: so it does not matter which of
-//! the records before them are still there.
+//! The records of a key produce its current state whichever older records precede them, so the log may drop any of
+//! those.
 
 use crate::{Acceptor, Ballot, Durable, Instance, Record};
 use quorate_machine::Value;
 use std::ops::Bound;
 
 impl<K: Value + Ord, V: Value> Durable<K, V> {
-    /// The records of the first decision after that of `last`, in the order of their keys; none after the last one. See
+    /// Returns the records of the next key after that of `last`, or no records after the last key. See
     /// [`Machine::compact`](quorate_machine::Machine::compact).
     pub fn compact(&self, last: Option<&Record<K, V>>) -> Vec<Record<K, V>> {
         let after = match last {
@@ -18,7 +18,7 @@ impl<K: Value + Ord, V: Value> Durable<K, V> {
                 }
                 Bound::Unbounded
             }
-            // What is below is not there any more.
+            // The keys below the bound are gone, so continue with the first remaining key.
             Some(Record::Released { .. }) => Bound::Unbounded,
             Some(last) => Bound::Excluded(last.key()),
         };
@@ -45,7 +45,7 @@ impl<V: Value> Instance<V> {
             key: key(),
             proposal,
         });
-        // To accept is to promise the same ballot only, so the promise comes last.
+        // An `Accepted` record resets the promise to its own ballot, so the `Promised` record must follow it.
         let ballot = *promised;
         let promised =
             (ballot > Ballot::default()).then(|| Record::Promised { key: key(), ballot });

@@ -3,34 +3,35 @@
 use quorate_machine::{NodeId, Ticks};
 use std::fmt;
 
-/// The configuration of one node; the members must be the same on every one.
+/// The configuration of one node. All nodes must list the same members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// This node.
     pub id: NodeId,
-    /// All members, this node included, each once, ascending.
+    /// All members including this node, in ascending order and without duplicates.
     pub members: Vec<NodeId>,
-    /// How long a proposer waits for answers before it asks again those who have not answered.
+    /// How long a proposer waits before it resends its request to the acceptors that have not answered.
     pub retry_ticks: Ticks,
-    /// How long a proposer that lost to a higher ballot waits before it tries again: drawn at random, so
-    /// that of two that duel one comes first.
+    /// How long a preempted proposer waits before it tries a higher ballot. The time is drawn at random from this
+    /// range, so that competing proposers do not retry together.
     pub backoff_ticks: Ticks,
-    /// How often `backoff_ticks` doubles, at most, for an attempt that backs off repeatedly.
+    /// The maximum number of times that the upper bound of `backoff_ticks` doubles when an attempt backs off
+    /// repeatedly.
     pub doublings_max: u8,
-    /// Decisions that this node tries to bring about or to learn at once; requests for more are refused.
+    /// The maximum number of keys that this node proposes or reads at once. Requests for further keys are refused.
     pub open_max: u32,
-    /// Requests that wait for one decision; more are refused.
+    /// The maximum number of requests that wait for one key. Further requests are refused.
     pub waiting_max: usize,
-    /// Decisions that the node remembers. Beyond it the node refuses requests for others, and is silent
-    /// towards peers, until some are released.
+    /// The maximum number of keys that the node stores. At this limit it refuses requests for new keys, and ignores
+    /// messages about them, until some keys are released.
     pub keys_max: usize,
-    /// The round above which this node's ballots are. Where a member can rejoin under its old number and without its
-    /// disk, it must be higher each time: no ballot is used twice.
+    /// This node uses only rounds above this one. If a member rejoins with the same id but without its disk, the value
+    /// must be higher each time, so that the member never reuses a ballot.
     pub above_round: u64,
 }
 
 impl Config {
-    /// A configuration for production with ticks of some ten milliseconds.
+    /// Returns a configuration for production, which assumes ticks of about 10 ms.
     pub fn new(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Self {
         let mut members: Vec<NodeId> = members.into_iter().collect();
         members.sort_unstable();
@@ -48,7 +49,8 @@ impl Config {
         }
     }
 
-    /// This configuration after `changes` membership changes: its ballots are above all earlier ones.
+    /// Returns this configuration after `changes` membership changes. Its ballots are higher than those of earlier
+    /// memberships.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -96,16 +98,16 @@ impl Config {
     }
 }
 
-/// Why a configuration cannot be run.
+/// The reason why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigError {
     /// The node is not among the members.
     NotAMember(NodeId),
     /// A member is listed twice or out of order.
     MembersNotAscending,
-    /// A range of ticks is empty, or begins at zero: a timer would fire before anybody could answer.
+    /// The named range of ticks is empty or begins at zero, which would let a timer fire before any answer can arrive.
     Ticks(&'static str),
-    /// A limit of zero would stop everything.
+    /// The named limit is zero, so no request could succeed.
     ZeroLimit(&'static str),
 }
 
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_comes_back_without_its_disk_uses_no_ballot_twice() {
+    fn a_member_that_rejoins_without_its_disk_reuses_no_ballot() {
         let config = || Config::new(NodeId(1), [1, 2].map(NodeId));
         let before = first_ballot(&config());
         let after = first_ballot(&config().after_changes(1));

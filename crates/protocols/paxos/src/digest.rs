@@ -1,8 +1,10 @@
 //! The digest of a node's state, which is its [`Outline`].
 //!
-//! Each key contributes a pseudo-random vector, and the digest is their exclusive or. A step therefore updates it in
-//! constant time, and a repair can solve for the keys that damaged records held. Outlines are stored, so the hash function
-//! must not change. If a key's `Hash` does change, older outlines stop matching, and they then prove nothing.
+//! Each key contributes a pseudo-random vector, and the digest is the XOR of these vectors. A step therefore updates
+//! the digest in constant time, and a repair can compute which keys the damaged records held.
+//!
+//! Outlines are stored on disk, so the hash function must not change. If the `Hash` implementation of a key type
+//! changes, older outlines no longer match, and a repair cannot use them.
 
 use crate::{Ballot, Durable, Instance};
 use quorate_machine::{Outline, Value};
@@ -11,19 +13,20 @@ use std::hash::{Hash, Hasher};
 /// An element of a vector space over GF(2).
 pub(crate) type Vector = [u64; 3];
 
-/// The number of vectors among which [`is_sum_of_some`] searches. The other 48 bits make a false match improbable.
+/// The maximum number of independent vectors that [`is_sum_of_some`] considers. A vector has 192 bits, so the
+/// probability of a false match is about 2^-48.
 pub(crate) const CANDIDATES_MAX: usize = 144;
 
 /// The digest of a [`Durable`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
-    /// Covers the accepted or decided value of each key, and the bound of the released keys.
+    /// The digest of each key's accepted or decided value, and of the bound of the released keys.
     pub(crate) values: Vector,
-    /// Covers the ballots of the undecided keys.
+    /// The digest of the ballots of the undecided keys.
     pub(crate) ballots: u64,
 }
 
-/// The digest follows from the state, so it adds nothing to the hash of a machine.
+/// The digest is derived from the state, so the hash of a machine omits it.
 impl Hash for Digest {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -53,7 +56,8 @@ impl Digest {
         }
     }
 
-    /// The last number stays zero, because a machine that changes the members uses it.
+    /// The last word of the outline stays zero, because it is reserved for the wrapping machine that changes the
+    /// members.
     pub(crate) fn to_outline(self) -> Outline {
         let [first, second, third] = self.values;
         [first, second, third, self.ballots, 0]
@@ -74,7 +78,7 @@ pub(crate) fn value_hash<K: Value, V: Value>(key: &K, instance: &Instance<V>) ->
     Some(hash(&(1_u8, key, value)))
 }
 
-/// The hash of a key and its ballots; zero if it is decided or has none.
+/// The hash of a key and its ballots, or zero if the key is decided or has no promised ballot.
 pub(crate) fn ballots_hash<K: Value, V>(key: &K, instance: &Instance<V>) -> u64 {
     match instance.acceptor() {
         Some(acceptor) if acceptor.promised > Ballot::NONE => {

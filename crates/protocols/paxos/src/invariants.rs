@@ -1,7 +1,7 @@
 //! Invariants of a node, of a step, and of a whole group.
 //!
-//! The names are those of `specs/paxos`. The model checker evaluates them in every state, the simulator after
-//! every step; debug builds evaluate [`node`] after every step.
+//! `specs/paxos/README.md` maps these invariants to those of the TLA+ specification. The model checker and the
+//! simulator evaluate them, and debug builds evaluate [`node`] after every step.
 
 use crate::{Ballot, Config, Durable, Instance, Paxos, Phase, Proposal};
 use quorate_machine::{Value, majority};
@@ -61,7 +61,8 @@ pub fn node<K: Value + Ord, V: Value>(
     Ok(())
 }
 
-/// Checks a change of one instance: promises never go back, and decisions never change.
+/// Checks a change of one instance: the promised ballot never decreases, nothing is accepted below it, and a decided
+/// value never changes.
 ///
 /// # Errors
 ///
@@ -112,7 +113,7 @@ pub fn step<K: Value + Ord, V: Value>(
     Ok(())
 }
 
-/// Agreement: whatever two nodes know to be decided is the same.
+/// Checks agreement: all nodes that know a decided value for `key` know the same one.
 pub fn agreement<'a, K: Value + Ord, V: Value>(
     nodes: impl Iterator<Item = &'a Paxos<K, V>> + Clone,
     key: &K,
@@ -120,11 +121,11 @@ pub fn agreement<'a, K: Value + Ord, V: Value>(
     one_value_a_key(nodes.filter_map(|node| Some((key, node.decided(key)?)))).is_ok()
 }
 
-/// Agreement of decisions, wherever and whenever they were seen.
+/// Checks agreement for pairs of a key and its decided value, which may come from any node at any time.
 ///
 /// # Errors
 ///
-/// With the first key that has two values.
+/// A description of the first key that has two values.
 pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
     decisions: impl Iterator<Item = (K, V)>,
 ) -> Result<(), String> {
@@ -140,10 +141,10 @@ pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
     Ok(())
 }
 
-/// Chosen is durable: a majority of disks has accepted `value`, all under one ballot or later ones, or knows it
-/// to be decided.
+/// Returns whether `value` is durably chosen: each disk of a majority has accepted it under some common ballot or a
+/// later one, or has recorded it as decided.
 pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, value: &V) -> bool {
-    // Who has released it had a part in it, or takes none in anything else.
+    // A node that has released the key counts too, because it can never accept another value.
     let settled = |disk: &Durable<K, V>| {
         let instance = disk.instances.get(key);
         disk.is_released(key) || instance.and_then(Instance::decided) == Some(value)
@@ -156,7 +157,7 @@ pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, va
     };
     let ballots = disks.iter().filter_map(|disk| accepted(disk));
     let mut ballots = ballots.chain([Ballot::NONE]);
-    // Whoever has accepted the value under a higher ballot may have done so under this one before.
+    // A disk keeps only its last proposal, so one with a higher ballot may have replaced an acceptance of this ballot.
     ballots.any(|ballot| {
         let holders = disks
             .iter()

@@ -10,13 +10,13 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Answers whoever waits, and remembers. A majority of disks has the decision already, so neither the
-    /// answers nor the news wait for this one.
+    /// Answers the waiting requests and records the decided value. The value is already durable on a majority, so the
+    /// outputs do not wait for this node's record.
     pub(crate) fn learn(&mut self, key: K, value: V, fx: &mut Effects<Self>) {
         if self.decided(&key).is_some() {
-            return; // once is enough
+            return;
         }
-        for Waiting { request, .. } in self.close(&key, fx) {
+        for Waiting { request, .. } in self.end_attempt(&key, fx) {
             let value = value.clone();
             fx.output(Output::Decided { request, value });
         }
@@ -33,7 +33,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.state.instances.insert(key, Instance::Decided(value));
     }
 
-    /// Drops what is below `below`, for good.
+    /// Permanently drops all keys below `below`, and refuses the requests that wait for them.
     pub(crate) fn on_release(&mut self, below: K, fx: &mut Effects<Self>) {
         if self
             .state
@@ -51,7 +51,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         let attempts = self.attempts.range(..below);
         let abandoned: Vec<K> = attempts.map(|(key, _)| key.clone()).collect();
         for key in abandoned {
-            self.give_up(&key, Refusal::Released, fx);
+            self.abandon_attempt(&key, Refusal::Released, fx);
         }
     }
 }

@@ -1,61 +1,76 @@
-//! Single-decree Paxos as one deterministic [`Machine`]: write-once decisions, any number of them.
+//! Single-decree Paxos as one deterministic [`Machine`], with an independent instance for each key.
 //!
-//! A *decision* has a key and, once it is made, one value for ever. Nodes may propose different values for it at the
-//! same time, crash and recover, and receive messages late, twice or never: at most one value is decided, it is one
-//! that was proposed, and whoever learns it learns the same. Progress needs a majority of the members up and connected.
-//! This is the Synod protocol of Lamport, "The Part-Time Parliament" (1998), as stated in "Paxos Made Simple" (2001).
-//! Every node has all roles; how it goes, from top to bottom:
+//! This is the Synod protocol of Lamport's "The Part-Time Parliament" (1998), as stated in section 2 of "Paxos Made
+//! Simple" (2001). Nodes may propose different values for a key, crash and restart, and messages may be delayed,
+//! duplicated or lost. At most one value is decided for the key, that value was proposed, and every learner learns the
+//! same one. Progress requires that a majority of the members is up and connected.
 //!
-//! **Ballots** (`ballot.rs`). An attempt to decide is numbered by a [`Ballot`], a round and the node that
-//! proposes: no two nodes share one, and any two compare. A node makes a ballot of its own durable before it
-//! uses it, so it shares none with its own past either.
+//! The paper's *proposal number* is a [`Ballot`] here, and a *chosen* value is called *decided*. A *decision* is the
+//! instance of one key. Every node is a proposer, an acceptor and a learner.
 //!
-//! **Phase 1** (`proposer.rs`, `acceptor.rs`). A proposer asks all acceptors to *promise* to accept nothing below its
-//! ballot ([`Message::Prepare`]). Each that promises says what it has accepted last ([`Message::Promised`]). A majority
-//! of promises closes the past: of the values proposed below the ballot, only that of the highest ballot among those
-//! reported may have been decided, and if there is none, nothing was and nothing will be.
+//! # The protocol
 //!
-//! **Phase 2.** The proposer proposes the highest accepted value, or its own if there is none ([`Message::Accept`]). An
-//! acceptor that has not promised otherwise accepts it, and thereby promises as well ([`Message::Accepted`]). What a
-//! majority has accepted under one ballot is decided.
+//! Functions without a link are private methods of [`Paxos`]. The TLA+ column names the operator in
+//! `specs/paxos/Paxos.tla` that the actions `ClientProposes`, `Receive` and `Retry` apply. The last column names the
+//! property that the model checker uses to guard the rule; [`invariants`] has the checks that it shares with the
+//! simulator and the tests.
 //!
-//! **Learning** (`learner.rs`). The proposer that counts a majority notifies all members ([`Message::Decided`]), once.
-//! A node that did not receive it learns the decision when it asks; a node that knows the value answers every request
-//! for that key with it. So a node that knows a decision answers by itself.
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | **Phase 1a.** A proposer picks a new, unique ballot and sends [`Message::Prepare`]. | `start_phase_1` in `proposer.rs` | `Begin` | a ballot proposes one value |
+//! | **Phase 1b.** Unless it has promised a higher ballot, an acceptor promises to accept no lower one. It reports its highest accepted proposal in [`Message::Promised`]. | `on_prepare` in `acceptor.rs` | `Promises` | promises never go back |
+//! | **Phase 2a.** After a majority has promised, the proposer sends [`Message::Accept`] with the value of the highest reported proposal, or with its own value if none was reported. | `on_promised`, `finish_phase_1` and `propose` in `proposer.rs` | `OnPromised`, `Conclude`, `Propose` | agreement; a decided value was proposed |
+//! | **Phase 2b.** Unless it has promised a higher ballot, an acceptor accepts the proposal and replies with [`Message::Accepted`]. | `on_accept` in `acceptor.rs` | `Accepts` | nothing is accepted below a promise |
+//! | A value is decided once a majority has accepted it under one ballot. | `on_accepted` in `proposer.rs` | `OnAccepted` | a decided value is on a majority of disks |
+//! | A learner learns the value from [`Message::Decided`]. | `learn` in `learner.rs` | `Learn` | a learner decides once |
+//! | An acceptor writes to stable storage before it replies. | [`Effects::persist`], then [`Effects::send`] | `Persist`, `Send`, and the action `Sync` | a released message is backed by its sender's disk |
+//! | A preempted proposer tries again with a higher ballot. | `on_refused` and `on_retry` in `proposer.rs` | `OnRefused`, `OnRetry` | a request is answered |
 //!
-//! **Reads.** A read is phase 1 without a value of its own. If the promises report no accepted value, then nothing had
-//! been decided when it began: *undecided* is the answer, and true. If they report one, it may have been decided, so it
-//! is brought to a decision first. A read that comes while phase 1 is under way waits for the next: promises made
-//! before it was asked may be older than a decision that its client knows of.
+//! # Differences from the paper
 //!
-//! **Duels.** Two proposers can prevent each other for ever (Fischer, Lynch and Paterson, 1985: something must). A
-//! proposer that hears of a higher ballot backs off, for a time drawn at random from a range that doubles each time.
+//! - **There is no distinguished proposer**, so no leader election is needed. Two proposers can then preempt each other
+//!   for ever; no deterministic protocol can guarantee termination (Fischer, Lynch and Paterson, 1985). A preempted
+//!   proposer therefore backs off for a random time, whose upper bound doubles up to [`Config::doublings_max`] times.
+//! - **Accepting a ballot also promises it.** An `Accept` can arrive without its `Prepare`, and the acceptor must not
+//!   accept a lower ballot afterwards.
+//! - **An acceptor answers a low ballot** with [`Message::Refused`], so that the proposer knows which round to exceed.
+//!   The paper mentions this as an optimization.
+//! - **The proposer is the distinguished learner.** It counts the acceptances and notifies all members once, which
+//!   takes a linear number of messages. A node that misses the notification learns the value when it next proposes or
+//!   reads.
+//! - **A node that knows the decided value discards its acceptor's state.** It answers every request for that key with
+//!   the value, without contacting other nodes.
+//! - **A proposer stores its ballot as its own acceptor's promise** before it uses the ballot, so it never reuses one
+//!   after a crash. A decision therefore takes three consecutive syncs: the ballot, the promises and the acceptances.
+//!   The answer to the client does not wait for the record of the learned value.
 //!
-//! **Durability.** [`Effects::send`] lets a promise or an acceptance leave only once its record is durable. A
-//! decision costs three syncs one after the other: the ballot at the proposer, the promises, the acceptances.
-//! The record of a learned decision is waited for by nobody.
+//! # Additions for production
 //!
-//! **Releasing.** An acceptor that forgot what it accepted could help to decide something else. It may be
-//! silent, though, as if it had crashed. So [`Command::Release`] drops the decisions below a key *and* remembers
-//! the key, durably: for what is below it the node promises, accepts and learns nothing any more. Agreement
-//! therefore holds whenever and wherever it is used; what is lost is the answer, so release what nobody will
-//! ask for again. Keys should grow: what is used first is released first.
+//! **Reads.** [`Command::Read`] runs phase 1 without a value to propose. If the promises report no accepted value,
+//! nothing was decided when the read began, and the answer is [`Output::Undecided`]. A reported value may have been
+//! decided, so the node completes phase 2 with it before it answers. A read that arrives during phase 1 is not answered
+//! as undecided by that phase, because its promises may predate a decision that the client already knows.
 //!
-//! **Damaged logs** (`repair.rs`, `digest.rs`). A node takes over the intact records of all nodes, and continues only if
-//! their digests show that no decided value is missing.
+//! **Releasing old keys.** An acceptor that forgot an accepted value could help to decide a different one. It may
+//! safely stop taking part, however, as if it had crashed. So [`Command::Release`] drops the state of all keys below a
+//! bound *and* stores the bound. The node never again promises, accepts or learns anything for those keys. Agreement
+//! holds no matter when and on which nodes keys are released, but their values may become unreadable. Release only keys
+//! that no client will request again, and use increasing keys, so that the oldest are released first.
 //!
-//! # Within another machine
+//! **Lost disks and damaged logs.** A node that has lost its disk rebuilds its state from all other nodes
+//! ([`Machine::restore`], `restore.rs`). A node with a damaged log merges the intact records of all nodes, and
+//! continues only if their digests show that no decided value is missing ([`Machine::repair`], `repair.rs`,
+//! `digest.rs`).
 //!
-//! A protocol that needs a decision no crash can block holds a `Paxos` as a part of its own: it keeps
-//! [`Durable`] within its own durable state, wraps messages, records and timers in variants of its own, steps the
-//! part with an [`Effects`] of its own kind, and takes these over with [`Effects::embed`]. An idle part has no
-//! timers and says nothing.
+//! **Embedding.** Another machine can contain a [`Paxos`] to make a decision that the crash of a minority cannot block.
+//! The outer machine keeps [`Durable`] in its own durable state, and wraps the messages, records and timers in its own
+//! variants. It steps the `Paxos` with a separate [`Effects`], and merges those effects with [`Effects::embed`]. An
+//! idle `Paxos` arms no timers and sends no messages.
 //!
-//! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests share them.
+//! # Limits
 //!
-//! Caveats: members are fixed; the machine of `crates/protocols/views` changes them. A decision that was sent only to
-//! members that crashed is learned when somebody asks for it, not before. There is no stable leader that skips phase 1:
-//! that is Multi-Paxos.
+//! The members are fixed; the crate `quorate-views` wraps the machine to change them. Every decision runs both phases.
+//! For a stable leader that skips phase 1, use the crate `quorate-multi-paxos`.
 
 mod acceptor;
 mod ballot;
@@ -87,7 +102,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// One node of a group that decides. See the [crate's introduction](crate).
+/// One Paxos node, which is a proposer, an acceptor and a learner. See the [crate's introduction](crate).
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Paxos<K: Ord, V> {
     /// The durable state, including records that are not synced yet.
@@ -125,7 +140,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         &self.attempts
     }
 
-    /// Whether `key` may be remembered.
+    /// Returns whether `key` already has an instance, or [`Config::keys_max`] allows another one.
     fn has_room(&self, config: &Config, key: &K) -> bool {
         let instances = &self.state.instances;
         instances.len() < config.keys_max || instances.contains_key(key)
@@ -150,7 +165,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// The key whose instance `event` may change. A release updates the digest by itself.
+    /// Returns the key whose instance `event` may change. A release returns `None`, because it updates the digest
+    /// itself.
     fn changeable_key(&self, event: &Event<Self>) -> Option<K> {
         let key = match event {
             Event::Command(Command::Propose { key, .. } | Command::Read { key, .. }) => key,
@@ -161,7 +177,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.decided(key).is_none().then(|| key.clone())
     }
 
-    /// Removes the instance of `key` from the digest before a step, and adds it afterwards.
+    /// Toggles the instance of `key` in the digest. The call before a step removes the old state, and the call after it
+    /// adds the new state.
     fn toggle_digest(&mut self, key: Option<&K>) {
         if let Some((key, instance)) = key.and_then(|key| self.state.instances.get_key_value(key)) {
             self.digest.toggle(key, instance);
@@ -176,7 +193,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         fx: &mut Effects<Self>,
     ) {
         if !config.members.contains(&from) {
-            return; // only members have a say
+            return; // Ignore messages from nodes that are not members.
         }
         match message {
             Message::Prepare { key, ballot } => self.on_prepare(config, from, key, ballot, fx),
@@ -195,7 +212,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
                 promised,
             } => self.on_refused(config, &key, ballot, promised, fx),
             Message::Decided { key, value } => self.on_decided(config, key, value, fx),
-            Message::Released { key } => self.give_up(&key, Refusal::Released, fx),
+            Message::Released { key } => self.abandon_attempt(&key, Refusal::Released, fx),
         }
     }
 }
@@ -253,7 +270,8 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
-    /// Requests are repeated until they are answered, and each copy is answered.
+    /// Every message counts as retransmitted: a proposer resends its requests until they are answered, and an acceptor
+    /// answers each copy.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         message.hash(hasher);
         true
@@ -262,7 +280,7 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
     fn backed(_to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
         let key = message.key();
         if sender.is_released(key) {
-            return true; // the disk no longer tells; it did when the message left
+            return true; // The release has erased the state that backed the message.
         }
         let none = Acceptor::default();
         let acceptor = match sender.instances.get(key) {
@@ -275,7 +293,7 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
             Message::Prepare { ballot, .. } | Message::Accept { ballot, .. } => {
                 acceptor.promised >= *ballot
             }
-            // What was accepted below the ballot stands until something is accepted under it or above.
+            // The reported proposal must be on disk, unless a proposal of this ballot or a higher one has replaced it.
             Message::Promised {
                 ballot,
                 accepted: claimed,
@@ -288,7 +306,7 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
                 accepted.is_some_and(|proposal| proposal.ballot >= *ballot)
             }
             Message::Refused { promised, .. } => acceptor.promised >= *promised,
-            // A majority of disks has it, which may do without this one.
+            // The value is durable on a majority, which need not include the sender.
             Message::Decided { .. } => true,
             Message::Released { .. } => false,
         }

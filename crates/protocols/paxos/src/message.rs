@@ -7,23 +7,23 @@ use std::fmt;
 /// A request from a local client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<K, V> {
-    /// Decide, on `value` if nothing else is or is about to be decided.
+    /// Proposes `value` for `key`. The answer is the decided value, which may be another proposer's.
     Propose {
-        /// Chosen by the caller to recognise the answer; one that still waits is not taken twice.
+        /// The caller's id for the request, which the answer repeats. A duplicate of a waiting request is ignored.
         request: u64,
         /// The key of the decision.
         key: K,
-        /// The proposal.
+        /// The value to propose.
         value: V,
     },
-    /// Read the decided value, or learn that nothing was decided when the read began.
+    /// Reads the decided value. The answer may be [`Output::Undecided`] if nothing was decided when the read began.
     Read {
-        /// Chosen by the caller to recognise the answer; one that still waits is not taken twice.
+        /// The caller's id for the request, which the answer repeats. A duplicate of a waiting request is ignored.
         request: u64,
         /// The key of the decision.
         key: K,
     },
-    /// Drop every decision whose key is lower, for good: nobody will ask for one again.
+    /// Permanently drops all keys below a bound. This node refuses later requests for them.
     Release {
         /// The lowest key that is kept.
         below: K,
@@ -33,25 +33,26 @@ pub enum Command<K, V> {
 /// An output to the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<K, V> {
-    /// A request's answer: this is decided, and never anything else.
+    /// Answers a proposal or a read with the decided value, which never changes.
     Decided {
         /// The caller's request id.
         request: u64,
-        /// The decision.
+        /// The decided value.
         value: V,
     },
-    /// A read's answer: when it was asked nothing had been decided.
+    /// Answers a read: no value was decided when the read began.
     Undecided {
         /// The caller's request id.
         request: u64,
     },
-    /// A request was refused. Its proposal, if it made one, may still come to be decided.
+    /// A request was refused. If its value was already proposed, that value may still be decided.
     Refused {
         /// The caller's request id.
         request: u64,
         refusal: Refusal,
     },
-    /// This node has learned a decision. Output at most once per key and incarnation, whichever node proposed it.
+    /// This node has learned a decided value, whichever node proposed it. The output occurs at most once per key
+    /// between restarts.
     Learned {
         /// The key of the decision.
         key: K,
@@ -63,55 +64,55 @@ pub enum Output<K, V> {
 /// The reason why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// Too many requests are waiting, for this decision or at this node.
+    /// The node has reached [`waiting_max`](crate::Config::waiting_max) or [`open_max`](crate::Config::open_max).
     Busy,
-    /// The node remembers as many decisions as it may.
+    /// The node already stores [`keys_max`](crate::Config::keys_max) keys.
     Full,
     /// The decision has been released.
     Released,
-    /// There is no higher ballot. Only a faulty peer can cause this.
+    /// The round has reached `u64::MAX`, so no higher ballot exists. Only a faulty peer can cause this.
     Exhausted,
 }
 
 /// A message between peers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<K, V> {
-    /// Phase 1a: promise to accept nothing below this ballot, and say what you have accepted.
+    /// Phase 1a: asks an acceptor to promise `ballot`, and to report its last accepted proposal.
     Prepare {
         /// The key of the decision.
         key: K,
         /// The sender's ballot.
         ballot: Ballot,
     },
-    /// Phase 1b: promised.
+    /// Phase 1b: the sender promises to accept no proposal below `ballot`.
     Promised {
         /// The key of the decision.
         key: K,
-        /// The ballot that was asked for.
+        /// The ballot of the `Prepare` that this message answers.
         ballot: Ballot,
-        /// The proposal that the sender has accepted last, under a lower ballot.
+        /// The sender's last accepted proposal. The proposer uses it only if its ballot is below `ballot`.
         accepted: Option<Proposal<V>>,
     },
-    /// Phase 2a: accept this, unless you have promised otherwise.
+    /// Phase 2a: asks an acceptor to accept a proposal, unless it has promised a higher ballot.
     Accept {
         /// The key of the decision.
         key: K,
         /// The sender's ballot.
         ballot: Ballot,
-        /// The value that it proposes.
+        /// The proposed value.
         value: V,
     },
-    /// Phase 2b: accepted.
+    /// Phase 2b: the sender has accepted the proposal of `ballot`.
     Accepted {
         /// The key of the decision.
         key: K,
         ballot: Ballot,
     },
-    /// The ballot comes too late: a higher one has been promised.
+    /// The sender rejects a `Prepare` or an `Accept`, because it has promised a higher ballot.
     Refused {
         /// The key of the decision.
         key: K,
-        /// The ballot that comes too late.
+        /// The rejected ballot.
         ballot: Ballot,
         /// The higher ballot that was promised.
         promised: Ballot,
@@ -123,7 +124,7 @@ pub enum Message<K, V> {
         /// The decided value.
         value: V,
     },
-    /// The sender has released this decision and takes no part in it any more.
+    /// The sender has released this key, and no longer promises or accepts anything for it.
     Released {
         /// The key of the decision.
         key: K,
@@ -145,7 +146,7 @@ impl<K, V> Message<K, V> {
     }
 }
 
-/// Short, because counterexamples are read by people.
+/// The output is compact, to keep counterexamples readable.
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Message<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -176,20 +177,21 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Message<K, V> {
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record<K, V> {
-    /// Nothing below this ballot will be accepted. Durable before anybody hears of it, and, of a ballot of
-    /// the node's own, before it is used.
+    /// The acceptor promised `ballot`. The record is durable before the promise is sent, and before the node uses a
+    /// ballot of its own.
     Promised {
         /// The key of the decision.
         key: K,
         ballot: Ballot,
     },
-    /// A proposal was accepted; nothing below its ballot will be.
+    /// The acceptor accepted a proposal, and thereby promised its ballot.
     Accepted {
         /// The key of the decision.
         key: K,
         proposal: Proposal<V>,
     },
-    /// A decision was learned. Nothing waits for this to be durable: the decision is, on a majority.
+    /// The node learned the decided value. The answers to clients do not wait for this record, because the value is
+    /// already durable on a majority.
     Decided {
         /// The key of the decision.
         key: K,
@@ -204,7 +206,7 @@ pub enum Record<K, V> {
 }
 
 impl<K, V> Record<K, V> {
-    /// The decision that the record is about; of a release the lowest one that is kept.
+    /// The key of the record. For `Released`, this is the lowest key that is kept.
     pub fn key(&self) -> &K {
         match self {
             Record::Promised { key, .. }
@@ -218,7 +220,7 @@ impl<K, V> Record<K, V> {
 /// The durable state, which survives a crash.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Durable<K: Ord, V> {
-    /// Every decision that the node has heard of and not released.
+    /// The state of each key that the node knows and has not released.
     pub instances: BTreeMap<K, Instance<V>>,
     /// The lowest key that is kept, if any were released.
     pub released: Option<K>,
@@ -248,7 +250,8 @@ impl<K: Ord, V> Durable<K, V> {
     }
 }
 
-/// The place of an attempt among those of a node: a timer's name must be small, whatever keys are.
+/// A small number that identifies one of a node's open attempts. Timers contain a slot instead of a key, which can be
+/// large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Slot(pub u32);
 

@@ -1,9 +1,9 @@
-//! Proposers: attempts to bring a decision about, or to learn it.
+//! Proposers: phases 1a and 2a, retransmission and backoff.
 //!
-//! A request opens an attempt, or joins the one that is open for its key. An attempt goes through ballots
-//! until something is decided, or until nobody waits any more: phase 1 asks all acceptors to promise, and a
-//! majority of promises tells what may have been decided below the ballot; phase 2 asks them to accept that,
-//! or, if it is nothing, the attempt's own value.
+//! A request opens an *attempt* for its key, or joins the open one. The attempt tries increasing ballots until a value
+//! is decided, or until all its requests are answered or refused. In phase 1, the promises of a majority reveal the
+//! only value that a lower ballot can have decided. Phase 2 proposes that value, or the attempt's own value if the
+//! promises report none.
 
 use crate::{Ballot, Config, Instance, Message, Output, Paxos, Proposal, Record, Refusal};
 use crate::{Slot, Timer};
@@ -16,7 +16,7 @@ pub struct Attempt<V> {
     /// The value to propose if phase 1 finds no accepted one; `None` while all waiting requests are reads.
     pub(crate) value: Option<V>,
     pub(crate) waiting: Vec<Waiting>,
-    /// How often it was set back, as far as that matters.
+    /// The number of times that the attempt has backed off, capped at [`Config::doublings_max`].
     pub(crate) setbacks: u8,
     pub(crate) phase: Phase<V>,
 }
@@ -27,19 +27,19 @@ pub enum Phase<V> {
     /// Phase 1 of a ballot.
     Preparing {
         ballot: Ballot,
-        /// The acceptors that have promised, ascending.
+        /// The acceptors that have promised, in ascending order.
         promised: Vec<NodeId>,
         /// The highest accepted proposal that these acceptors have reported.
         uncovered: Option<Proposal<V>>,
     },
     /// Phase 2 of a ballot.
     Accepting {
-        /// The ballot and its value.
+        /// The proposal that the acceptors were asked to accept.
         proposal: Proposal<V>,
-        /// The acceptors that have accepted it, ascending.
+        /// The acceptors that have accepted the proposal, in ascending order.
         accepted: Vec<NodeId>,
     },
-    /// The attempt backs off after it has lost to a higher ballot.
+    /// The attempt is backing off, because a higher ballot has preempted it.
     SetBack {
         /// The round that the next ballot must exceed.
         above: u64,
@@ -56,12 +56,12 @@ pub struct Waiting {
 /// The result that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RequestKind {
-    /// The decision.
+    /// A proposal, which waits for the decided value.
     Decision,
-    /// The decision, or that there was none.
+    /// A read, which waits for the decided value or for proof that none was decided.
     Answer {
-        /// Whether the phase 1 that is under way began after the read arrived. Promises made before it may be older
-        /// than a decision that its client knows of.
+        /// Whether the current phase 1 began after the read arrived. Only then can it prove that nothing was decided,
+        /// because earlier promises may predate a decision that the client already knows.
         covered: bool,
     },
 }
@@ -86,12 +86,12 @@ impl<V> Attempt<V> {
         self.value.as_ref()
     }
 
-    /// The requests that wait for it, oldest first, and for what.
+    /// The id and kind of each waiting request, oldest first.
     pub fn requests(&self) -> impl Iterator<Item = (u64, RequestKind)> {
         self.waiting.iter().map(|one| (one.request, one.kind))
     }
 
-    /// How many requests wait for it.
+    /// The number of waiting requests.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
@@ -103,7 +103,7 @@ impl<V> Attempt<V> {
 }
 
 impl<K: Value + Ord, V: Value> Paxos<K, V> {
-    /// A client wants `value` decided, or, without one, to know what is.
+    /// Handles a client's proposal, or its read if `value` is `None`.
     pub(crate) fn on_request(
         &mut self,
         config: &Config,
@@ -128,7 +128,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         };
         if let Some(attempt) = self.attempts.get_mut(&key) {
             if attempt.waiting.iter().any(|one| one.request == request) {
-                return; // asked again, and still waiting
+                return; // This is a duplicate of a waiting request.
             }
             if attempt.waiting.len() >= config.waiting_max {
                 return refuse(fx, Refusal::Busy);
@@ -151,11 +151,11 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             phase: Phase::SetBack { above: 0 },
         };
         self.attempts.insert(key.clone(), attempt);
-        self.begin(config, key, fx);
+        self.start_phase_1(config, key, fx);
     }
 
-    /// Phase 1a: a new ballot, higher than any that this node knows of.
-    fn begin(&mut self, config: &Config, key: K, fx: &mut Effects<Self>) {
+    /// Phase 1a: sends `Prepare` with a ballot above all that this node knows for `key`.
+    fn start_phase_1(&mut self, config: &Config, key: K, fx: &mut Effects<Self>) {
         let Some(attempt) = self.attempts.get_mut(&key) else {
             return;
         };
@@ -168,7 +168,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         };
         let above = above.max(acceptor.promised.round).max(config.above_round);
         let Some(round) = above.checked_add(1) else {
-            return self.give_up(&key, Refusal::Exhausted, fx);
+            return self.abandon_attempt(&key, Refusal::Exhausted, fx);
         };
         let ballot = Ballot {
             round,
@@ -184,9 +184,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
                 *covered = true;
             }
         }
-        // The node's own promise makes the ballot durable, and everything said under the ballot waits for it:
-        // a node that comes back never uses a ballot twice. Answers to the first use, still on their way,
-        // would be taken for answers to the second.
+        // The node's own promise makes the ballot durable, and the messages below wait for that record. So a restarted
+        // node never reuses a ballot, and cannot mistake delayed answers from before the crash for new ones.
         acceptor.promised = ballot;
         let accepted = acceptor.accepted.clone();
         fx.arm(Timer::Retry(attempt.slot), config.retry_ticks.clone());
@@ -228,9 +227,9 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             return;
         };
         if answered != *ballot {
-            return; // an answer to an earlier ballot
+            return; // The promise is for another ballot.
         }
-        count(promised, from);
+        insert_once(promised, from);
         let higher = |proposal: &Proposal<V>| {
             let best = uncovered.as_ref().map(|best| best.ballot);
             proposal.ballot < answered && Some(proposal.ballot) > best
@@ -240,13 +239,13 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
         if promised.len() >= majority(config.members.len()) {
             let uncovered = uncovered.take();
-            self.conclude(config, key, answered, uncovered, fx);
+            self.finish_phase_1(config, key, answered, uncovered, fx);
         }
     }
 
-    /// A majority has promised: what may have been decided below the ballot is known, and nothing else can be
-    /// any more.
-    fn conclude(
+    /// Ends phase 1 after a majority has promised. `uncovered` is the highest proposal that they reported, and no other
+    /// value can be decided under a lower ballot.
+    fn finish_phase_1(
         &mut self,
         config: &Config,
         key: K,
@@ -271,12 +270,12 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         let proposed = attempt.value.clone();
         match uncovered.map(|proposal| proposal.value).or(proposed) {
             Some(value) => self.propose(config, key, Proposal { ballot, value }, fx),
-            None if attempt.waiting.is_empty() => drop(self.close(&key, fx)),
-            None => self.begin(config, key, fx), // somebody asked meanwhile
+            None if attempt.waiting.is_empty() => drop(self.end_attempt(&key, fx)),
+            None => self.start_phase_1(config, key, fx), // A read arrived during phase 1, and needs a new one.
         }
     }
 
-    /// Phase 2a.
+    /// Phase 2a: sends `Accept` to all peers, and accepts the proposal locally.
     fn propose(&mut self, config: &Config, key: K, proposal: Proposal<V>, fx: &mut Effects<Self>) {
         let Some(attempt) = self.attempts.get_mut(&key) else {
             return;
@@ -290,8 +289,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             accepted: Vec::new(),
         };
         fx.arm(Timer::Retry(attempt.slot), config.retry_ticks.clone());
-        // The proposal says nothing of this disk but that it has the ballot: it need not wait for the node's
-        // own acceptance, and is sent before it.
+        // `Accept` requires only that the ballot is durable. It is sent before the node persists its own acceptance, so
+        // that it does not wait for that record.
         for peer in config.peers() {
             let accept = Message::Accept {
                 key: key.clone(),
@@ -326,7 +325,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         if proposal.ballot != ballot {
             return;
         }
-        count(accepted, from);
+        insert_once(accepted, from);
         if accepted.len() >= majority(config.members.len()) {
             let value = proposal.value.clone();
             for peer in config.peers() {
@@ -337,7 +336,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Somebody has promised a higher ballot.
+    /// Backs off if an acceptor has rejected the current ballot for a higher one.
     pub(crate) fn on_refused(
         &mut self,
         config: &Config,
@@ -349,12 +348,13 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         let attempt = self.attempts.get(key);
         let current = attempt.and_then(Attempt::ballot) == Some(ballot);
         if current && promised > ballot {
-            self.set_back(config, key, promised.round, fx);
+            self.back_off(config, key, promised.round, fx);
         }
     }
 
-    /// This node's own acceptor has promised `ballot`: a lower one of its own has lost.
-    pub(crate) fn give_way(
+    /// Backs off if `ballot`, which this node's acceptor has just promised, is higher than the ballot of its own
+    /// attempt.
+    pub(crate) fn back_off_if_preempted(
         &mut self,
         config: &Config,
         key: &K,
@@ -366,22 +366,22 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             .and_then(Attempt::ballot)
             .is_some_and(|own| own < ballot)
         {
-            self.set_back(config, key, 0, fx);
+            self.back_off(config, key, 0, fx);
         }
     }
 
-    /// Waits, so that whoever is ahead may finish, and then tries above `above`.
-    fn set_back(&mut self, config: &Config, key: &K, above: u64, fx: &mut Effects<Self>) {
+    /// Pauses the attempt, so that the competing proposer can finish. The next ballot has a round higher than `above`.
+    fn back_off(&mut self, config: &Config, key: &K, above: u64, fx: &mut Effects<Self>) {
         let Some(attempt) = self.attempts.get_mut(key) else {
             return;
         };
         attempt.phase = Phase::SetBack { above };
-        let ticks = lengthened(&config.backoff_ticks, attempt.setbacks);
+        let ticks = double_upper_bound(&config.backoff_ticks, attempt.setbacks);
         attempt.setbacks = config.doublings_max.min(attempt.setbacks.saturating_add(1));
         fx.arm(Timer::Retry(attempt.slot), ticks);
     }
 
-    /// Asks again whoever has not answered, or tries a higher ballot.
+    /// Resends the current request to the acceptors that have not answered, or starts a higher ballot after a backoff.
     pub(crate) fn on_retry(&mut self, config: &Config, slot: Slot, fx: &mut Effects<Self>) {
         let Some(key) = self.slots.key(slot).cloned() else {
             return;
@@ -394,7 +394,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             silent.collect::<Vec<_>>()
         };
         match &attempt.phase {
-            Phase::SetBack { .. } => return self.begin(config, key, fx),
+            Phase::SetBack { .. } => return self.start_phase_1(config, key, fx),
             Phase::Preparing {
                 ballot, promised, ..
             } => {
@@ -417,33 +417,33 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         fx.arm(Timer::Retry(slot), config.retry_ticks.clone());
     }
 
-    /// Ends an attempt without a decision.
-    pub(crate) fn give_up(&mut self, key: &K, refusal: Refusal, fx: &mut Effects<Self>) {
-        for Waiting { request, .. } in self.close(key, fx) {
+    /// Ends an attempt without a decision, and refuses its waiting requests.
+    pub(crate) fn abandon_attempt(&mut self, key: &K, refusal: Refusal, fx: &mut Effects<Self>) {
+        for Waiting { request, .. } in self.end_attempt(key, fx) {
             fx.output(Output::Refused { request, refusal });
         }
     }
 
-    /// Ends an attempt; returns the requests that still wait for an answer.
-    pub(crate) fn close(&mut self, key: &K, fx: &mut Effects<Self>) -> Vec<Waiting> {
+    /// Ends an attempt, and returns the requests that still wait for an answer.
+    pub(crate) fn end_attempt(&mut self, key: &K, fx: &mut Effects<Self>) -> Vec<Waiting> {
         let Some(attempt) = self.attempts.remove(key) else {
             return Vec::new();
         };
-        self.slots.give_back(attempt.slot);
+        self.slots.release(attempt.slot);
         fx.disarm(Timer::Retry(attempt.slot));
         attempt.waiting
     }
 }
 
-/// Adds a node once.
-fn count(nodes: &mut Vec<NodeId>, node: NodeId) {
+/// Inserts `node` into the sorted list, unless it is already there.
+fn insert_once(nodes: &mut Vec<NodeId>, node: NodeId) {
     if let Err(place) = nodes.binary_search(&node) {
         nodes.insert(place, node);
     }
 }
 
-/// A range of ticks, its end doubled so often.
-fn lengthened(ticks: &Ticks, doublings: u8) -> Ticks {
+/// Returns `ticks` with its upper bound doubled `doublings` times.
+fn double_upper_bound(ticks: &Ticks, doublings: u8) -> Ticks {
     let factor = 1_u32.checked_shl(doublings.into()).unwrap_or(u32::MAX);
     *ticks.start()..=ticks.end().saturating_mul(factor)
 }

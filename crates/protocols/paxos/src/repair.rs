@@ -1,34 +1,41 @@
-//! Recovery of a node whose log has gaps, from logs that may have gaps too.
+//! Repair of a log that has gaps, using the logs of the other members, which may have gaps too.
 //!
-//! The node takes over every intact record of every log, as in `restore.rs`. That is enough if no decided value is
-//! missing, so the repair must show that each majority has a member that is *accounted for*: its log has no gaps, or its
-//! [digest](crate::digest) is matched by its intact records together with values from the other logs.
+//! The node merges the intact records of all logs, as in `restore.rs`. This is safe if no decided value is missing, so
+//! the repair must show that every majority contains a member that is *accounted for*. A member is accounted for if its
+//! log has no gaps, or if its intact records and values from the other logs add up to its stored
+//! [digest](crate::digest).
 //!
-//! Lost promises need no such proof once all members have answered. A proposer with an intact log has its ballot there, and
-//! a proposer with a damaged log has stopped, which ends its attempts.
+//! Lost promises need no such proof once all members have answered. A proposer with an intact log has recorded its
+//! ballot, so the merge restores the promise. A proposer with a damaged log has stopped, so it no longer relies on any
+//! promise.
 //!
-//! If a node's digest shows that its gaps held only keys that are known to be decided, the repair needs no absent member. If
-//! all have answered and the proof fails, the node does not start, and the repair names the undecided keys that it knows of.
+//! If the node's digest shows that its gaps held only keys that are known to be decided, the repair need not wait for
+//! absent members. If all members have answered and the proof fails, the node does not start, and the error lists the
+//! undecided keys that the repair knows of.
 //!
-//! A digest proves nothing about a gap that follows it, and logs of release 0.4 or earlier have none. It also does not match
-//! if the member has lost a value that only it had accepted. The check considers 144 keys that the member lacks, or 144 runs
-//! of them that are consecutive in another member's log.
+//! The proof has three limits:
+//!
+//! - A digest covers only the gaps before it, and logs of release 0.4 or earlier have no digest.
+//! - The digest does not match if the member has lost a value that no other member had accepted.
+//! - The search considers at most 144 keys that the member lacks, or 144 runs of such keys that are consecutive in
+//!   another member's log.
 
 use crate::digest::{self, Digest, Vector};
 use crate::{Config, Durable, Instance, Paxos, Record, restore};
 use quorate_machine::{Machine, NodeId, Piece, Remains, Repair, Value, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of keys that the description of a loss names.
+/// The maximum number of keys that the description of a loss lists.
 const NAMED_KEYS_MAX: usize = 8;
 
 /// The summary of one member's log.
 struct Log<K> {
     node: NodeId,
     has_gaps: bool,
-    /// For each key with a value, the hash of both, and the number of keys that got a value earlier.
+    /// For each key with a value: the hash of the key and value, and the key's rank in the order in which the keys of
+    /// this log first got a value.
     values: BTreeMap<K, (u64, usize)>,
-    /// The comparison with the outline, if one follows all gaps.
+    /// The difference from the log's outline, if the log has gaps and an outline follows the last one.
     shortfall: Option<Shortfall<K>>,
 }
 
@@ -55,7 +62,8 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     own_open.retain(|_, instance| instance.decided().is_none());
     logs.extend(answered.map(|remains| Log::read(remains, &mut all)));
     if logs[0].is_recovered_exactly(&logs, &all) {
-        // The node's earlier promises may still be in transit, so it takes over decisions, but no proposals.
+        // The node's earlier promises may still be in transit, and must match its state. So it copies decided values
+        // from the other logs, but keeps its own state for undecided keys.
         all.instances.retain(|key, instance| {
             instance.decided().is_some()
                 || own_open.remove(key).map(|own| *instance = own).is_some()
@@ -65,7 +73,7 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     if !have_all_answered {
         return Repair::NeedsAll;
     }
-    match loss(config, &logs, &all) {
+    match describe_loss(config, &logs, &all) {
         None => Repair::Complete(records(&all)),
         Some(what) => Repair::Lost {
             what,
@@ -75,7 +83,7 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
 }
 
 /// Describes the decisions that may be missing from `all`, if there are any.
-fn loss<K: Value + Ord, V: Value>(
+fn describe_loss<K: Value + Ord, V: Value>(
     config: &Config,
     logs: &[Log<K>],
     all: &Durable<K, V>,
@@ -92,12 +100,13 @@ fn loss<K: Value + Ord, V: Value>(
     let open = || (all.instances.iter()).filter(|(_, instance)| instance.decided().is_none());
     if unaccounted >= quorum {
         let what = "decisions that only the damaged records held";
-        return Some(match names(open().map(|(key, _)| key)) {
+        return Some(match format_keys(open().map(|(key, _)| key)) {
             Some(names) => format!("{what}, possibly for {names}"),
             None => what.to_owned(),
         });
     }
-    // The digest of values has no ballots, so a member may have accepted its older value again in a lost record.
+    // The digest of the values omits ballots. So it cannot rule out that a member accepted its older value again, under
+    // a higher ballot, in a lost record.
     let contested = open().filter(|(key, _)| {
         let has_other = |log: &Log<K>| {
             let value = log.values.get(key);
@@ -105,10 +114,10 @@ fn loss<K: Value + Ord, V: Value>(
         };
         unaccounted + accounted.iter().filter(|log| has_other(log)).count() >= quorum
     });
-    names(contested.map(|(key, _)| key)).map(|names| format!("the decisions for {names}"))
+    format_keys(contested.map(|(key, _)| key)).map(|names| format!("the decisions for {names}"))
 }
 
-fn names<'a, K: Value>(mut keys: impl Iterator<Item = &'a K>) -> Option<String> {
+fn format_keys<'a, K: Value>(mut keys: impl Iterator<Item = &'a K>) -> Option<String> {
     let named = keys.by_ref().take(NAMED_KEYS_MAX);
     let named = Vec::from_iter(named.map(|key| format!("{key:?}"))).join(", ");
     match keys.count() {
@@ -181,7 +190,8 @@ impl<K: Value + Ord> Log<K> {
         };
         let changes = Vec::from_iter(logs.iter().map(|log| shortfall.changes(log, &usable)));
         let singly = changes.iter().flatten().map(|(_, change)| *change);
-        // Beyond the limit of the search, the keys that a gap or an outage took are still consecutive in another log.
+        // There may be more missing keys than the search can consider. Keys that were lost in one gap or missed in one
+        // outage are consecutive in another log, so each such run is also tried as a single candidate.
         let runs = changes.iter().flat_map(|changes| {
             let runs = changes.chunk_by(|(rank, _), (next, _)| rank + 1 == *next);
             runs.map(|run| sum(run.iter().map(|(_, change)| *change)))
@@ -218,7 +228,8 @@ impl<K: Value + Ord> Shortfall<K> {
         }
     }
 
-    /// Returns how the digest would change by each usable value of `other`, with its rank, in the order of that log.
+    /// Returns the rank of each usable value that `other` has and this log lacks, and the change that the value would
+    /// make to the digest. The result is sorted by rank.
     fn changes(&self, other: &Log<K>, usable: impl Fn(&K, u64) -> bool) -> Vec<(usize, Vector)> {
         let changes = other.values.iter().filter_map(|(key, (hash, rank))| {
             let own = self.values.get(key);

@@ -1,8 +1,9 @@
 //! Recovery of a node that has lost its disk.
 //!
-//! A promise that its acceptor made was asked for by a proposer that had made the ballot durable, and a proposal that
-//! it accepted was accepted by the rest of a majority if it was decided. So the highest ballot that the others know of
-//! bounds what was promised, and what they accepted under the highest ballot is what may have been decided.
+//! The node merges the state of all other nodes. A proposer makes its ballot durable before it sends `Prepare`, so the
+//! highest ballot of the other nodes is at least as high as any lost promise. If a lost acceptance helped to decide a
+//! value, the rest of that majority has accepted the value too. So the proposal with the highest ballot among the other
+//! nodes has the only value that may have been decided.
 
 use crate::{Durable, Instance, Record};
 use quorate_machine::Value;
@@ -38,7 +39,7 @@ pub(crate) fn records<K: Value + Ord, V: Value>(
                     let key = key.clone();
                     records.push(Record::Accepted { key, proposal });
                 }
-                // To accept is to promise the same ballot only, so the highest promise comes last.
+                // An `Accepted` record resets the promise to its own ballot, so the highest promise must follow it.
                 records.push(Record::Promised {
                     key: key.clone(),
                     ballot: ours.promised.max(theirs.promised),

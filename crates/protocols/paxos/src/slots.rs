@@ -1,13 +1,13 @@
-//! Small names for the attempts of a node, so that a timer's name need not hold a key.
+//! Allocation of slots: small numbers that identify a node's attempts, so that a timer need not contain a key.
 
 use crate::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which attempt has which slot; a new one gets the lowest that is free.
+/// The key of each slot in use. A new attempt gets the lowest free slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Slots<K> {
     keys: BTreeMap<Slot, K>,
-    /// Slots that were given back, below the highest ever taken since all were free.
+    /// The released slots that can be reused. The set is cleared when no slot is in use.
     free: BTreeSet<Slot>,
 }
 
@@ -21,24 +21,24 @@ impl<K> Default for Slots<K> {
 }
 
 impl<K> Slots<K> {
-    /// Whose slot it is.
+    /// Returns the key of the attempt that uses `slot`.
     pub(crate) fn key(&self, slot: Slot) -> Option<&K> {
         self.keys.get(&slot)
     }
 
-    /// Takes a slot for `key`; `None` if `limit` of them are taken.
+    /// Allocates a slot for `key`, or returns `None` if `limit` slots are in use.
     pub(crate) fn take(&mut self, key: K, limit: u32) -> Option<Slot> {
         if self.keys.len() >= limit as usize {
             return None;
         }
-        // Every slot below the first that was never taken is taken or free.
+        // Slots are allocated without gaps, so the lowest new slot is the number of used and free ones.
         let next = (self.keys.len() + self.free.len()) as u32;
         let slot = self.free.pop_first().unwrap_or(Slot(next));
         self.keys.insert(slot, key);
         Some(slot)
     }
 
-    pub(crate) fn give_back(&mut self, slot: Slot) {
+    pub(crate) fn release(&mut self, slot: Slot) {
         if self.keys.remove(&slot).is_some() {
             self.free.insert(slot);
         }
@@ -53,13 +53,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_free_slot_is_taken_and_none_beyond_the_limit() {
+    fn take_returns_the_lowest_free_slot_up_to_the_limit() {
         let mut slots = Slots::default();
         assert_eq!(slots.take('a', 2), Some(Slot(0)));
         assert_eq!(slots.take('b', 2), Some(Slot(1)));
         assert_eq!(slots.take('c', 2), None);
-        slots.give_back(Slot(0));
-        slots.give_back(Slot(0)); // once is enough
+        slots.release(Slot(0));
+        slots.release(Slot(0)); // Releasing a slot twice has no further effect.
         assert_eq!(slots.key(Slot(0)), None);
         assert_eq!(slots.take('c', 2), Some(Slot(0)));
         assert_eq!(slots.key(Slot(0)), Some(&'c'));
@@ -67,13 +67,13 @@ mod tests {
     }
 
     #[test]
-    fn once_all_are_free_it_is_as_if_none_had_been_taken() {
+    fn releasing_all_slots_restores_the_initial_state() {
         let mut slots = Slots::default();
         for key in ['a', 'b', 'c'] {
             slots.take(key, 8);
         }
         for slot in [2, 0, 1] {
-            slots.give_back(Slot(slot));
+            slots.release(Slot(slot));
         }
         assert_eq!(slots, Slots::default());
     }

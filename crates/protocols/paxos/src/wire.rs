@@ -1,8 +1,8 @@
-//! Paxos's types and their bytes.
+//! The encoding of messages, records, commands and timers.
 //!
-//! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed. Keys
-//! and values are nested as opaque bytes in the application's own encoding, which are slices of the message that was
-//! received.
+//! Input from a peer or a disk is parsed once, in this module. A missing field makes the whole message malformed. Keys
+//! and values are nested as opaque bytes in the application's own encoding, and are decoded from slices of the received
+//! buffer.
 
 use crate::{Ballot, Command, Message, Proposal, Record, Slot, Timer};
 use bytes::{Bytes, BytesMut};
@@ -160,7 +160,7 @@ impl<K: Wire, V: Wire> Wire for Record<K, V> {
     }
 }
 
-/// For event logs only: a client's request does not travel between nodes.
+/// Commands are encoded only for event logs, and are never sent between nodes.
 impl<K: Wire, V: Wire> Wire for Command<K, V> {
     fn encode(&self, out: &mut BytesMut) {
         let (request, key, kind) = match self {
@@ -196,7 +196,7 @@ impl<K: Wire, V: Wire> Wire for Command<K, V> {
     }
 }
 
-/// A byte for the kind, and the slot.
+/// A timer is encoded as one byte for its kind, followed by the slot as a little-endian `u32`.
 impl Wire for Timer {
     fn encode(&self, out: &mut BytesMut) {
         let Timer::Retry(Slot(slot)) = self;
@@ -217,9 +217,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    type Said = Message<String, Bytes>;
-    type Written = Record<String, Bytes>;
-    type Asked = Command<String, Bytes>;
+    type TestMessage = Message<String, Bytes>;
+    type TestRecord = Record<String, Bytes>;
+    type TestCommand = Command<String, Bytes>;
 
     fn ballots() -> impl Strategy<Value = Ballot> {
         (any::<u64>(), any::<u32>()).prop_map(|(round, node)| Ballot {
@@ -236,7 +236,7 @@ mod tests {
         (ballots(), values()).prop_map(|(ballot, value)| Proposal { ballot, value })
     }
 
-    fn messages() -> impl Strategy<Value = Said> {
+    fn messages() -> impl Strategy<Value = TestMessage> {
         let keyed = any::<String>;
         prop_oneof![
             (keyed(), ballots()).prop_map(|(key, ballot)| Message::Prepare { key, ballot }),
@@ -263,7 +263,7 @@ mod tests {
         ]
     }
 
-    fn records() -> impl Strategy<Value = Written> {
+    fn records() -> impl Strategy<Value = TestRecord> {
         let keyed = any::<String>;
         prop_oneof![
             (keyed(), ballots()).prop_map(|(key, ballot)| Record::Promised { key, ballot }),
@@ -273,7 +273,7 @@ mod tests {
         ]
     }
 
-    fn commands() -> impl Strategy<Value = Asked> {
+    fn commands() -> impl Strategy<Value = TestCommand> {
         prop_oneof![
             (any::<u64>(), any::<String>(), values()).prop_map(|(request, key, value)| {
                 Command::Propose {
@@ -290,44 +290,44 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_come_back(message in messages()) {
+        fn messages_round_trip(message in messages()) {
             prop_assert_eq!(Message::decode(encode(&message)), Ok(message));
         }
 
         #[test]
-        fn records_come_back(record in records()) {
+        fn records_round_trip(record in records()) {
             prop_assert_eq!(Record::decode(encode(&record)), Ok(record));
         }
 
         #[test]
-        fn commands_come_back(command in commands()) {
+        fn commands_round_trip(command in commands()) {
             prop_assert_eq!(Command::decode(encode(&command)), Ok(command));
         }
 
         #[test]
-        fn timers_come_back(slot: u32) {
+        fn timers_round_trip(slot: u32) {
             let timer = Timer::Retry(Slot(slot));
             prop_assert_eq!(Timer::decode(encode(&timer)), Ok(timer));
         }
 
         #[test]
-        fn no_bytes_panic(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
-            let _ = Said::decode(bytes.clone());
-            let _ = Written::decode(bytes.clone());
-            let _ = Asked::decode(bytes.clone());
+            let _ = TestMessage::decode(bytes.clone());
+            let _ = TestRecord::decode(bytes.clone());
+            let _ = TestCommand::decode(bytes.clone());
             let _ = Timer::decode(bytes);
         }
 
-        /// Bytes that are almost a message: one changed, or the end cut off.
+        /// Decodes valid messages that are truncated or have one byte changed.
         #[test]
-        fn no_damaged_message_panics(message in messages(), at: prop::sample::Index, byte: u8) {
+        fn damaged_messages_do_not_panic(message in messages(), at: prop::sample::Index, byte: u8) {
             let mut bytes = encode(&message).to_vec();
             if !bytes.is_empty() {
                 let at = at.index(bytes.len());
-                let _ = Said::decode(Bytes::copy_from_slice(&bytes[..at]));
+                let _ = TestMessage::decode(Bytes::copy_from_slice(&bytes[..at]));
                 bytes[at] = byte;
-                let _ = Said::decode(bytes.into());
+                let _ = TestMessage::decode(bytes.into());
             }
         }
     }

@@ -15,7 +15,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// What is proposed for which key.
+    /// The key and value, if this is a proposal.
     pub(super) fn proposal(&self) -> Option<(Key, u8)> {
         match *self {
             Op::Propose(key, value) => Some((key, value)),
@@ -23,7 +23,7 @@ impl Op {
         }
     }
 
-    /// What is proposed.
+    /// The value, if this is a proposal.
     pub(super) fn value(self) -> Option<u8> {
         match self {
             Op::Propose(_, value) => Some(value),
@@ -32,40 +32,40 @@ impl Op {
     }
 }
 
-/// What came of an operation.
+/// The result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Answer {
     /// This value is decided.
     Decided(u8),
     /// Nothing was decided.
     Undecided,
-    /// The decision was released: whether the operation took effect cannot be told.
+    /// The key was released, so the client cannot know whether the operation took effect.
     Released,
 }
 
-/// Is what clients saw linearizable?
+/// A linearizability check of the results that clients have observed.
 ///
-/// In general that is a search. For registers that are written once it is a comparison: there is a moment at which a
-/// key gets its value, after all reads that found nothing and before all answers that name it. So a history is
-/// linearizable if, and only if, for each key
+/// In general, this check must search for an order of the operations. A write-once register needs no search: it gets
+/// its value at one moment, after all reads that find nothing and before all answers that return the value. So a
+/// history is linearizable exactly if, for each key:
 ///
-/// - all answers name one value, which was proposed before the first of them,
-/// - a read that finds nothing was asked before any of them.
+/// - all answers with a value return the same one, which was proposed before the first of these answers, and
+/// - every read that finds nothing began before the first of these answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
-    /// The value that clients were answered.
+    /// The value that was returned to clients for each key.
     answered: BTreeMap<Key, u8>,
     violated: bool,
 }
 
 impl History {
-    /// Whether the value of `key` is known, so that a read that is asked now must find it.
+    /// Returns whether a client has received the value of `key`, so that every later read must find it.
     pub(super) fn is_answered(&self, key: Key) -> bool {
         self.answered.contains_key(&key)
     }
 
-    /// A client has its answer to `op`. When it asked, its key was answered if `was_answered`; by now the value in the
-    /// answer was proposed if `is_proposed`.
+    /// Records the answer to `op`. `was_answered` is the result of `is_answered` when `op` was invoked, and
+    /// `is_proposed` is whether any client has proposed the returned value by now.
     pub(super) fn returned(
         &mut self,
         op: Op,
@@ -90,14 +90,14 @@ impl History {
     }
 }
 
-/// One client.
+/// The progress of one client through its script.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Client {
-    /// How many operations of its script it has invoked.
+    /// The number of operations that the client has invoked.
     pub(super) invoked: usize,
-    /// The answers so far; one less than `invoked` while an operation is outstanding.
+    /// The answers so far. While an operation is outstanding, there is one fewer than `invoked`.
     pub(super) answers: Vec<Answer>,
-    /// Whether the outstanding operation is about a key whose value was known when it was invoked.
+    /// Whether any client had received the key's value when the outstanding operation was invoked.
     pub(super) was_answered: bool,
 }
 
@@ -108,39 +108,40 @@ impl Client {
     }
 }
 
-/// All clients, and the observations that must never change.
+/// The state of all clients, and the history of their observations. Crashes do not affect it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clients {
     pub(super) clients: Vec<Client>,
     pub(super) retries: u32,
     pub(super) releases: u8,
     pub(super) history: History,
-    /// Everything that anybody was ever told to be decided, whatever crashed or was released since.
+    /// Every key and value that any node has ever reported as decided, even if it has crashed or released the key
+    /// since.
     pub(super) decided: BTreeSet<(Key, u8)>,
 }
 
 impl PaxosModel {
-    /// The operation of `client` that a request names by its number.
+    /// Returns the operation at position `number` in the script of `client`.
     pub(super) fn op(&self, client: usize, number: usize) -> Option<Op> {
         self.limits.scripts.get(client)?.get(number).copied()
     }
 
-    /// The node that `client` asks first.
+    /// The node to which `client` first sends each request.
     pub(super) fn home(&self, client: usize) -> NodeId {
         let home = self.limits.homes.get(client);
         NodeId(home.copied().unwrap_or(client as u32 + 1))
     }
 
-    /// What the clients of a node do.
+    /// The operations of all clients whose home is `node`.
     pub(super) fn ops_at(&self, node: NodeId) -> impl Iterator<Item = Op> {
         let clients = self.limits.scripts.iter().enumerate();
         let own = clients.filter(move |(client, _)| self.home(*client) == node);
         own.flat_map(|(_, script)| script.iter().copied())
     }
 
-    /// The command by which `client` asks for its operation `number`.
+    /// The command that submits operation `number` of `client`.
     pub(super) fn command(&self, client: usize, number: usize) -> Option<Command<Key, u8>> {
-        let request = token(client, number);
+        let request = request_id(client, number);
         Some(match self.op(client, number)? {
             Op::Propose(key, value) => Command::Propose {
                 request,
@@ -151,9 +152,10 @@ impl PaxosModel {
         })
     }
 
-    /// A client hears the answer to a request of its own; of two answers the first counts.
+    /// Delivers an answer to the client that sent `request`. If a retried request is answered twice, only the first
+    /// answer counts.
     pub(super) fn answer(&self, clients: &mut Clients, request: u64, answer: Answer) {
-        let (client, number) = untoken(request);
+        let (client, number) = split_request_id(request);
         let Some(op) = self.op(client, number) else {
             return;
         };
@@ -171,13 +173,13 @@ impl PaxosModel {
     }
 }
 
-/// Names an operation; small, and unambiguous.
-fn token(client: usize, number: usize) -> u64 {
+/// Encodes a client and the number of its operation as a request id. `number` must be below 100.
+fn request_id(client: usize, number: usize) -> u64 {
     (client * 100 + number) as u64
 }
 
-/// The client and the number of an operation, by its name.
-pub(super) fn untoken(token: u64) -> (usize, usize) {
+/// Decodes a request id into the client and the number of its operation.
+pub(super) fn split_request_id(token: u64) -> (usize, usize) {
     (token as usize / 100, token as usize % 100)
 }
 
@@ -187,7 +189,7 @@ mod tests {
     use quorate_simulator::Random;
     use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
-    /// Registers that are written once.
+    /// The sequential specification of write-once registers.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
     struct Registers(BTreeMap<Key, u8>);
 
@@ -206,9 +208,9 @@ mod tests {
         }
     }
 
-    /// A few operations of three clients about two keys, with any answers; whether the search for an order and the
-    /// comparison say that they are linearizable.
-    fn judged(random: &mut Random) -> [bool; 2] {
+    /// Generates a short history of three clients and two keys, with random answers. Returns whether it is linearizable
+    /// according to the general checker, and according to `History`.
+    fn check_random_history(random: &mut Random) -> [bool; 2] {
         let mut search = LinearizabilityTester::new(Registers::default());
         let mut history = History::default();
         let mut proposed = BTreeSet::new();
@@ -245,9 +247,11 @@ mod tests {
     }
 
     #[test]
-    fn the_comparison_says_what_a_search_for_an_order_says() {
+    fn history_agrees_with_a_general_linearizability_checker() {
         let mut random = Random::new(1, 0);
-        let judged: Vec<_> = (0..20_000).map(|_| judged(&mut random)).collect();
+        let judged: Vec<_> = (0..20_000)
+            .map(|_| check_random_history(&mut random))
+            .collect();
         assert!(
             judged
                 .iter()

@@ -1,11 +1,11 @@
-//! Nodes in words, for counterexamples and the explorer.
+//! Descriptions of a node's state, for counterexamples and the explorer.
 
 use crate::{Key, Member};
 use quorate_machine::NodeId;
 use quorate_model::Field;
 use quorate_paxos::{Acceptor, Instance, Phase};
 
-/// The work of a node's proposer for `key`, if it has any.
+/// Describes the node's attempt for `key`, if there is one.
 fn attempt(paxos: &Member, key: &Key) -> Option<String> {
     let by = |word: &str, nodes: &[NodeId]| match nodes {
         [] => String::new(),
@@ -22,7 +22,7 @@ fn attempt(paxos: &Member, key: &Key) -> Option<String> {
     })
 }
 
-/// A node in one line.
+/// Describes a node in one line.
 pub(crate) fn line(paxos: &Member) -> String {
     let keys = paxos.state().instances.iter().map(|(key, instance)| {
         let known = match instance {
@@ -41,7 +41,8 @@ pub(crate) fn line(paxos: &Member) -> String {
     }
 }
 
-/// The columns of a node: its proposer, acceptor and learner for each key. The first key has them from the start.
+/// The explorer's columns for a node: its proposer, acceptor and learner for each key. Key 1 is shown even before it is
+/// used.
 pub(crate) fn columns(paxos: &Member) -> Vec<Field> {
     let instances = &paxos.state().instances;
     let keys = std::iter::once(&1).chain(instances.keys().filter(|key| **key != 1));

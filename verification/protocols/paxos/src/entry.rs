@@ -1,4 +1,5 @@
-//! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
+//! The entry of Paxos in the table of protocols. It instantiates the verification engines, so unit tests do not compile
+//! it.
 
 use crate::{Key, liveness, simulation};
 use quorate_check::Entry;
@@ -6,8 +7,8 @@ use quorate_model::{boxed, liveness_checks};
 use quorate_paxos::{Durable, Instance};
 use quorate_simulator::{Simulated, run_encoded};
 
-/// Of what a disk has only the decisions.
-fn forgets(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
+/// A deliberate bug: drops the promises and accepted proposals of a disk, and keeps its decided values.
+fn keep_only_decisions(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
     let known = |_: &Key, instance: &mut Instance<u8>| instance.decided().is_some();
     durable.instances.retain(known);
     durable
@@ -31,7 +32,11 @@ pub static ENTRY: Entry = Entry {
             name: "paxos-amnesia",
             about: "mutant: a node loses its promises and accepted values at a restart",
             is_mutant: true,
-            run: |plan| run_encoded(plan, |random| simulation::drawn(random).recovered(forgets)),
+            run: |plan| {
+                run_encoded(plan, |random| {
+                    simulation::drawn(random).recovered(keep_only_decisions)
+                })
+            },
         },
     ],
     #[cfg(feature = "refinement")]

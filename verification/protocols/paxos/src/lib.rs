@@ -1,13 +1,13 @@
-//! Paxos, checked.
+//! The model of Paxos for the model checker and the simulator.
 //!
-//! The nodes run [`quorate_paxos::Paxos`] as it runs in production; keys and values are digits. Each client works off a
-//! script of proposals and reads at one node of its own, one operation at a time, and, within `retries`, resends
-//! unanswered requests to other nodes. Invocations and answers take no time, which is the strictest case for
-//! linearizability: a slower network only allows more orders.
+//! The nodes run the production code, [`quorate_paxos::Paxos`], with small numbers as keys and values. Each client runs
+//! a script of proposals and reads at its home node, one operation at a time. Clients may resend up to
+//! [`Limits::retries`] unanswered requests to other nodes. Requests and answers travel between a client and a node
+//! without delay. This is the strictest case for linearizability, because delays only allow more orders.
 //!
-//! Two changes violate no safety property, and so have no patches. A proposer may count its own acceptance before it is
-//! durable, because every message about the decision waits for that record. And a preempted proposer that starts too low a
-//! round, or never retries, loses only liveness.
+//! Two kinds of change violate no safety property, and therefore have no mutants. A proposer could count its own
+//! acceptance before it is durable, because every message about the decision waits for that record. A preempted
+//! proposer that retries with too low a round, or never retries, violates only liveness.
 
 mod clients;
 mod display;
@@ -32,7 +32,7 @@ pub use limits::Limits;
 pub use playground::playground;
 pub use scopes::scope;
 
-use clients::{Answer, Client, History, untoken};
+use clients::{Answer, Client, History, split_request_id};
 use limits::bounds;
 use quorate_machine::NodeId;
 use quorate_model::{Bound, Bounds, Field, Liveness, Node, Property, Protocol, Request, State, Up};
@@ -42,18 +42,18 @@ use quorate_paxos::{
 };
 use std::collections::BTreeSet;
 
-/// The name of a decision.
+/// The key that identifies a decision.
 pub type Key = u8;
 
 /// The machine that is checked.
 pub(crate) type Member = Paxos<Key, u8>;
 
-/// A model of Paxos: nodes, scripts of clients, bounds.
+/// A model of Paxos, with its nodes, client scripts and bounds.
 pub struct PaxosModel {
     name: String,
     nodes: Vec<NodeId>,
     configs: Vec<Config>,
-    /// What any client ever proposes.
+    /// All keys and values that the clients' scripts propose.
     proposals: BTreeSet<(Key, u8)>,
     limits: Limits,
     bounds: Bounds,
@@ -86,7 +86,8 @@ impl PaxosModel {
     }
 }
 
-/// Ticks mean nothing to the checker, and how often an attempt was set back changes nothing but them.
+/// Returns the nodes' configurations. The backoff does not double, because the checker ignores durations, and counting
+/// backoffs would only add states.
 pub(crate) fn configs(nodes: &[NodeId]) -> Vec<Config> {
     let config = |id: &NodeId| Config {
         doublings_max: 0,
@@ -95,8 +96,8 @@ pub(crate) fn configs(nodes: &[NodeId]) -> Vec<Config> {
     nodes.iter().map(config).collect()
 }
 
-/// Whether a message to a node with this disk is an answer that comes too late to count. Who knows the
-/// decision attempts nothing, and whoever attempts something does so under its own latest promise.
+/// Returns whether `message` is an answer that a node with the disk `receiver` will always ignore. A node that knows
+/// the decided value has no attempt, and an attempt always uses the ballot that its node has promised last.
 pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8>) -> bool {
     let below = Acceptor::default();
     let acceptor = match receiver.instances.get(message.key()) {
@@ -183,7 +184,7 @@ impl Protocol for PaxosModel {
             }));
         }
         if clients.releases < self.limits.releases {
-            // By a client that is none of those.
+            // Releases come from an additional client, which has no script.
             let below = clients.releases + 2;
             let latest = clients.decided.last().map_or(0, |(key, _)| *key);
             let may = below + self.limits.kept <= latest + 2;
@@ -202,7 +203,7 @@ impl Protocol for PaxosModel {
             clients.releases += 1;
             return;
         };
-        let (slot, number) = untoken(token);
+        let (slot, number) = split_request_id(token);
         if number < clients.clients[slot].invoked {
             clients.retries += 1;
             return;
@@ -217,7 +218,7 @@ impl Protocol for PaxosModel {
     fn output(&self, clients: &mut Clients, _: NodeId, output: &Output<Key, u8>) {
         match *output {
             Output::Decided { request, value } => {
-                let (client, number) = untoken(request);
+                let (client, number) = split_request_id(request);
                 if let Some(Op::Propose(key, _) | Op::Read(key)) = self.op(client, number) {
                     clients.decided.insert((key, value));
                 }
@@ -228,7 +229,7 @@ impl Protocol for PaxosModel {
                 request,
                 refusal: Refusal::Released,
             } => self.answer(clients, request, Answer::Released),
-            // The client may ask elsewhere.
+            // The operation stays outstanding, and the client may retry it at another node.
             Output::Refused { .. } => {}
             Output::Learned { key, value } => {
                 clients.decided.insert((key, value));
@@ -278,7 +279,8 @@ impl Protocol for PaxosModel {
         })
     }
 
-    /// A proposer retries in a higher round, so one round leaves no room for it. Other configurations have more.
+    /// A retry after a backoff needs a second round, so a configuration with one round omits the timer. Other
+    /// configurations cover it.
     fn omitted(&self) -> Vec<&'static str> {
         match self.limits.rounds {
             1 => vec!["timer Retry"],
@@ -331,7 +333,7 @@ impl Protocol for PaxosModel {
         display::columns(paxos)
     }
 
-    /// The debug output of a message begins with its key, as a bare number.
+    /// Labels the key in each message, because the debug output shows it as a bare number.
     fn spellings(&self) -> Vec<(String, String)> {
         let names = [
             "Prepare", "Promised", "Accept", "Accepted", "Refused", "Decided",

@@ -6,39 +6,39 @@ use quorate_model::Bounds;
 /// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
     /// The operations of each client, in order.
     pub scripts: Vec<Vec<Op>>,
     /// The node to which each client sends requests. By default the first client uses the first node, and so on.
     pub homes: Vec<u32>,
-    /// The highest round.
+    /// The highest round that a ballot may have.
     pub rounds: u64,
-    /// Requests that are retried at another node.
+    /// The maximum number of requests that clients retry at another node.
     pub retries: u32,
-    /// The number of release commands, each for one more key.
+    /// The maximum number of release commands. Each raises the bound of the released keys by one.
     pub releases: u8,
     /// The number of most recent decisions that are not released.
     pub kept: Key,
-    /// Crashes of all nodes together.
+    /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
-    /// Disks that are lost.
+    /// The maximum number of lost disks.
     pub lost_disks: u8,
-    /// Messages that arrive twice.
+    /// The maximum number of duplicated messages.
     pub duplications: u8,
-    /// Messages in flight.
+    /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// Steps whose records are not durable yet, per node.
+    /// The maximum number of steps per node whose records are not durable yet.
     pub unsynced: usize,
     /// Whether a waiting proposer resends its requests. Otherwise it retries only after backing off.
     pub repeats: bool,
-    /// Whether answers that are too late to count are still delivered, to test that the protocol ignores them.
-    /// Otherwise the model assumes this and drops them.
+    /// Whether the model delivers obsolete answers, to check that the protocol ignores them. If false, the model drops
+    /// them.
     pub late_answers: bool,
 }
 
 impl Default for Limits {
-    /// Three nodes, two of which propose, and a network and disks without faults.
+    /// Three nodes and two proposers, without crashes, duplicates or lost disks.
     fn default() -> Self {
         Limits {
             nodes: 3,
@@ -59,7 +59,7 @@ impl Default for Limits {
     }
 }
 
-/// The bounds as reports print them.
+/// Converts the limits to the bounds that the checker enforces and reports.
 pub(super) fn bounds(limits: &Limits) -> Bounds {
     let operations = limits.scripts.iter().map(Vec::len).sum::<usize>();
     Bounds {

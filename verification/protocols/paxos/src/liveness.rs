@@ -2,29 +2,32 @@
 //!
 //! # Guarantees
 //!
-//! **A request is answered**, by the node that was asked and stays up: a proposal with the decided value, a read with
-//! that value or with "undecided".
+//! **A request is answered** if the node that received it stays up. A proposal returns the decided value, and a read
+//! returns that value or "undecided".
 //!
 //! # Assumptions
 //!
-//! Paxos is safe without any assumption, and live with these:
+//! Safety needs none of the following assumptions, but liveness does:
 //!
 //! - **A majority stays up**, or restarts.
-//! - **A message that is resent for ever arrives**: strong fairness of the deliveries of each kind on each link. A
-//!   proposer resends, so a bounded number of losses, or of crashes of others, stops nobody.
-//! - **Disks work**: weak fairness of the syncs of each node. **Timers fire**: weak fairness.
-//! - **With more than one proposer, timers fire in time**: except for a bounded number of times, a proposer waits until
-//!   everything sent has arrived and no disk is busy. That is what randomised exponential backoff is for.
+//! - **A message that is resent for ever eventually arrives.** This is strong fairness for the deliveries of each kind
+//!   of message on each link. A proposer resends its requests, so it tolerates a bounded number of lost messages and of
+//!   crashes of other nodes.
+//! - **Disks sync and timers fire.** This is weak fairness for the syncs of each node, and for timers.
+//! - **Competing proposers eventually stop timing out early.** With a bounded number of exceptions, a timer fires only
+//!   when no message is in flight and no sync is pending. Randomized exponential backoff approximates this in
+//!   production.
 //!
-//! Each of them is dropped in some configuration ([`scope`]), and the property is then refuted by a lasso.
-//! Without timing two proposers refuse each other for ever, with every message delivered, every disk synced
-//! and every timer fired (Fischer, Lynch and Paterson, 1985). One proposer needs no timing.
+//! For each assumption, some configuration of [`scope`] drops it, and the checker must then find a counterexample that
+//! ends in a cycle (a lasso). Without the timing assumption, two proposers can preempt each other for ever, although
+//! all messages arrive, all disks sync and all timers fire (Fischer, Lynch and Paterson, 1985). A single proposer needs
+//! no timing assumption.
 //!
 //! # The model
 //!
-//! The nodes run [`quorate_paxos::Paxos`]; clients are reduced to whether each has asked and was answered. Rounds are
-//! told apart relative to the lowest alone, once every node has promised one: so their number has no bound, and an
-//! endless duel is a cycle in the graph.
+//! The nodes run [`quorate_paxos::Paxos`]. A client's state is only whether it has sent its request and received the
+//! answer. Without the timing assumption, rounds grow without bound. The checker then compares rounds relative to the
+//! lowest one, so that endless preemption appears as a cycle in the state graph.
 
 mod rounds;
 
@@ -38,8 +41,8 @@ use quorate_paxos::{Command, Config, Durable, Message, Output, invariants};
 /// The property that every request is eventually answered.
 pub const ANSWERED: &str = "a request is answered";
 
-/// In so many states a lasso must be found where something is missing.
-const ENOUGH: usize = 100_000;
+/// A configuration that is expected to fail must yield its lasso within this number of states.
+const LASSO_STATES_MAX: usize = 100_000;
 const KEY: Key = 1;
 
 /// A model of Paxos for liveness checking.
@@ -55,25 +58,25 @@ pub struct PaxosLiveness {
 /// The limits and options of one liveness configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
     /// The number of nodes, counted from the first, with a client that proposes.
     pub proposers: u32,
     /// Whether the last node has a client that reads.
     pub reads: bool,
-    /// Crashes of all nodes together.
+    /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
-    /// Messages that are lost.
+    /// The maximum number of lost messages.
     pub losses: u8,
-    /// Timers that fire prematurely; `None` if they fire at any moment, any number of times.
+    /// The maximum number of premature timeouts. With `None`, timers may fire at any moment, any number of times.
     pub untimely: Option<u8>,
 }
 
 /// The liveness assumption that a configuration drops. Without `Timing` or `Majority` the property must fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// No assumption is dropped. Each element is a further check of the same graph without one assumption: its name,
-    /// and the actions that get no fairness.
+    /// The configuration keeps all assumptions. Each element adds a check of the same graph that drops one of them, and
+    /// consists of the assumption's name and the actions that lose their fairness.
     Nothing(Vec<(&'static str, Pattern)>),
     /// Crashed nodes need not restart, and the property must still hold.
     Recovery,
@@ -226,8 +229,8 @@ impl PaxosLiveness {
         }
     }
 
-    /// The nodes that are asked, each by a client of its own: with which value, if it is a proposal.
-    fn asked(&self) -> impl Iterator<Item = (NodeId, Option<u8>)> {
+    /// Returns the node of each client, and the value that the client proposes, or `None` if it reads.
+    fn client_requests(&self) -> impl Iterator<Item = (NodeId, Option<u8>)> {
         let proposals = (1..=self.limits.proposers).map(|node| (NodeId(node), Some(node as u8)));
         let reader = self
             .limits
@@ -236,23 +239,23 @@ impl PaxosLiveness {
         proposals.chain(reader)
     }
 
-    /// Whether the clients that have asked were answered, or their nodes have crashed since.
+    /// Returns whether every request was answered, or was lost in a crash of its node.
     fn all_answered(&self, state: &State<Self>) -> bool {
-        let mut clients = self.asked().zip(state.clients().0.iter());
+        let mut clients = self.client_requests().zip(state.clients().0.iter());
         clients.all(|((node, _), phase)| {
-            *phase != Asking::Asked || (self.limits.crashes > 0 && has_forgotten(state, node))
+            *phase != Asking::Asked || (self.limits.crashes > 0 && has_no_attempt(state, node))
         })
     }
 }
 
-/// Whether a node that was asked is not attempting anything.
-fn has_forgotten(state: &State<PaxosLiveness>, node: NodeId) -> bool {
+/// Returns whether `node` is down or has no open attempt.
+fn has_no_attempt(state: &State<PaxosLiveness>, node: NodeId) -> bool {
     let node = state.nodes().nth(node.0 as usize - 1);
     let machine = node.and_then(Node::machine);
     machine.is_none_or(|paxos| paxos.attempts().is_empty())
 }
 
-/// How far a client is.
+/// The progress of a client's single request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Asking {
     Idle,
@@ -260,7 +263,7 @@ enum Asking {
     Answered,
 }
 
-/// The clients.
+/// The progress of each client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clients(Vec<Asking>);
 
@@ -289,11 +292,11 @@ impl Protocol for PaxosLiveness {
     }
 
     fn clients(&self) -> Clients {
-        Clients(self.asked().map(|_| Asking::Idle).collect())
+        Clients(self.client_requests().map(|_| Asking::Idle).collect())
     }
 
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Member>>) {
-        let clients = (0_u8..).zip(self.asked()).zip(&state.clients().0);
+        let clients = (0_u8..).zip(self.client_requests()).zip(&state.clients().0);
         let idle = clients.filter(|(_, phase)| **phase == Asking::Idle);
         out.extend(idle.map(|((client, (node, value)), _)| {
             let (request, key) = (client.into(), KEY);
@@ -371,8 +374,10 @@ impl Protocol for PaxosLiveness {
             Missing::Recovery => liveness.fair(recoveries, Fairness::None),
             Missing::Timing => liveness
                 .modulo("round numbers", |_, state| rounds::canonical_state(state))
-                .must_fail(ENOUGH),
-            Missing::Majority => liveness.fair(recoveries, Fairness::None).must_fail(ENOUGH),
+                .must_fail(LASSO_STATES_MAX),
+            Missing::Majority => liveness
+                .fair(recoveries, Fairness::None)
+                .must_fail(LASSO_STATES_MAX),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::{Limits, PaxosModel};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
-/// Two rival proposers and a reader for each of two keys, with room for crashes and further rounds.
+/// Two competing proposers and a reader, which each use two keys. The bounds allow crashes and further rounds.
 pub fn playground() -> Box<dyn Configuration> {
     let limits = Limits {
         scripts: vec![

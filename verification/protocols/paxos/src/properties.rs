@@ -8,8 +8,8 @@ use quorate_paxos::{Ballot, Durable, Instance, Message, Phase, Proposal, invaria
 
 type Found = State<PaxosModel>;
 
-/// What a single step must not do (promises go back, a decision changes, something is accepted below a
-/// promise) is refused as it happens, by [`quorate_model::Protocol::stepped`].
+/// The invariants of states. The invariants of steps, such as that a promised ballot never decreases, are checked by
+/// [`quorate_model::Protocol::stepped`].
 pub(super) fn safety() -> Vec<Property<PaxosModel>> {
     vec![
         Property::always_because("agreement", |state: &Found, _| {
@@ -28,7 +28,7 @@ pub(super) fn safety() -> Vec<Property<PaxosModel>> {
             "a decided value is on a majority of disks",
             |state: &Found, _| {
                 let Some(disks) = state.disks().collect::<Option<Vec<_>>>() else {
-                    return Ok(()); // A node with a lost disk returns with what the others accepted.
+                    return Ok(()); // A lost disk is later restored from the other nodes.
                 };
                 let mut decided = state.clients().decided.iter();
                 decided.try_for_each(|(key, value)| {
@@ -70,7 +70,7 @@ pub(super) fn safety() -> Vec<Property<PaxosModel>> {
     ]
 }
 
-/// Everything that is proposed, in messages, memories and on disks.
+/// Returns all proposals in the network, in the nodes' memory and on their disks.
 fn proposals(state: &Found) -> impl Iterator<Item = (Key, Ballot, u8)> {
     let of = |key: &Key, proposal: &Proposal<u8>| (*key, proposal.ballot, proposal.value);
     let sent = state
@@ -110,7 +110,7 @@ fn one_value_a_ballot(
     })
 }
 
-/// Evidence that the model reaches what it is there to explore.
+/// Reachability properties, which show that the bounds allow the situations that a configuration is meant to check.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
         Property::sometimes("a value is decided", |s: &Found, _| {
@@ -118,12 +118,12 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
         }),
         Property::sometimes(
             "a value is decided before any node knows it",
-            |s: &Found, _| is_secret(s),
+            |s: &Found, _| is_chosen_but_not_learned(s),
         ),
     ];
     let proposes = |script: &&Vec<Op>| script.iter().any(|op| op.value().is_some());
     if limits.scripts.iter().filter(proposes).count() > 1 && limits.rounds > 1 {
-        all.extend(duels(limits));
+        all.extend(reachable_with_competing_proposers(limits));
     }
     if limits
         .scripts
@@ -142,7 +142,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     if !limits.scripts.iter().all(|script| proposes(&script)) {
         all.push(Property::sometimes(
             "a read proposes an accepted value that it finds",
-            |s: &Found, m| completes(s, m),
+            |s: &Found, m| reader_proposes(s, m),
         ));
     }
     if limits.releases > 0 {
@@ -157,15 +157,15 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     all
 }
 
-/// What two proposers of one decision come to.
-fn duels(limits: &Limits) -> Vec<Property<PaxosModel>> {
+/// The situations that two proposers for one key must be able to reach.
+fn reachable_with_competing_proposers(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
         Property::sometimes("a proposer backs off", |s: &Found, _| {
             phases(s).any(|phase| matches!(phase, Phase::SetBack { .. }))
         }),
         Property::sometimes(
             "a proposer adopts another proposer's value",
-            |s: &Found, m| takes_up(s, m),
+            |s: &Found, m| adopts_another_value(s, m),
         ),
         Property::sometimes("every client has all its answers", |s: &Found, m| {
             let clients = s.clients().clients.iter().zip(&m.limits.scripts);
@@ -174,7 +174,7 @@ fn duels(limits: &Limits) -> Vec<Property<PaxosModel>> {
                 .all(|(client, script)| client.answers.len() == script.len())
         }),
     ];
-    // Two nodes are both needed for any majority, so that neither can accept alone and be outvoted.
+    // In a group of two, every majority contains both nodes, so two proposers cannot be in phase 2 at once.
     if limits.nodes > 2 {
         all.push(Property::sometimes(
             "two proposers are in phase 2 at once",
@@ -185,7 +185,7 @@ fn duels(limits: &Limits) -> Vec<Property<PaxosModel>> {
     if limits.nodes > 2 && limits.in_flight > 1 {
         all.push(Property::sometimes(
             "two acceptors that promise have accepted different values",
-            |s: &Found, _| differing(s),
+            |s: &Found, _| promises_report_different_values(s),
         ));
     }
     all
@@ -203,8 +203,8 @@ fn in_phase_2(state: &Found) -> usize {
         .count()
 }
 
-/// A majority of disks has accepted something under one ballot, and no running node knows that it is decided.
-fn is_secret(state: &Found) -> bool {
+/// Returns whether a majority of disks has accepted one ballot, although no running node has learned the value.
+fn is_chosen_but_not_learned(state: &Found) -> bool {
     let accepted = state.nodes().filter_map(|node| {
         let instance = node.durable().instances.values().next();
         instance?.acceptor()?.accepted.as_ref()
@@ -222,8 +222,8 @@ fn is_secret(state: &Found) -> bool {
     ballots.iter().any(|ballot| same(ballot) >= enough) && !state.machines().any(known)
 }
 
-/// A node proposes what only clients of other nodes have proposed.
-fn takes_up(state: &Found, model: &PaxosModel) -> bool {
+/// Returns whether a proposer is in phase 2 with a value that none of its own clients proposes.
+fn adopts_another_value(state: &Found, model: &PaxosModel) -> bool {
     let mut proposed = proposed(state, model);
     proposed.any(|(node, value)| {
         let own = model.ops_at(node).filter_map(|op| op.value());
@@ -232,13 +232,13 @@ fn takes_up(state: &Found, model: &PaxosModel) -> bool {
     })
 }
 
-/// A node all of whose clients only read proposes.
-fn completes(state: &Found, model: &PaxosModel) -> bool {
+/// Returns whether a node is in phase 2 although its clients only read.
+fn reader_proposes(state: &Found, model: &PaxosModel) -> bool {
     let mut proposed = proposed(state, model);
     proposed.any(|(node, _)| model.ops_at(node).all(|op| op.value().is_none()))
 }
 
-/// Which nodes are in phase 2, and with which value.
+/// Returns each node that is in phase 2, with the value that it proposes.
 fn proposed<'a>(
     state: &'a Found,
     model: &'a PaxosModel,
@@ -254,8 +254,9 @@ fn proposed<'a>(
     })
 }
 
-/// Two promises of one ballot uncover different values: which of them counts makes the difference.
-fn differing(state: &Found) -> bool {
+/// Returns whether two acceptors that promised the same ballot have accepted different values, so that the proposer's
+/// choice between them matters.
+fn promises_report_different_values(state: &Found) -> bool {
     let promises = |envelope: &Envelope<Member>| match &envelope.message {
         Message::Promised {
             ballot, accepted, ..
@@ -275,7 +276,8 @@ fn differing(state: &Found) -> bool {
     })
 }
 
-/// The reasons for which `quorate_paxos::invariants` refuses a step. A test compares them with its source.
+/// The errors that `quorate_paxos::invariants` can return for a step. A test compares this list with that module's
+/// source.
 pub(crate) const OF_STEPS: &[&str] = &[
     "a released key stays released",
     "a key is kept until it is released",

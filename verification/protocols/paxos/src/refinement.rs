@@ -1,14 +1,19 @@
-//! Paxos within the bounds of `MCPaxos.tla`, beside `MCPaxosRefine.tla`.
+//! The refinement mapping from the Rust machine to `MCPaxosRefine.tla`, within the bounds of `MCPaxos.tla`.
 //!
-//! The nodes run [`quorate_paxos::Paxos`] in the model checker's own [`System`], for one decision: the same steps,
-//! gates, disks and crashes. Their environment is the specification's: the network is all that was ever sent, and
-//! receiving removes nothing; any client of a proposer proposes the proposer's number, any client of a reader reads, at
-//! any time; bounds are guards, and count what the specification's `spent` counts.
+//! The nodes run [`quorate_paxos::Paxos`] for one key in the model checker's [`System`], with its usual steps, disks
+//! and crashes. The environment follows the specification:
 //!
-//! The history is the specification's ghost variables, derived from the Rust run: `voted` from the records that become
-//! durable, `answers` from the outputs to readers, when they are promised. What had to be seen by a read is part of its
-//! identifier. The abstraction forgets timers (armed where something is attempted), identifiers and the order of
-//! requests that wait: they are answered together.
+//! - The network is the set of all messages ever sent, and receiving a message does not remove it.
+//! - At any time, a proposer may propose its own node number, and a reader may read.
+//! - A bound disables the actions that would exceed it, and counts the same events as the specification's variable
+//!   `spent`.
+//!
+//! [`History`] derives the specification's history variables from the Rust run. `voted` comes from the records that
+//! become durable, and `answers` from the outputs to readers, as soon as a step produces them. The request id of a read
+//! encodes the value that the read must return.
+//!
+//! The mapping omits timers, because a timer is armed exactly while an attempt is open. It also omits the ids and the
+//! order of waiting requests, because they are answered together.
 
 use quorate_machine::{NodeId, majority};
 use quorate_model::{Action, Node, Protocol, Request, State, System};
@@ -38,7 +43,7 @@ pub type Member = Paxos<u8, u8>;
 
 const KEY: u8 = 1;
 
-/// What `MCPaxos.tla` declares.
+/// The constants of `MCPaxos.tla`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Bounds {
     servers: usize,
@@ -90,7 +95,7 @@ impl Bounds {
     }
 }
 
-/// The specification's names.
+/// Translates Rust values into the terms of the specification.
 struct Specified;
 
 fn nil() -> Value {
@@ -172,7 +177,7 @@ fn attempt(attempt: &Attempt<u8>) -> Value {
         RequestKind::Answer { covered } => Value::record([
             ("wish", Value::string("Answer")),
             ("covered", covered.into()),
-            ("must", must(request)),
+            ("must", required_value(request)),
         ]),
     });
     Value::record([
@@ -182,13 +187,13 @@ fn attempt(attempt: &Attempt<u8>) -> Value {
     ])
 }
 
-/// A request's identifier: a number of its own, and what it has to see.
+/// Builds a request id from a unique number and the value that a read must return, if one is already chosen.
 fn identifier(number: u8, must: Option<u8>) -> u64 {
     u64::from(number) << 8 | u64::from(must.unwrap_or(0))
 }
 
-/// What the request with this identifier has to see.
-fn must(request: u64) -> Value {
+/// Returns the value that this request must return, as a set with at most one element.
+fn required_value(request: u64) -> Value {
     let known = (request & 0xff) as u8;
     Value::set((known > 0).then(|| value(known)))
 }
@@ -289,14 +294,14 @@ impl Terms for Specified {
 pub struct History {
     proposals: u8,
     reads: u8,
-    /// For each server every proposal that its disk ever accepted.
+    /// For each server, every proposal that it has ever durably accepted.
     voted: BTreeMap<NodeId, BTreeSet<(Ballot, u8)>>,
-    /// For each answered read, what it had to see and what it saw.
+    /// For each answered read, the value that it had to return (0 for none) and the value that it returned.
     answers: BTreeSet<(u64, Option<u8>)>,
 }
 
 impl History {
-    /// What a majority of disks has accepted under one ballot.
+    /// Returns the value that a majority has durably accepted under one ballot, if there is one.
     fn chosen(&self, servers: usize) -> Option<u8> {
         let voted = || self.voted.values().flatten();
         let votes = |one: &(Ballot, u8)| voted().filter(|other| *other == one).count();
@@ -312,7 +317,7 @@ pub struct PaxosSubject {
 }
 
 impl PaxosSubject {
-    /// Paxos within the bounds of a configuration's text.
+    /// Creates the subject from the text of a TLC configuration file.
     ///
     /// # Errors
     ///
@@ -337,7 +342,8 @@ impl PaxosSubject {
         })
     }
 
-    /// Whether a node may begin a ballot in the next round, if it has to.
+    /// Returns whether the node's next ballot would be within `MaxRound`, or the node needs none because it knows the
+    /// decided value.
     fn may_begin(&self, paxos: &Member) -> bool {
         let above = match paxos.attempts().get(&KEY).map(Attempt::phase) {
             Some(Phase::SetBack { above }) => *above,
@@ -346,7 +352,7 @@ impl PaxosSubject {
         paxos.decided(&KEY).is_some() || next_round(paxos).max(above + 1) <= self.bounds.max_round
     }
 
-    /// The specification's name of what happens; `None` if it is out of bounds.
+    /// Returns the specification's name for `action`, or `None` if the specification or its bounds exclude it.
     fn name(
         &self,
         state: &State<Members<Member>>,
@@ -354,7 +360,8 @@ impl PaxosSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => Some(receives(&envelope.message)),
-            // The same without the message afterwards.
+            // The specification never removes a message, so only `Duplicate` delivers one. `requests` adds the
+            // requests.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(node, _) => {
                 let paxos = &mapping::up(state, *node)?.machine;
@@ -372,7 +379,7 @@ impl PaxosSubject {
         }
     }
 
-    /// What the clients of a node may ask.
+    /// Returns the requests that the clients of `node` may submit within the bounds.
     fn requests(&self, node: NodeId, paxos: &Member, history: &History) -> Vec<Request<Member>> {
         let bounds = &self.bounds;
         if !paxos.attempts().contains_key(&KEY) && !self.may_begin(paxos) {
@@ -400,7 +407,7 @@ impl PaxosSubject {
     }
 }
 
-/// The round that a node would begin.
+/// Returns the round after the one that the node has promised.
 fn next_round(paxos: &Member) -> u64 {
     let instance = paxos.state().instances.get(&KEY);
     let acceptor = instance.and_then(Instance::acceptor);
@@ -474,10 +481,10 @@ impl Subject for PaxosSubject {
             let attempts = up.machine.attempts().get(&KEY).map(attempt);
             (true, up.machine.state(), attempts).hash(hasher);
             (&up.unsynced, &up.timers).hash(hasher);
-            // Promises for the same step leave together, into a network that is a set: their order and number
-            // make no difference. What is said to the application is in the history by now.
+            // Messages that wait for the same sync are sent together, and the network is a set, so their order and
+            // duplicates do not matter. Outputs are already recorded in the history.
             let steps = up.unsynced.iter().map(Vec::len);
-            let own = NodeId(0); // the same in every promise
+            let own = NodeId(0); // The sender is always this node, so a placeholder suffices.
             let promised = mapping::promised(up.gate(), steps, |to, message| {
                 Specified.message(own, to, message)
             });
@@ -512,7 +519,7 @@ impl Subject for PaxosSubject {
                 }
             }
         }
-        let reads = reading(before, node, &step.action);
+        let reads = pending_reads(before, node, &step.action);
         for output in told(before, after, node) {
             let (request, saw) = match output {
                 Output::Decided { request, value } => (request, Some(value)),
@@ -545,7 +552,10 @@ impl Subject for PaxosSubject {
             )
         });
         let answers = history.answers.iter().map(|(seen, saw)| {
-            Value::record([("must", must(*seen)), ("saw", saw.map_or_else(nil, value))])
+            Value::record([
+                ("must", required_value(*seen)),
+                ("saw", saw.map_or_else(nil, value)),
+            ])
         });
         let spent = [
             ("proposals", history.proposals),
@@ -562,8 +572,13 @@ impl Subject for PaxosSubject {
     }
 }
 
-/// The reads that a node may answer in a step: those that wait, and the one that is asked.
-fn reading(before: &State<Members<Member>>, node: usize, action: &Action<Member>) -> BTreeSet<u64> {
+/// Returns the ids of the reads that a node may answer in a step: those that already wait, and the one that `action`
+/// submits.
+fn pending_reads(
+    before: &State<Members<Member>>,
+    node: usize,
+    action: &Action<Member>,
+) -> BTreeSet<u64> {
     let machine = before.nodes().nth(node).and_then(Node::machine);
     let attempts = machine
         .into_iter()
@@ -609,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn chosen_takes_a_majority_under_one_ballot() {
+    fn chosen_requires_a_majority_under_one_ballot() {
         let mut history = History::default();
         let ballot = |round| Ballot {
             round,

@@ -3,11 +3,11 @@
 use super::{Limits, Op, PaxosModel};
 use quorate_model::Scope;
 
-/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs: bounds that are
-/// wide everywhere at once would be out of reach.
+/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs. Widening all
+/// bounds at once would give too many states to search.
 ///
-/// Messages are reordered and lost in all of them; crash, duplication and retries are on where the name
-/// says so.
+/// Every configuration reorders and loses messages. Crashes, duplicates and retries occur only where its limits allow
+/// them.
 pub fn scope(scope: Scope) -> Vec<PaxosModel> {
     let configurations = match scope {
         Scope::Quick => quick(),
@@ -39,7 +39,7 @@ fn release() -> Limits {
     }
 }
 
-/// Clients at nodes 1, 2 and so on that propose their own numbers.
+/// Returns one script per client, in which the client at node `n` proposes the value `n`.
 fn proposers(clients: u8) -> Vec<Vec<Op>> {
     (1..=clients)
         .map(|value| vec![Op::Propose(1, value)])
@@ -49,7 +49,7 @@ fn proposers(clients: u8) -> Vec<Vec<Op>> {
 fn quick() -> Configurations {
     vec![
         ("two proposers", base()),
-        // This one is small enough for the actor model.
+        // This configuration is small enough for the actor model.
         (
             "three nodes and one message in flight",
             Limits {

@@ -1,7 +1,7 @@
-//! Paxos, simulated: the model's clients and properties, with long scripts.
+//! The simulation of Paxos, which uses the model's clients and properties with long scripts.
 //!
-//! Three or five nodes with limits and timeouts drawn from the seed make decisions for keys that grow: some clients
-//! propose, some read, several ask about the same key at different nodes, and in some runs old decisions are released.
+//! A run has three or five nodes, whose limits and timeouts are drawn from the seed. Clients propose and read
+//! increasing keys, and several of them use the same key at different nodes. Some runs also release old keys.
 
 use crate::clients::Answer;
 use crate::{Key, Limits, Op, PaxosModel};
@@ -11,7 +11,7 @@ use quorate_model::State;
 use quorate_paxos::Command;
 use quorate_simulator::{Random, Time};
 
-/// Keys that are asked about at the same time.
+/// The number of consecutive keys from which a client picks the key of each operation.
 const WINDOW: u64 = 4;
 
 /// A group with a random size and configuration.
@@ -46,7 +46,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         config.open_max = open_max;
         config.waiting_max = waiting_max;
     });
-    // An attempt waits for a second at most to ask again, and some fifteen when it was set back often.
+    // An attempt retransmits within a second, but repeated backoffs can last about 15 seconds. The liveness timeout
+    // allows for several of them.
     SimulatedModel::new(model)
         .think(Time::millis(random.within(10..=200)))
         .liveness_timeout(Time::seconds(120))
@@ -82,7 +83,7 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         })
 }
 
-/// Counts the operations whose answers are like this.
+/// Returns a function that counts the answered operations that satisfy `like`.
 fn answers(like: fn(Op, Answer) -> bool) -> impl Fn(&State<PaxosModel>, &PaxosModel) -> u64 {
     move |state, model| {
         let clients = state.clients().clients.iter().zip(&model.limits.scripts);
@@ -95,7 +96,8 @@ fn is_decided(answer: Answer) -> bool {
     matches!(answer, Answer::Decided(_))
 }
 
-/// What a client does: the keys of all clients grow together, and every proposal has a value of its own.
+/// Generates the script of one client. The keys of all clients increase at the same rate, and no two proposals for a
+/// key have the same value.
 fn script(random: &mut Random, client: u8, length: u8) -> Vec<Op> {
     // Some runs have a client that only reads, so that a node proposes nothing but the values that its reads find.
     let is_reader = client == 1 && length.is_multiple_of(4);

@@ -1,7 +1,7 @@
-//! Single-decree Paxos: messages, durable records, and what its clients ask. Keys and values are opaque here: the
-//! application's own encoding.
+//! The protobuf schema of messages, records and commands. Keys and values are opaque bytes in the application's own
+//! encoding.
 //!
-//! The bytes are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
+//! The schema is proto3. A tag never changes its meaning, and a new field gets a new tag.
 
 use bytes::Bytes;
 
@@ -96,7 +96,7 @@ pub(crate) mod record {
     }
 }
 
-/// For event logs only: clients speak to the service around the machine.
+/// Only event logs contain commands. Clients use the API of the service that runs the machine.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Command {
     #[prost(uint64, tag = "1")]

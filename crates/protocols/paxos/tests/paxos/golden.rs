@@ -1,6 +1,6 @@
 //! Scenarios of Paxos as scripts with their transcripts, one file each in `scripts/`.
 //!
-//! The commands are those of `quorate_scripts`, and these:
+//! Scripts can use the commands of `quorate_scripts`, and the following ones:
 //!
 //! | command | effect |
 //! |---|---|
@@ -137,14 +137,14 @@ quorate_scripts::scripts! {
     PaxosScript:
     a_ballot_is_not_used_again_after_a_crash
     a_decision
-    a_promise_outlives_a_crash
+    a_promise_survives_a_crash
     a_read_finds_nothing
-    a_read_joins_no_phase_1_that_began_before_it
+    a_read_does_not_join_an_earlier_phase_1
     a_released_decision
     hostile_messages
     limits
     lost_messages
     one_node
-    the_highest_ballot_counts
+    the_value_of_the_highest_ballot_is_adopted
     two_proposers
 }

@@ -1,5 +1,5 @@
-//! Whatever peers and clients say, a node does not panic, stays within its limits, and what it has promised,
-//! accepted and learned stands. The model checker's peers are of good faith; these are not.
+//! Property tests with arbitrary messages and commands, including those that no correct peer in the model checker would
+//! send. A node must not panic, exceed its limits, or break a promise, an acceptance or a decision.
 
 use proptest::prelude::*;
 use quorate_machine::{
@@ -67,7 +67,7 @@ fn events() -> impl Strategy<Value = Event<Member>> {
 
 proptest! {
     #[test]
-    fn a_node_stands_by_its_word_whatever_it_is_told(events in prop::collection::vec(events(), 0..60)) {
+    fn arbitrary_events_preserve_the_invariants(events in prop::collection::vec(events(), 0..60)) {
         let config = Config {
             open_max: 2,
             waiting_max: 2,
@@ -101,7 +101,7 @@ proptest! {
                 }
             }
         }
-        // A restart finds what the node believed.
+        // A restart recovers the state that the node had in memory.
         let restarted = Member::start(&config, &disk, &mut Effects::new());
         prop_assert_eq!(restarted.state(), host.machine.state());
         prop_assert_eq!(restarted.outline(), host.machine.outline());
@@ -109,7 +109,8 @@ proptest! {
 }
 
 proptest! {
-    /// `None` writes the next records of a compaction, so that they are interleaved with any steps.
+    /// Each `None` in `events` writes the next records of a compaction, so compaction is interleaved with arbitrary
+    /// steps.
     #[test]
     fn compacted_records_replace_all_earlier_records(
         events in prop::collection::vec(proptest::option::weighted(0.6, events()), 0..80),
@@ -137,7 +138,7 @@ proptest! {
 }
 
 #[test]
-fn what_cannot_be_run_is_refused() {
+fn invalid_configurations_are_rejected() {
     let good = Config::new(NodeId(1), (1..=3).map(NodeId));
     assert_eq!(good.validate(), Ok(()));
     let refused = |config: Config| config.validate().unwrap_err().to_string();

@@ -38,7 +38,7 @@ fn decide(run: &mut Group, id: NodeId, keys: impl IntoIterator<Item = u64>, abse
     run.isolated.clear();
 }
 
-/// The values that members have learned, which must be one for each key.
+/// Returns the learned value of each key, and asserts that all members have learned the same one.
 fn decisions(run: &Group) -> BTreeMap<u64, u64> {
     let mut decisions = BTreeMap::new();
     for (id, output) in &run.outputs {
@@ -50,8 +50,8 @@ fn decisions(run: &Group) -> BTreeMap<u64, u64> {
     decisions
 }
 
-/// Lets each bare majority of the working members try to decide other values.
-fn contest(run: &Group, keys: u64) {
+/// Isolates each member in turn, and checks that the other members cannot decide a second value for any key.
+fn propose_conflicting_values(run: &Group, keys: u64) {
     for absent in run.ids() {
         let mut run = run.clone();
         run.isolated.insert(absent);
@@ -88,7 +88,7 @@ fn repair_is_complete_exactly_while_each_decision_has_an_intact_copy() {
         let failures = run.repair(logs.clone(), case % 2 == 0);
         assert_eq!(failures.is_empty(), is_whole, "{failures:?} from {logs:?}");
         losses += usize::from(!is_whole);
-        contest(&run, 4);
+        propose_conflicting_values(&run, 4);
     }
     assert!(losses > 0);
 }
@@ -118,7 +118,7 @@ fn random_damage_never_gives_a_key_a_second_value() {
         let failures = run.repair(logs, seed % 3 == 0);
         completed += usize::from(damaged > 1 && failures.is_empty());
         run.disturb(20);
-        contest(&run, 3);
+        propose_conflicting_values(&run, 3);
     }
     assert!(completed > 100, "{completed}");
 }

@@ -1,11 +1,12 @@
-//! States of Paxos without the numbers of their rounds.
+//! A canonical form of states, in which only the differences between rounds matter.
 //!
-//! Rounds only grow, so a duel that goes on for ever never returns to a state: in the model as it is, no cycle could
-//! show it. But Paxos never asks what number a round has. It asks which of two ballots is higher, and takes the round
-//! after the highest that a node knows. So once every node has promised a ballot, all rounds may be moved down
-//! together, until the lowest is 1: what the machine does in one of two such states it does in the other, with the
-//! rounds of the other. As long as some node has promised nothing, its next round depends on the number 0, and nothing
-//! is moved.
+//! Rounds only grow, so two proposers that preempt each other for ever never repeat a state, and the checker would find
+//! no cycle. But Paxos does not depend on the absolute value of a round: it only compares ballots, and adds one to the
+//! highest known round. So all rounds of a state can be lowered by the same amount until the lowest is 1, and the
+//! shifted state has the same steps as the original.
+//!
+//! This holds only once every node has promised a ballot. Until then, some node computes its next round from 0, so the
+//! state is not shifted.
 
 use super::PaxosLiveness;
 use crate::{Key, Member};
@@ -14,11 +15,12 @@ use quorate_model::liveness::digest;
 use quorate_model::{Node, State, Up};
 use quorate_paxos::{Acceptor, Ballot, Durable, Instance, Message, Phase, Proposal, Record, Timer};
 
-/// What of a state makes a difference.
+/// The parts of a state that affect its future steps, with shifted rounds.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
-    /// Sorted: the order in a state is that of its own hashes.
+    /// The digests of the shifted messages. They are sorted again, because a state orders its messages by their
+    /// unshifted hashes.
     network: Vec<u128>,
     clients: super::Clients,
     crashes: u8,
@@ -26,7 +28,7 @@ pub(super) struct CanonicalState {
 
 /// The canonical form of a state.
 pub(super) fn canonical_state(state: &State<PaxosLiveness>) -> CanonicalState {
-    let down = lowest(state).saturating_sub(1);
+    let down = lowest_round(state).saturating_sub(1);
     let network = state.network().map(|envelope| {
         let message = message(&envelope.message, down);
         digest(&(envelope.from, envelope.to, message))
@@ -36,7 +38,7 @@ pub(super) fn canonical_state(state: &State<PaxosLiveness>) -> CanonicalState {
     CanonicalState {
         nodes: state
             .nodes()
-            .map(|node| digest(&moved(node, down)))
+            .map(|node| digest(&shift_node(node, down)))
             .collect(),
         network,
         clients: state.clients().clone(),
@@ -44,15 +46,15 @@ pub(super) fn canonical_state(state: &State<PaxosLiveness>) -> CanonicalState {
     }
 }
 
-/// The lowest round of all; 0 if some node has promised nothing yet.
-fn lowest(state: &State<PaxosLiveness>) -> u64 {
+/// Returns the lowest round in the state, or 0 if some node has not promised a ballot yet.
+fn lowest_round(state: &State<PaxosLiveness>) -> u64 {
     let mut rounds = Vec::new();
     for node in state.nodes() {
-        known(node.durable(), &mut rounds);
+        collect_state_rounds(node.durable(), &mut rounds);
         let Some(up) = node.up() else {
             continue;
         };
-        known(up.machine.state(), &mut rounds);
+        collect_state_rounds(up.machine.state(), &mut rounds);
         for attempt in up.machine.attempts().values() {
             rounds.extend(match attempt.phase() {
                 Phase::SetBack { above: 0 } => None,
@@ -70,17 +72,17 @@ fn lowest(state: &State<PaxosLiveness>) -> u64 {
         }
         for promise in up.gate().waiting() {
             if let Promise::Send { message, .. } = promise {
-                said(message, &mut rounds);
+                collect_message_rounds(message, &mut rounds);
             }
         }
     }
     for envelope in state.network() {
-        said(&envelope.message, &mut rounds);
+        collect_message_rounds(&envelope.message, &mut rounds);
     }
     rounds.into_iter().min().unwrap_or(0)
 }
 
-fn known(durable: &Durable<Key, u8>, rounds: &mut Vec<u64>) {
+fn collect_state_rounds(durable: &Durable<Key, u8>, rounds: &mut Vec<u64>) {
     let instance = durable.instances.values().next();
     match instance {
         None => rounds.push(0),
@@ -93,7 +95,7 @@ fn known(durable: &Durable<Key, u8>, rounds: &mut Vec<u64>) {
     }
 }
 
-fn said(message: &Message<Key, u8>, rounds: &mut Vec<u64>) {
+fn collect_message_rounds(message: &Message<Key, u8>, rounds: &mut Vec<u64>) {
     match message {
         Message::Prepare { ballot, .. }
         | Message::Accept { ballot, .. }
@@ -191,32 +193,33 @@ fn phase(known: &Phase<u8>, down: u64) -> Phase<u8> {
 }
 
 #[derive(Hash)]
-enum Moved {
+enum ShiftedNode {
     Up(Box<Running>),
     Down(Durable<Key, u8>),
     Failed,
 }
 
-/// Everything that [`Up`] and [`Member`] have. Each node has one client, whose request an attempt is for.
+/// The state of a running node ([`Up`] and [`Member`]) with shifted rounds. Request ids are omitted, because each node
+/// has only one client.
 #[derive(Hash)]
 struct Running {
     state: Durable<Key, u8>,
     attempts: Vec<(usize, Phase<u8>)>,
     disk: Durable<Key, u8>,
     unsynced: Vec<Vec<Record<Key, u8>>>,
-    waiting: Vec<(u64, Waits)>,
+    waiting: Vec<(u64, WaitingEffect)>,
     timers: Vec<Timer>,
 }
 
-/// A promise, what it is told with and to whom; to the application if to nobody.
-type Waits = (Option<(NodeId, Message<Key, u8>)>, String);
+/// An effect that waits for a sync: either a message with its receiver, or the debug text of an output.
+type WaitingEffect = (Option<(NodeId, Message<Key, u8>)>, String);
 
-fn moved(node: &Node<Member>, down: u64) -> Moved {
+fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
     match node {
         Node::Up(up) => {
             let attempts = up.machine.attempts().values();
             let batches = up.unsynced.iter();
-            Moved::Up(Box::new(Running {
+            ShiftedNode::Up(Box::new(Running {
                 state: durable(up.machine.state(), down),
                 attempts: attempts
                     .map(|one| (one.waiting(), phase(one.phase(), down)))
@@ -230,14 +233,15 @@ fn moved(node: &Node<Member>, down: u64) -> Moved {
             }))
         }
         Node::Down { durable: disk } | Node::Lost { durable: disk, .. } => {
-            Moved::Down(durable(disk, down))
+            ShiftedNode::Down(durable(disk, down))
         }
-        Node::Failed { .. } => Moved::Failed,
+        Node::Failed { .. } => ShiftedNode::Failed,
     }
 }
 
-/// The promises of a node, each with the number of batches that it waits for.
-fn waiting(up: &Up<Member>, down: u64) -> Vec<(u64, Waits)> {
+/// Returns the messages and outputs that wait for the node's disk, each with the number of batches that must be synced
+/// first.
+fn waiting(up: &Up<Member>, down: u64) -> Vec<(u64, WaitingEffect)> {
     let shifted = |promise: &Promise<Member>| match promise {
         Promise::Send { to, message: sent } => (Some((*to, message(sent, down))), String::new()),
         Promise::Output(output) => (None, format!("{output:?}")),
