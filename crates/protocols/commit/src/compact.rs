@@ -1,7 +1,7 @@
-//! Log compaction: records that describe the durable state, one transaction after the other.
+//! Log compaction: records that rebuild the durable state, one transaction at a time.
 //!
-//! Steps go on in between. A transaction that ends before its turn has come is found among those that have ended, whose turn
-//! comes later; what is forgotten is not missed.
+//! The machine continues to run during a compaction. Open transactions are written before ended ones, so a transaction
+//! that ends in the meantime is still written. A transaction that is forgotten in the meantime needs no record.
 
 use crate::{Commit, Mode, Phase, Record, Stage, TxnId, Work};
 use quorate_machine::NodeId;
@@ -10,9 +10,9 @@ use std::ops::Bound;
 /// The parts of the state, in the order in which a compaction writes them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
-    /// How far everything has come: a few numbers.
+    /// The coordinator's epoch and latest forgotten transaction, and the participant's marks.
     Marks,
-    /// Transactions that are committed and not acknowledged.
+    /// The open transactions that have a `Committed` record.
     Committed,
     Ended,
     Votes,
@@ -38,7 +38,7 @@ impl<W: Work> Commit<W> {
                 (Part::Votes, Some(txn))
             }
             Some(Record::Consensus(_)) => (Part::Consensus, None),
-            // The marks are one part.
+            // All marks are written in one call, so continue with the next part.
             Some(_) => (Part::Committed, None),
         };
         let parts = PARTS.iter().filter(|one| **one >= part);
@@ -88,7 +88,8 @@ impl<W: Work> Commit<W> {
         let Some((&txn, &request)) = ended.next() else {
             return Vec::new();
         };
-        // Of what has ended only the request is remembered.
+        // The coordinator keeps only the request id of an ended transaction, so the mode and the participants are
+        // placeholders.
         let committed = Record::Committed {
             txn,
             mode: Mode::Blocking,

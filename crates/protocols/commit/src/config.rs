@@ -4,45 +4,49 @@ use quorate_machine::{NodeId, Ticks};
 use quorate_paxos as paxos;
 use std::collections::BTreeSet;
 
-/// More restarts than there are between two changes of the members.
+/// The number of epochs reserved for each membership. A coordinator must restart fewer times than this between two
+/// membership changes.
 const EPOCHS_APART: u64 = 1_000_000;
 
-/// The epochs of transactions that begin after `changes` membership changes are above this one.
+/// Returns a lower bound, exclusive, for the epochs of transactions that begin after `changes` membership changes.
 pub fn epochs_above(changes: u64) -> u64 {
     changes.saturating_mul(EPOCHS_APART)
 }
 
-/// The configuration of one node; all but `id` must be the same on every member.
+/// The configuration of one node. All members must use the same values, except for their own ids.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.
     pub id: NodeId,
-    /// All nodes that coordinate or take part, this one included, each once, ascending.
+    /// All nodes that can be coordinators or participants, including this one, in ascending order and without
+    /// duplicates.
     pub members: Vec<NodeId>,
-    /// How often the members have changed. There may be transactions of former ones.
+    /// The number of membership changes so far. If it is not zero, a transaction may involve former members.
     pub changes: u64,
     /// How long a coordinator waits for votes.
     pub vote_ticks: Ticks,
-    /// How long a participant that has decided waits before it repeats its acknowledgement or output.
+    /// How long a participant that knows the decision waits before it repeats its acknowledgement, or its output to the
+    /// resource.
     pub repeat_ticks: Ticks,
-    /// How long an uncertain participant waits before it asks, or has a non-blocking transaction aborted; longer than a
-    /// coordinator waits for votes, since a participant that has not voted yet gives up its vote when it is asked.
+    /// How long an uncertain participant waits before it asks for the decision, or proposes to abort a non-blocking
+    /// transaction. This should exceed `vote_ticks`, because an inquiry makes a participant that has not voted yet
+    /// abort.
     pub patience_ticks: Ticks,
-    /// Transactions that may be open at this coordinator; more are refused as busy.
+    /// The maximum number of open transactions at this coordinator. Further ones are rejected as busy.
     pub max_coordinated: usize,
-    /// Transactions in which this node may take part at a time; in more it votes no.
+    /// The maximum number of transactions in which this node participates at once. It votes no on further ones.
     pub max_joined: usize,
-    /// Participants of a transaction, at most.
+    /// The maximum number of participants in a transaction.
     pub max_participants: usize,
-    /// How many committed transactions a coordinator still knows when all is done, to answer callers that ask
-    /// or repeat their request.
+    /// The number of committed transactions that a coordinator remembers after they have ended, to answer callers that
+    /// ask for the outcome or repeat their request.
     pub remembered: usize,
     /// The configuration of the consensus that decides non-blocking transactions.
     pub consensus: paxos::Config,
 }
 
 impl Config {
-    /// A configuration for production with ticks of some ten milliseconds.
+    /// Returns a configuration for production, which assumes ticks of about 10 ms.
     pub fn new(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Self {
         let mut members: Vec<NodeId> = members.into_iter().collect();
         members.sort_unstable();
@@ -76,19 +80,20 @@ impl Config {
         self.members.contains(&node)
     }
 
-    /// Those participants that are members.
-    pub(crate) fn present(&self, participants: &[NodeId]) -> BTreeSet<NodeId> {
+    /// Returns the participants that are still members.
+    pub(crate) fn remaining_members(&self, participants: &[NodeId]) -> BTreeSet<NodeId> {
         let participants = participants.iter().copied();
         participants.filter(|node| self.is_member(*node)).collect()
     }
 
-    /// Whether there may be transactions of `node`.
+    /// Returns whether `node` can be a transaction's coordinator. After a membership change, any node may be a former
+    /// member.
     pub(crate) fn may_have_coordinated(&self, node: NodeId) -> bool {
         self.changes > 0 || self.is_member(node)
     }
 
-    /// Whether these, ascending, may be the participants of a transaction.
-    pub(crate) fn admits(&self, participants: &[NodeId]) -> bool {
+    /// Returns whether the list is nonempty, within the limit, strictly ascending, and contains only members.
+    pub(crate) fn are_valid_participants(&self, participants: &[NodeId]) -> bool {
         !participants.is_empty()
             && participants.len() <= self.max_participants
             && participants.windows(2).all(|pair| pair[0] < pair[1])

@@ -1,4 +1,4 @@
-//! The consensus that decides non-blocking transactions: a machine embedded in this one.
+//! The embedded Paxos machines that decide non-blocking transactions, one for each coordinator.
 
 use crate::durable::Consensus;
 use crate::{Commit, Config, Decision, Durable, Message, Phase, Record, Timer, TxnId, Work};
@@ -7,11 +7,11 @@ use quorate_paxos as paxos;
 
 type Fx<W> = Effects<Commit<W>>;
 
-/// A name is needed only to tell apart several requests for one decision.
+/// The request id of every proposal. One id suffices, because a node needs only one waiting request per transaction.
 const REQUEST: u64 = 0;
 
 impl<W: Work> Commit<W> {
-    /// The consensus on the transactions of each coordinator.
+    /// The Paxos machine for the transactions of each coordinator.
     pub fn consensus(&self) -> impl Iterator<Item = (NodeId, &paxos::Paxos<TxnId, Decision>)> {
         self.consensus.iter().map(|(node, part)| (*node, part))
     }
@@ -25,8 +25,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Hands the consensus on the transactions of a coordinator an event.
-    fn advance(
+    /// Steps the Paxos machine for the transactions of `coordinator`, and creates it if necessary.
+    fn step_consensus(
         &mut self,
         config: &Config,
         coordinator: NodeId,
@@ -41,7 +41,7 @@ impl<W: Work> Commit<W> {
         embed(coordinator, &mut part, fx);
     }
 
-    /// Proposes a decision; one that is made already is learned at once.
+    /// Proposes a decision. If this node already knows the decided value, it applies that value at once.
     pub(crate) fn propose(
         &mut self,
         config: &Config,
@@ -54,7 +54,7 @@ impl<W: Work> Commit<W> {
             key: txn,
             value: decision,
         };
-        self.advance(config, txn.coordinator, Event::Command(command), fx);
+        self.step_consensus(config, txn.coordinator, Event::Command(command), fx);
         let known = self.consensus.get(&txn.coordinator);
         if known.is_some_and(|part| part.state().is_released(&txn)) {
             self.on_not_open(txn, fx);
@@ -75,7 +75,7 @@ impl<W: Work> Commit<W> {
         }
         let is_released = matches!(message, paxos::Message::Released { .. });
         let event = Event::Receive { from, message };
-        self.advance(config, txn.coordinator, event, fx);
+        self.step_consensus(config, txn.coordinator, event, fx);
         if is_released {
             self.on_not_open(txn, fx);
         }
@@ -90,11 +90,12 @@ impl<W: Work> Commit<W> {
         fx: &mut Fx<W>,
     ) {
         if self.consensus.contains_key(&coordinator) {
-            self.advance(config, coordinator, Event::Timeout(timer), fx);
+            self.step_consensus(config, coordinator, Event::Timeout(timer), fx);
         }
     }
 
-    /// Does what was decided, if it is known. A majority of disks has it, whether this one does or not.
+    /// Applies the decision of Paxos, if this node knows it. The decision is durable on a majority, so it need not be
+    /// durable here.
     fn learn(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let known = self.consensus.get(&txn.coordinator);
         if let Some(decision) = known.and_then(|part| part.decided(&txn).copied()) {
@@ -103,12 +104,13 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// None of the coordinator's earlier transactions is open.
+    /// Handles `Release`: the coordinator has no open transaction before `below`. Drops the Paxos state of those
+    /// transactions, and aborts the ones of which this node is uncertain.
     pub(crate) fn on_release(&mut self, config: &Config, below: TxnId, fx: &mut Fx<W>) {
         let known = self.consensus.get(&below.coordinator);
         if known.is_some_and(|part| part.state().instances.range(..below).next().is_some()) {
             let release = Event::Command(paxos::Command::Release { below });
-            self.advance(config, below.coordinator, release, fx);
+            self.step_consensus(config, below.coordinator, release, fx);
         }
         let earlier = self.participant.joined();
         let earlier = earlier.filter(|(txn, part)| {
@@ -127,13 +129,13 @@ fn embed<W: Work>(coordinator: NodeId, part: &mut Effects<Consensus>, fx: &mut F
         Record::Consensus,
         Message::Consensus,
         |timer| Timer::Consensus { coordinator, timer },
-        // What was decided is looked up.
+        // The outputs are not needed, because `learn` reads the decision from the Paxos state.
         drop,
     );
 }
 
-/// The records by which a node takes over a peer's consensus state when the members change. All else that a node keeps
-/// is about itself.
+/// Returns the records that merge a peer's Paxos state into this node's when the members change. The rest of a node's
+/// state concerns only that node, and is not transferred.
 pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Record> {
     let parts = peer.consensus.iter().flat_map(|(coordinator, theirs)| {
         let ours = durable.consensus.get(coordinator).cloned();

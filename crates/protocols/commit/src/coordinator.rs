@@ -1,4 +1,4 @@
-//! The coordinator's side: asks for votes, decides, remembers what it has committed until all have done it.
+//! The coordinator: collects votes, decides, and keeps a commit until all participants have acknowledged it.
 //!
 //! The table of states in the crate's introduction says why each step is safe.
 
@@ -17,15 +17,17 @@ use std::ops::Bound;
 pub struct Coordinator {
     /// The last epoch that was written.
     epoch: u64,
-    /// Transactions begun in this incarnation. The epoch is this incarnation's as soon as there is one.
+    /// The number of transactions that this incarnation has begun. Once it is above zero, `epoch` belongs to this
+    /// incarnation.
     begun: u64,
-    /// Questions wait for no disk any more.
+    /// Whether prepare requests are sent without waiting for the disk.
     ///
-    /// An incarnation's first ones wait for its epoch, and being promises they leave in their order. So once all
-    /// have said yes to the latest, the epoch is durable and none is left behind that a later one could overtake.
+    /// The first requests of an incarnation wait until its epoch is durable, and are then sent in order. So once all
+    /// participants have voted yes on the latest request, the epoch is durable, and a new request cannot overtake a
+    /// waiting one.
     prompt: bool,
     open: BTreeMap<TxnId, Open>,
-    /// The open and the remembered transactions by the caller's name for them.
+    /// The open and the remembered transactions, by the caller's request id.
     requests: BTreeMap<RequestId, TxnId>,
     ended: BTreeMap<TxnId, RequestId>,
     forgotten: Option<TxnId>,
@@ -38,7 +40,7 @@ pub struct Open {
     pub mode: Mode,
     /// The caller's request id.
     pub request: RequestId,
-    /// The participants, ascending.
+    /// The participants, in ascending order.
     pub participants: Vec<NodeId>,
     /// The current stage.
     pub stage: Stage,
@@ -49,7 +51,7 @@ pub struct Open {
 pub enum Stage {
     /// Votes are being collected; these participants have not voted.
     Voting(BTreeSet<NodeId>),
-    /// All have voted yes, and it is proposed to commit it.
+    /// All participants have voted yes, and the coordinator has proposed to Paxos that the transaction commits.
     Proposed,
     /// The transaction is committed; these participants have not acknowledged it.
     Committed(BTreeSet<NodeId>),
@@ -64,7 +66,7 @@ impl Coordinator {
                 participants,
             } = committed.clone();
             let stage = match mode {
-                Mode::Blocking => Stage::Committed(config.present(&participants)),
+                Mode::Blocking => Stage::Committed(config.remaining_members(&participants)),
                 Mode::NonBlocking => Stage::Proposed,
             };
             (
@@ -91,7 +93,7 @@ impl Coordinator {
         }
     }
 
-    /// The epoch of the last incarnation that has begun a transaction, this one or an earlier one.
+    /// The epoch of the latest incarnation that has begun a transaction, which may be the current one.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -105,8 +107,8 @@ impl Coordinator {
         })
     }
 
-    /// Whether the next prepare request leaves at once, whatever waits for the disk: the epoch is known to be durable,
-    /// and all earlier prepare requests have left.
+    /// Whether the next prepare request is sent without waiting for the disk. This is the case once the epoch is known
+    /// to be durable and all earlier prepare requests have been sent.
     pub fn is_prompt(&self) -> bool {
         self.prompt
     }
@@ -126,17 +128,17 @@ impl Coordinator {
         self.open.get(&txn).map(|open| &open.stage)
     }
 
-    /// The transactions that have ended and are remembered.
+    /// The committed transactions that have ended and are still remembered, each with its request id.
     pub fn ended(&self) -> &BTreeMap<TxnId, RequestId> {
         &self.ended
     }
 
-    /// The latest transaction that was committed and is not known any more.
+    /// The latest committed transaction that the coordinator has forgotten.
     pub fn forgotten(&self) -> Option<TxnId> {
         self.forgotten
     }
 
-    /// Whether a transaction of this coordinator was begun, in this incarnation or an earlier one.
+    /// Returns whether this incarnation has begun `txn`, or an earlier one may have.
     fn was_begun(&self, txn: TxnId) -> bool {
         txn.epoch < self.epoch
             || (txn.epoch == self.epoch && (self.begun == 0 || txn.number <= self.begun))
@@ -151,13 +153,14 @@ impl Coordinator {
             Some(Stage::Voting(_) | Stage::Proposed) => Outcome::Unknown,
             Some(Stage::Committed(_)) => Outcome::Committed,
             None if self.ended.contains_key(&txn) => Outcome::Committed,
-            // Committed and forgotten, or aborted before that: no record says.
+            // The transaction may have been aborted, or committed and then forgotten.
             None if Some(txn) <= self.forgotten => Outcome::Unknown,
             None => Outcome::Aborted(Reason::Presumed),
         }
     }
 
-    /// The next identity; with the record that makes it unique, if there is none yet.
+    /// Allocates the next transaction id. The first id of an incarnation comes with the `Epoch` record that makes it
+    /// unique.
     fn next(&mut self, config: &Config) -> Option<(TxnId, Option<Record>)> {
         let record = if self.begun == 0 {
             self.epoch = self
@@ -177,8 +180,8 @@ impl Coordinator {
         Some((txn, record))
     }
 
-    /// Below this, none of its transactions is open.
-    fn earliest(&self, id: NodeId) -> TxnId {
+    /// Returns the earliest open transaction, or a lower bound for the next id if none is open.
+    fn earliest_open(&self, id: NodeId) -> TxnId {
         let next = TxnId {
             coordinator: id,
             epoch: self.epoch.saturating_add(u64::from(self.begun == 0)),
@@ -187,7 +190,8 @@ impl Coordinator {
         self.open.keys().next().copied().unwrap_or(next)
     }
 
-    /// Takes a committed transaction from the open to the ended ones; which one is forgotten for it.
+    /// Moves a committed transaction from `open` to `ended`. Returns the transaction that is forgotten to make room, if
+    /// any.
     fn end(&mut self, txn: TxnId, remembered: usize) -> Option<TxnId> {
         let open = self.open.remove(&txn)?;
         self.ended.insert(txn, open.request);
@@ -213,11 +217,11 @@ impl<W: Work> Commit<W> {
         fx: &mut Fx<W>,
     ) {
         if let Some(txn) = self.coordinator.requests.get(&request).copied() {
-            return self.repeated(config, request, txn, fx);
+            return self.on_repeated_begin(config, request, txn, fx);
         }
         work.sort_by_key(|(node, _)| *node);
         let participants: Vec<NodeId> = work.iter().map(|(node, _)| *node).collect();
-        let rejection = if !config.admits(&participants) {
+        let rejection = if !config.are_valid_participants(&participants) {
             Some(Rejection::Invalid)
         } else if self.coordinator.open.len() >= config.max_coordinated {
             Some(Rejection::Busy)
@@ -245,7 +249,7 @@ impl<W: Work> Commit<W> {
                 work,
             };
             if self.coordinator.prompt {
-                // It claims nothing of the disk but the epoch: records of other transactions can wait.
+                // The request depends only on the epoch, so it need not wait for the records of other transactions.
                 fx.send_before_sync(node, prepare);
             } else {
                 fx.send(node, prepare);
@@ -262,8 +266,14 @@ impl<W: Work> Commit<W> {
         self.coordinator.requests.insert(request, txn);
     }
 
-    /// A caller asks for what it has asked before.
-    fn repeated(&mut self, config: &Config, request: RequestId, txn: TxnId, fx: &mut Fx<W>) {
+    /// Answers a repeated `Begin` with the existing transaction, and with its outcome if that is known.
+    fn on_repeated_begin(
+        &mut self,
+        config: &Config,
+        request: RequestId,
+        txn: TxnId,
+        fx: &mut Fx<W>,
+    ) {
         fx.output(Output::Begun { request, txn });
         let outcome = self.coordinator.outcome(config, txn);
         if outcome != Outcome::Unknown {
@@ -304,8 +314,9 @@ impl<W: Work> Commit<W> {
         fx.send(to, Message::Decided { txn, decision });
     }
 
-    /// An earlier coordinator with this node's name has begun `txn`, and its records are lost. This node must neither use that
-    /// identity again nor presume its outcome, so it counts that whole epoch as forgotten and begins a new one.
+    /// Handles an inquiry about a transaction that a previous node with this id began, and whose records are lost. This
+    /// node must neither reuse the transaction id nor presume the outcome, so it treats that whole epoch as forgotten
+    /// and moves to a new one.
     fn skip_past(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         let coordinator = &mut self.coordinator;
         (coordinator.epoch, coordinator.begun, coordinator.prompt) = (txn.epoch, 0, false);
@@ -355,14 +366,14 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// All have voted yes.
+    /// Commits a transaction on which all participants have voted yes, or proposes to commit it in non-blocking mode.
     fn commit(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         self.coordinator.prompt |= self.coordinator.last(config.id) == Some(txn);
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
             return;
         };
-        // The caller, and anybody else, is told once it is durable. A proposal leaves no earlier, either: from
-        // then on this node may not forget the transaction before everybody has it.
+        // The outcome, the decision and the proposal all wait for this record. Once any of them is sent, a restarted
+        // coordinator must no longer presume an abort.
         fx.persist(Record::Committed {
             txn,
             mode: open.mode,
@@ -372,8 +383,8 @@ impl<W: Work> Commit<W> {
         match open.mode {
             Mode::Blocking => {
                 fx.disarm(Timer::Votes(txn));
-                self.committed(config, txn, fx);
-                self.announce(txn, fx);
+                self.mark_committed(config, txn, fx);
+                self.announce_commit(txn, fx);
             }
             Mode::NonBlocking => {
                 open.stage = Stage::Proposed;
@@ -383,12 +394,12 @@ impl<W: Work> Commit<W> {
     }
 
     fn propose_again(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
-        // The consensus sees to itself, unless it had no room for this one.
+        // Paxos retries by itself. This timer covers a proposal that it has refused as busy or full.
         fx.arm(Timer::Votes(txn), config.vote_ticks.clone());
         self.propose(config, txn, Decision::Commit, fx);
     }
 
-    /// Consensus has decided.
+    /// Applies the decision of Paxos to a transaction that this coordinator has proposed to commit.
     pub(crate) fn on_learned(
         &mut self,
         config: &Config,
@@ -401,10 +412,10 @@ impl<W: Work> Commit<W> {
             return;
         };
         match decision {
-            // The consensus tells the participants.
+            // The participants learn the commit from Paxos, so the coordinator does not announce it.
             Decision::Commit => {
                 fx.disarm(Timer::Votes(txn));
-                self.committed(config, txn, fx);
+                self.mark_committed(config, txn, fx);
                 self.end_if_acknowledged(config, txn, fx);
             }
             Decision::Abort => {
@@ -414,7 +425,7 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Goes on where the disk says that this node was.
+    /// After a restart, proposes again to commit each non-blocking transaction that has a `Committed` record.
     pub(crate) fn resume_proposals(&mut self, config: &Config, fx: &mut Fx<W>) {
         let open = self.coordinator.open.iter();
         let proposed = open.filter(|(_, open)| open.stage == Stage::Proposed);
@@ -424,12 +435,12 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// From now on a transaction is known to be committed.
-    fn committed(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
+    /// Moves a transaction to the committed stage, and reports the outcome to the caller.
+    fn mark_committed(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
             return;
         };
-        open.stage = Stage::Committed(config.present(&open.participants));
+        open.stage = Stage::Committed(config.remaining_members(&open.participants));
         fx.output(Output::Finished {
             request: open.request,
             txn,
@@ -437,8 +448,8 @@ impl<W: Work> Commit<W> {
         });
     }
 
-    /// Tells the participants of a committed transaction.
-    fn announce(&self, txn: TxnId, fx: &mut Fx<W>) {
+    /// Sends the commit decision to all participants.
+    fn announce_commit(&self, txn: TxnId, fx: &mut Fx<W>) {
         let decision = Decision::Commit;
         let open = self.coordinator.open.get(&txn);
         for node in open.into_iter().flat_map(|open| &open.participants) {
@@ -446,8 +457,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Aborts a transaction that cannot be committed any more. No record says so: what is not known to be
-    /// committed is presumed to be aborted.
+    /// Aborts a transaction that can no longer commit. The abort needs no record, because it is presumed for any
+    /// unknown transaction.
     fn abort(&mut self, txn: TxnId, reason: Reason, fx: &mut Fx<W>) {
         let Some(open) = self.coordinator.open.remove(&txn) else {
             return;
@@ -485,7 +496,7 @@ impl<W: Work> Commit<W> {
             return;
         }
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
-            // It has ended: the participant has not heard so.
+            // The transaction has ended, and the participant has missed the `Forget`.
             return fx.send(from, Message::Forget { txn });
         };
         if let Stage::Committed(missing) = &mut open.stage {
@@ -494,7 +505,8 @@ impl<W: Work> Commit<W> {
         self.end_if_acknowledged(config, txn, fx);
     }
 
-    /// Ends what waited for participants that have left.
+    /// After a membership change, ends the transactions that waited only for acknowledgements from removed
+    /// participants.
     pub(crate) fn end_acknowledged(&mut self, config: &Config, fx: &mut Fx<W>) {
         let open: Vec<TxnId> = self.coordinator.open.keys().copied().collect();
         for txn in open {
@@ -502,7 +514,7 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Ends a transaction that all participants have committed.
+    /// Ends the transaction if all remaining participants have acknowledged the commit.
     fn end_if_acknowledged(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
             return;
@@ -513,12 +525,13 @@ impl<W: Work> Commit<W> {
         let (mode, participants) = (open.mode, std::mem::take(&mut open.participants));
         let forgets = self.coordinator.end(txn, config.remembered);
         fx.persist(Record::Ended { txn, forgets });
-        // Once it is durable: who has forgotten does not acknowledge a second time.
+        // `Forget` waits for the record above. Otherwise a restarted coordinator could wait for an acknowledgement from
+        // a participant that has forgotten the transaction.
         for node in participants {
             fx.send(node, Message::Forget { txn });
         }
         if mode == Mode::NonBlocking {
-            let below = self.coordinator.earliest(config.id);
+            let below = self.coordinator.earliest_open(config.id);
             for node in &config.members {
                 fx.send(*node, Message::Release { below });
             }

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
-    /// As a coordinator: the epoch of this incarnation.
+    /// The coordinator began a new epoch.
     Epoch(u64),
-    /// As a coordinator: committed. This is the moment at which a transaction commits, unless consensus
-    /// decides it; then it is about to be proposed.
+    /// The coordinator decided to commit. In blocking mode, the transaction is committed once this record is durable.
+    /// In non-blocking mode, the record precedes the proposal to commit.
     Committed {
         txn: TxnId,
         /// The commit mode: blocking or non-blocking.
@@ -21,15 +21,15 @@ pub enum Record {
         /// The participants, which must all acknowledge.
         participants: Vec<NodeId>,
     },
-    /// As a coordinator: every participant has committed.
+    /// The coordinator received the acknowledgements of all participants.
     Ended {
         txn: TxnId,
         /// The ended transaction that is forgotten to make room, possibly this one.
         forgets: Option<TxnId>,
     },
-    /// As a coordinator: consensus has decided to abort it.
+    /// The coordinator learned that Paxos decided to abort a transaction that it had proposed to commit.
     Abandoned(TxnId),
-    /// As a participant: voted yes.
+    /// The participant voted yes.
     Voted {
         txn: TxnId,
         /// The commit mode: blocking or non-blocking.
@@ -37,13 +37,15 @@ pub enum Record {
         /// All participants.
         participants: Vec<NodeId>,
     },
-    /// As a participant: no new yes vote on this transaction, or on earlier ones of its coordinator.
+    /// The participant raised its mark: it refuses new prepare requests for this transaction and for earlier ones of
+    /// the same coordinator.
     Refused(TxnId),
-    /// As a participant: the decision is known.
+    /// The participant learned the decision.
     Decided { txn: TxnId, decision: Decision },
-    /// As a participant: done, and nobody will ask.
+    /// The participant dropped the transaction, because its resource has aborted it or all participants have committed
+    /// it.
     Forgotten(TxnId),
-    /// As a member: a record of the embedded consensus.
+    /// A record of an embedded Paxos machine.
     Consensus(paxos::Record<TxnId, Decision>),
 }
 
@@ -52,23 +54,23 @@ pub enum Record {
 pub struct Durable {
     /// The last epoch of this coordinator; 0 before the first.
     pub epoch: u64,
-    /// Committed, and not acknowledged by every participant.
+    /// The transactions that have a `Committed` record, and that not all participants have acknowledged.
     pub committed: BTreeMap<TxnId, Committed>,
-    /// Committed and acknowledged, and still known for callers.
+    /// The committed transactions that all participants have acknowledged. They are kept to answer callers.
     pub ended: BTreeMap<TxnId, RequestId>,
-    /// The latest transaction that was committed and is not known any more. A later one that is unknown was never
-    /// committed.
+    /// The latest committed transaction that the coordinator has forgotten. An unknown transaction with a later id was
+    /// never committed.
     pub forgotten: Option<TxnId>,
     /// The transactions that this node has voted yes on and not yet forgotten.
     pub votes: BTreeMap<TxnId, Joined>,
-    /// Of each coordinator, the latest transaction that this node has voted yes on or refused for good. It
-    /// never goes back.
+    /// The participant's mark for each coordinator: the latest transaction that this node has voted yes on or durably
+    /// refused. A mark never decreases.
     pub latest: BTreeMap<NodeId, TxnId>,
     /// This member's consensus state for the transactions of each coordinator.
     pub consensus: BTreeMap<NodeId, paxos::Durable<TxnId, Decision>>,
 }
 
-/// A transaction at its coordinator that is committed, or, if consensus decides it, may be.
+/// The coordinator's record of a transaction that it has committed, or has proposed to commit in non-blocking mode.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Committed {
     /// The commit mode: blocking or non-blocking.
@@ -79,7 +81,7 @@ pub struct Committed {
     pub participants: Vec<NodeId>,
 }
 
-/// A transaction at a participant that has voted yes.
+/// A participant's record of a transaction on which it has voted yes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Joined {
     /// The commit mode: blocking or non-blocking.
@@ -130,9 +132,9 @@ impl Durable {
                     decision: None,
                 };
                 self.votes.insert(*txn, joined);
-                raise(&mut self.latest, *txn);
+                raise_mark(&mut self.latest, *txn);
             }
-            Record::Refused(txn) => raise(&mut self.latest, *txn),
+            Record::Refused(txn) => raise_mark(&mut self.latest, *txn),
             Record::Decided { txn, decision } => {
                 if let Some(joined) = self.votes.get_mut(txn) {
                     joined.decision = Some(*decision);
@@ -149,19 +151,20 @@ impl Durable {
         }
     }
 
-    /// Whether the coordinator on this disk has committed a transaction, or may have and has forgotten it.
+    /// Returns whether the coordinator has logged a commit of `txn`, or may have done so and forgotten it.
     pub(crate) fn has_committed(&self, txn: TxnId) -> bool {
         self.committed.contains_key(&txn)
             || self.ended.contains_key(&txn)
             || Some(txn) <= self.forgotten
     }
 
-    /// Whether the participant on this disk will never vote yes on a transaction that it does not know.
+    /// Returns whether the participant's mark covers `txn`, so that it refuses a new prepare request for it.
     pub(crate) fn is_settled(&self, txn: TxnId) -> bool {
         self.latest.get(&txn.coordinator) >= Some(&txn)
     }
 
-    /// Whether the participant on this disk has decided so, or had to and has forgotten it.
+    /// Returns whether the participant has logged `decision`. Any decision matches a settled transaction that it has no
+    /// record of.
     pub(crate) fn has_decided(&self, txn: TxnId, decision: Decision) -> bool {
         match self.votes.get(&txn) {
             Some(joined) => joined.decision == Some(decision),
@@ -170,11 +173,11 @@ impl Durable {
     }
 }
 
-/// The consensus on the transactions of one coordinator.
+/// The Paxos machine that decides the non-blocking transactions of one coordinator.
 pub(crate) type Consensus = paxos::Paxos<TxnId, Decision>;
 
-/// Remembers that nothing up to `txn` of its coordinator is voted on any more.
-pub(crate) fn raise(latest: &mut BTreeMap<NodeId, TxnId>, txn: TxnId) {
+/// Raises the mark for the coordinator of `txn` to at least `txn`.
+pub(crate) fn raise_mark(latest: &mut BTreeMap<NodeId, TxnId>, txn: TxnId) {
     let last = latest.entry(txn.coordinator).or_insert(txn);
     *last = txn.max(*last);
 }

@@ -1,34 +1,36 @@
 //! Two-phase commit for a resource that can outlive its member, such as a database on another machine.
 //!
-//! [`Commit`] makes two presumptions that hold only if a resource is lost together with its member's disk. [`External`] wraps
-//! it and makes neither. It has the same messages and records, so members of both kinds work together.
+//! [`Commit`] makes two presumptions that hold only if a resource is lost together with its member's disk. [`External`]
+//! wraps it and avoids both, as the next two sections describe. It uses the same messages and records, so a cluster can
+//! mix both kinds of member.
 //!
 //! # Inherited transactions
 //!
-//! [`Commit`] aborts a prepared transaction of which it has no record, because its own vote cannot have left. But another member
-//! may have voted for the same resource, and the transaction may be committed. So [`External`] asks all members, and accepts
-//! only answers that cannot be presumptions:
+//! A transaction is *inherited* if the resource has prepared it, but the node has no record of it. [`Commit`] aborts
+//! such a transaction, because the node cannot have sent a yes vote. But a previous member may have voted for the same
+//! resource, and the transaction may be committed. So [`External`] asks all members, and accepts only answers that
+//! cannot be presumed aborts:
 //!
 //! - the coordinator's decision, which it gives only while it still knows the outcome;
 //! - a commit from any participant. A participant also answers "aborted" if it has forgotten a commit, so that answer is ignored;
 //! - the decision of consensus.
 //!
-//! Identities are unique only within one cluster. So the caller must not report the transactions that another cluster has left in
-//! a resource; `quorate-transactions` recognises them by a tag.
+//! Transaction ids are unique only within one cluster. So the application must not report transactions that another
+//! cluster has left in a resource; `quorate-transactions` recognises them by a tag.
 //!
 //! # Orphaned transactions
 //!
-//! A blocking transaction is *orphaned* if its coordinator has left. [`Commit`] commits it if all remaining participants have voted
-//! yes. But the coordinator may have aborted it, in a resource that still exists. So [`External`] accepts only a decision that
-//! another participant knows. It also keeps a commit instead of forgetting it, because the member that takes over the coordinator's
-//! resource will ask.
+//! A blocking transaction is *orphaned* if its coordinator is no longer a member. [`Commit`] commits it if all
+//! remaining participants have voted yes. But the coordinator may have aborted it in its own resource, which still
+//! exists. So [`External`] accepts only a decision that another participant knows. It also keeps a commit instead of
+//! forgetting it, because the member that takes over the coordinator's resource will ask for it.
 //!
 //! # Resolution
 //!
 //! While no member answers, the transaction stays prepared and is reported as [`Output::Unresolved`]. An operator can then look at
 //! the other resources, and decide it with [`Command::Resolve`]. XA calls this a heuristic decision.
 
-use crate::participant::instruct;
+use crate::participant::notify_resource;
 use crate::{Commit, Decision, Durable, Message, Mode, Phase, Record, Timer, TxnId, Vote, Work};
 use quorate_machine::{Effects, Event, Machine, NodeId, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,8 +64,9 @@ impl Config {
 pub enum Command<W> {
     /// A command of the wrapped machine.
     Commit(crate::Command<W>),
-    /// Decides a transaction that was reported as [`Output::Unresolved`]; ignored if its decision has arrived since. The machine
-    /// cannot check the decision, and other participants may adopt it. After a crash the transaction may be reported again.
+    /// Decides a transaction that was reported as [`Output::Unresolved`]. The command is ignored if the decision has
+    /// arrived since. The machine cannot verify the operator's decision, and other participants may adopt it. After a
+    /// crash, the transaction may be reported again.
     Resolve { txn: TxnId, decision: Decision },
 }
 
@@ -73,8 +76,8 @@ pub enum Command<W> {
 pub enum Output<W> {
     /// An output of the wrapped machine.
     Commit(crate::Output<W>),
-    /// The resource has prepared this transaction, and no member has answered with its decision. Repeated until the resource is
-    /// instructed to commit or to abort it.
+    /// The resource has prepared this transaction, and no member has answered with its decision. The output is repeated
+    /// until the resource is instructed to commit or abort.
     Unresolved { txn: TxnId },
 }
 
@@ -82,10 +85,11 @@ pub enum Output<W> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct External<W> {
     commit: Commit<W>,
-    /// The transactions that this incarnation has asked the resource to prepare, until it votes. They are not inherited.
+    /// The transactions that this incarnation has asked the resource to prepare, and whose votes are outstanding. They
+    /// do not count as inherited.
     awaited: BTreeSet<TxnId>,
-    /// The inherited transactions, each with its decision once that is known. They need no record, because the resource names
-    /// them again after a restart.
+    /// The inherited transactions, each with its decision once that is known. They need no record, because the resource
+    /// reports them again after a restart.
     inherited: BTreeMap<TxnId, Option<Decision>>,
 }
 
@@ -120,7 +124,7 @@ impl<W: Work> External<W> {
                 fx.disarm(Timer::Waiting(txn));
             }
             Event::Timeout(Timer::Waiting(txn)) if self.inherited.contains_key(&txn) => {
-                self.pursue(config, txn, fx);
+                self.retry_inherited(config, txn, fx);
                 return self.is_undecided(txn).then_some(txn);
             }
             Event::Timeout(Timer::Waiting(txn)) if self.is_uncertain_orphan(config, txn) => {
@@ -144,7 +148,7 @@ impl<W: Work> External<W> {
     ) {
         let txn = message.txn();
         let answer = match message {
-            // With these two messages the participants would agree to presume a commit.
+            // Drop these two messages, because the termination protocol would use them to presume a commit.
             Message::Voted { .. } | Message::Inquire { .. }
                 if self.is_uncertain_orphan(config, txn) =>
             {
@@ -161,29 +165,30 @@ impl<W: Work> External<W> {
         if self.phase(txn) == Some(Phase::Preparing) {
             self.awaited.insert(txn);
         }
-        if let Some(decision) = answer.or_else(|| self.agreed(txn)) {
+        if let Some(decision) = answer.or_else(|| self.consensus_decision(txn)) {
             self.decide_inherited(txn, decision, fx);
         }
     }
 
-    /// The resource has prepared a transaction that this incarnation did not ask for, and of which it has no record.
+    /// Handles a prepared transaction that this incarnation did not request, and of which the node has no record.
     fn inherit(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
         // A delayed prepare request must not get a yes vote for work that the resource has undone by then.
         self.commit.refuse(txn, fx);
         self.inherited.entry(txn).or_default();
-        self.pursue(config, txn, fx);
+        self.retry_inherited(config, txn, fx);
     }
 
-    /// Asks for the decision on an inherited transaction, or repeats it to the resource.
-    fn pursue(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
-        // Only a non-blocking transaction has an instance of consensus, and its coordinator can no longer complete it.
+    /// Asks for the decision on an inherited transaction, or repeats a known decision to the resource.
+    fn retry_inherited(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
+        // A Paxos instance shows that the transaction is non-blocking. Its coordinator was removed and cannot finish
+        // it, so propose to abort.
         if self.is_undecided(txn) && !config.is_member(txn.coordinator) && self.is_proposed(txn) {
             self.commit.propose(config, txn, Decision::Abort, fx);
         }
         let known = self.inherited.get(&txn).copied().flatten();
-        if let Some(decision) = known.or_else(|| self.agreed(txn)) {
+        if let Some(decision) = known.or_else(|| self.consensus_decision(txn)) {
             self.inherited.insert(txn, Some(decision));
-            instruct(txn, decision, fx);
+            notify_resource(txn, decision, fx);
             return fx.arm(Timer::Waiting(txn), config.repeat_ticks.clone());
         }
         let is_asked = |node: &&NodeId| **node != config.id || **node == txn.coordinator;
@@ -196,7 +201,7 @@ impl<W: Work> External<W> {
     fn decide_inherited(&mut self, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
         if self.is_undecided(txn) {
             self.inherited.insert(txn, Some(decision));
-            instruct(txn, decision, fx);
+            notify_resource(txn, decision, fx);
         }
     }
 
@@ -208,7 +213,7 @@ impl<W: Work> External<W> {
     }
 
     fn ask_participants(&self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
-        for node in self.commit.behind(config, txn) {
+        for node in self.commit.lagging_participants(config, txn) {
             fx.send(node, Message::Inquire { txn });
         }
     }
@@ -228,12 +233,12 @@ impl<W: Work> External<W> {
     }
 
     /// The decision of consensus, if this node knows it.
-    fn agreed(&self, txn: TxnId) -> Option<Decision> {
+    fn consensus_decision(&self, txn: TxnId) -> Option<Decision> {
         let consensus = self.commit.consensus.get(&txn.coordinator)?;
         consensus.decided(&txn).copied()
     }
 
-    /// The phase of `txn` at this node, if it is orphaned.
+    /// The phase of `txn` at this node, if the transaction is orphaned.
     fn orphan_phase(&self, config: &crate::Config, txn: TxnId) -> Option<Phase> {
         let part = self.commit.participant.part(txn)?;
         let is_orphaned = part.mode == Mode::Blocking && !config.is_member(txn.coordinator);
@@ -244,8 +249,8 @@ impl<W: Work> External<W> {
         self.orphan_phase(config, txn) == Some(Phase::Uncertain)
     }
 
-    /// Whether `txn` is an orphaned commit that this node keeps. It keeps no more of them than a coordinator remembers, so that
-    /// they cannot use up the room for new transactions.
+    /// Returns whether `txn` is a committed orphan that this node keeps for later inquiries. The node keeps at most as
+    /// many as a coordinator remembers, so that they cannot crowd out new transactions.
     fn keeps_commit(&self, config: &crate::Config, txn: TxnId) -> bool {
         let done = Phase::Decided {
             decision: Decision::Commit,
@@ -276,7 +281,8 @@ impl<W: Work> Machine for External<W> {
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         };
-        // The first timeout reports an orphaned transaction, so the other participants are asked before that.
+        // Ask the other participants now, because the first timeout already reports an orphaned transaction as
+        // unresolved.
         for txn in durable.votes.keys() {
             if config.outlives_member && node.is_uncertain_orphan(&config.commit, *txn) {
                 node.ask_participants(&config.commit, *txn, &mut inner);
@@ -306,7 +312,8 @@ impl<W: Work> Machine for External<W> {
         });
         fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
         if let Some(txn) = unresolved {
-            // Instructions do not wait for the disk, so a report that did could arrive after the decision.
+            // Decisions reach the resource without waiting for the disk. If this report waited, it could arrive after
+            // the decision.
             fx.output_before_sync(Output::Unresolved { txn });
         }
     }

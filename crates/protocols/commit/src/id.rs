@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// A transaction's identity, never used twice within a cluster.
+/// A transaction's id, which is never reused within a cluster.
 ///
-/// A coordinator counts its transactions, in memory alone: beginning one leaves no record. So that a restarted
-/// coordinator does not use a number again, each of its incarnations that begins a transaction has an epoch, durable
-/// before any message names it. Identities of one coordinator are ordered by the time at which they were begun.
+/// A coordinator numbers its transactions in memory, without writing a record for each. To avoid reusing an id after a
+/// restart, each incarnation takes a new epoch with its first transaction. The epoch is durable before any message
+/// contains it. The ids of one coordinator are ordered by the time at which their transactions began.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TxnId {
     /// The coordinating node.
     pub coordinator: NodeId,
-    /// The coordinator's incarnation that began the transaction.
+    /// The epoch of the coordinator's incarnation that began the transaction.
     pub epoch: u64,
     /// The number within the epoch, from 1.
     pub number: u64,
@@ -33,7 +33,7 @@ impl fmt::Debug for TxnId {
     }
 }
 
-/// Parses the text that `Display` writes, so that a resource can keep an identity as a string.
+/// Parses the text that `Display` writes, so that a resource can store an id as a string.
 impl FromStr for TxnId {
     type Err = InvalidTxnId;
 
@@ -84,7 +84,7 @@ impl fmt::Debug for RequestId {
 /// A participant's vote on its share of the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Vote {
-    /// The participant can commit, whatever crashes: from now on it may not abort by itself.
+    /// The participant can commit even after a crash, and may no longer abort unilaterally.
     Yes,
     /// The participant cannot commit: the transaction is aborted.
     No,
@@ -102,10 +102,10 @@ pub enum Decision {
 /// Where a transaction is decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mode {
-    /// On the coordinator's disk: two rounds of messages and two syncs, and participants that may have to wait for the
-    /// coordinator to recover.
+    /// The coordinator's log holds the decision. A commit takes two rounds of messages and two syncs, but participants
+    /// may have to wait for a crashed coordinator to restart.
     Blocking,
-    /// By consensus of the members: as long as a majority of them is up, nobody waits for anybody in particular.
+    /// The members decide by consensus. While a majority is up, the decision does not depend on any particular node.
     NonBlocking,
 }
 
@@ -116,7 +116,8 @@ pub enum Outcome {
     Committed,
     /// The transaction has no effect anywhere.
     Aborted(Reason),
-    /// This node does not know, or does not know yet: ask later, or look at the data.
+    /// This node does not know the outcome. Ask again later if the transaction may still be open; otherwise inspect the
+    /// data.
     Unknown,
 }
 
@@ -133,11 +134,11 @@ pub enum Reason {
     Presumed,
 }
 
-/// Why a transaction was not even begun.
+/// The reason why a coordinator refused to begin a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rejection {
     /// This node has reached its limit of open transactions: try again later.
     Busy,
-    /// No participants, too many, one twice, or one that is no member.
+    /// The list of participants is empty or too long, or contains a duplicate or a node that is not a member.
     Invalid,
 }

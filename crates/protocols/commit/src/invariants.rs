@@ -1,9 +1,10 @@
 //! Invariants of a node, of a step, and of all disks together.
 //!
-//! The names AC1 to AC5 are those of Bernstein, Hadzilacos and Goodman, section 7.3, and of `specs/commit`. The
-//! model checker and the simulator evaluate these; debug builds evaluate [`node`] after every step.
+//! AC1 to AC5 are the conditions for atomic commitment in Bernstein, Hadzilacos and Goodman, section 7.3, and
+//! `specs/commit` uses the same names. The model checker and the simulator evaluate the invariants, and debug builds
+//! evaluate [`node`] after every step.
 //!
-//! `Witness` checks one output at a time, so that you can also use it in your own tests.
+//! [`Witness`] checks one output at a time, so you can also use it in your own tests.
 
 use crate::{Commit, Decision, Durable, Mode, Phase, Stage, TxnId, Vote, Work};
 use quorate_machine::NodeId;
@@ -39,8 +40,8 @@ pub fn node<W: Work>(commit: &Commit<W>) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Checks a step of one node: a participant leaves uncertainty by a decision alone, no decision is changed, a committed
-/// transaction ends by acknowledgement alone, and marks never go back.
+/// Checks a step of one node. A participant stays uncertain until it learns the decision, never changes a decision, and
+/// never lowers a mark. A coordinator keeps a committed transaction until it has ended.
 ///
 /// # Errors
 ///
@@ -89,7 +90,7 @@ pub fn step<W: Work>(before: &Commit<W>, after: &Commit<W>) -> Result<(), &'stat
     Ok(())
 }
 
-/// AC1: the first transaction that has both decisions, if there is one.
+/// Checks AC1: returns the first transaction that is both committed and aborted, if there is one.
 pub fn disagreement(decisions: impl IntoIterator<Item = (TxnId, Decision)>) -> Option<TxnId> {
     let mut decided = BTreeMap::new();
     decisions.into_iter().find_map(|(txn, decision)| {
@@ -97,7 +98,8 @@ pub fn disagreement(decisions: impl IntoIterator<Item = (TxnId, Decision)>) -> O
     })
 }
 
-/// AC1 on disks: no two participants have decided differently, nor one otherwise than the coordinator or consensus.
+/// Checks AC1 on disks: the decisions that participants, coordinators and Paxos have stored for a transaction are all
+/// the same.
 pub fn agreement<'a>(disks: impl IntoIterator<Item = &'a Durable>) -> bool {
     let decisions = disks.into_iter().flat_map(|disk| {
         let votes = disk.votes.iter();
@@ -113,7 +115,7 @@ pub fn agreement<'a>(disks: impl IntoIterator<Item = &'a Durable>) -> bool {
     disagreement(decisions).is_none()
 }
 
-/// Whether memory agrees with the disk, for a node all of whose records are durable.
+/// Returns whether a node's memory matches its disk. All records of the node must be durable.
 pub fn memory_is_disk<W: Work>(commit: &Commit<W>, disk: &Durable) -> bool {
     let coordinator = commit.coordinator();
     let committed = coordinator
@@ -168,8 +170,8 @@ impl Witness {
     ///
     /// # Errors
     ///
-    /// If a different decision was reported before (AC1, AC2), or it is to be committed although one of its
-    /// `participants` has not voted yes (AC3).
+    /// Fails if a different decision was reported before (AC1, AC2), or if the decision is to commit although one of
+    /// the `participants` has not voted yes (AC3).
     pub fn told(
         &mut self,
         txn: TxnId,
@@ -194,5 +196,5 @@ impl Witness {
 
 /// Agreement: all reported decisions on a transaction are the same.
 pub const AC1: &str = "AC1: participants that decide decide the same";
-/// Unanimity.
+/// Unanimity: a transaction commits only if all participants have voted yes.
 pub const AC3: &str = "AC3: commit only if all have voted yes";

@@ -1,8 +1,8 @@
-//! Two-phase commit: a transaction over several nodes takes effect on all of them or on none.
+//! Two-phase commit as one deterministic [`Machine`]: a transaction takes effect on all its participants or on none.
 //!
-//! Every node can coordinate transactions and take part in them; one [`Commit`] is both. What a transaction *does*
-//! is not the protocol's business. Each node has a **resource**, a database or whatever else, which is asked to
-//! prepare its share of the work and is then instructed to commit or to abort it.
+//! Every node can be both a coordinator and a participant, and one [`Commit`] implements both roles. The work of a
+//! transaction is opaque to the protocol. Each node has a **resource**, such as a database, which prepares its share of
+//! the work and later commits or aborts it. The **caller** is the client that begins the transaction.
 //!
 //! ```text
 //!  caller        coordinator              participants               their resources
@@ -21,21 +21,49 @@
 //!    │                ├───────────────────────►│ ▓ forgotten          ▓ a record, durable before what follows
 //! ```
 //!
-//! The rules are those of Bernstein, Hadzilacos and Goodman, *Concurrency Control and Recovery in Database
-//! Systems* (1987), chapter 7, with the presumption of Mohan, Lindsay and Obermarck, *Transaction Management in the
-//! R\* Distributed Database Management System* (1986):
+//! The diagram shows a transaction that commits. ▓ marks a record in a node's log, and "durable there" marks a write to
+//! the resource's own disk.
 //!
-//! - **A yes vote is a promise.** It leaves when it is durable in the resource and on this node's disk. From then on
-//!   until it knows the decision the participant is *uncertain* and may do nothing by itself.
-//! - **A transaction commits at one moment**: when the record at its coordinator is durable. That record is written
-//!   only if every participant has voted yes.
-//! - **Abort is presumed.** Nothing is written before that moment, and nothing for an abort: a coordinator that does
-//!   not know a transaction answers that it is aborted. So a committed one is known until every participant has
-//!   acknowledged it.
-//! - **Participants retry.** A participant that is uncertain repeats its vote and asks the other participants; one that
-//!   has decided answers, and one that has not voted yes gives up its right to, for good, and then answers "aborted". A
-//!   participant that has committed repeats its acknowledgement until it receives `Forget`. The coordinator repeats
-//!   nothing.
+//! # The protocol
+//!
+//! The protocol is that of Bernstein, Hadzilacos and Goodman, *Concurrency Control and Recovery in Database Systems*
+//! (1987), chapter 7. Presumed abort is from Mohan, Lindsay and Obermarck, *Transaction Management in the R\*
+//! Distributed Database Management System* (1986).
+//!
+//! Functions without a link are private methods of [`Commit`]. The TLA+ column names the action in
+//! `specs/commit/Commit.tla`, and the operator that it applies. The last column names the property that the model
+//! checker uses to guard the rule. AC1 to AC5 are the book's conditions for atomic commitment; see also [`invariants`].
+//!
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | The coordinator sends [`Message::Prepare`] (the book's VOTE-REQ) to all participants. | `begin` in `coordinator.rs` | `Begin`, `OnBegin` | AC4: no abort if all vote yes and nothing fails |
+//! | A participant sends a yes vote ([`Message::Voted`]) only after it is durable in the resource and in the node's log. | `on_prepare` and `on_prepared` in `participant.rs` | `Vote`, `OnPrepared` | a yes vote is durable until its transaction ends |
+//! | If all vote yes, the coordinator logs the commit and then sends [`Message::Decided`]. The transaction is committed once that record is durable. | `on_voted` and `commit` in `coordinator.rs` | `Receive`, `CommitIt` | AC3: commit only if all have voted yes |
+//! | The coordinator aborts after a no vote, or if the votes time out. | `abort` in `coordinator.rs` | `Receive` or `LosePatience`, `AbortIt` | AC1: participants that decide decide the same |
+//! | A participant that has voted yes is *uncertain*: it may neither commit nor abort until it learns the decision. | `on_decided` in `participant.rs` | `Receive`, `OnDecided` | a participant stays uncertain until it learns the decision |
+//! | *Cooperative termination:* after a timeout, an uncertain participant asks the coordinator, and sends [`Message::Inquire`] (DECISION-REQ) to the other participants. | `on_participant_timeout` in `participant.rs` | `Wait`, `OnWaiting` | AC5: every participant that has voted decides |
+//! | A participant that knows the decision answers with it. One that has not voted yes aborts, and answers with that decision. | `on_inquire` in `participant.rs` | `Receive`, `OnInquire` | AC1: participants that decide decide the same |
+//! | *Presumed abort:* the coordinator logs no abort, and answers a yes vote for an unknown transaction with an abort. So it keeps a commit until all participants have sent [`Message::Acknowledged`]. | `on_voted` and `on_acknowledged` in `coordinator.rs` | `Receive`, `OnVoted` and `OnAcknowledged` | a coordinator keeps a committed transaction until it has ended |
+//! | A restarted node recovers its votes and decisions from its log. | [`Machine::start`] | `Recover`, `Start` | memory and disk agree once synced |
+//!
+//! The protocol **blocks** if the coordinator is down and all running participants are uncertain. They must wait for
+//! the coordinator, because it may have decided either way (Bernstein et al., section 7.4).
+//!
+//! # Differences from the textbook
+//!
+//! - **Only participants retry**, so the coordinator needs no timer for a committed transaction. An uncertain
+//!   participant repeats its vote to request the decision. A participant that has committed repeats its
+//!   acknowledgement.
+//! - **[`Message::Forget`] ends a committed transaction.** A participant keeps a commit until all participants have
+//!   committed, because another one may still inquire. It can then answer "abort" for any transaction that it does not
+//!   know.
+//! - **A participant keeps no abort record for a transaction on which it has not voted yes.** Instead it keeps one
+//!   *mark* per coordinator, which bounds its state. The mark is the latest transaction that it has voted yes on or
+//!   durably refused. See [Forgetting transactions](#forgetting-transactions).
+//! - **The coordinator logs no start record**, which saves a sync. To keep transaction ids unique, it logs a new
+//!   *epoch* once per incarnation, that is, once between two restarts. See [`TxnId`].
+//! - **A transaction can be decided by consensus**, so that it does not block. See [Non-blocking
+//!   mode](#non-blocking-mode).
 //!
 //! # States
 //!
@@ -47,17 +75,17 @@
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
-//! | none | `Prepare` | preparing | | `Prepare` to the resource, at once | The request claims nothing about the disk. It cannot overtake an abort that waits for the disk, because that transaction is settled. |
-//! | none | `Prepare`, if settled or without room | none | | vote no | A duplicate must not prepare a transaction twice. |
-//! | none | the resource votes yes | none | `Refused`, unless settled | abort to the resource | An abort came first, or a crash lost the vote. The record prevents a later yes for work that is undone. |
-//! | none | `Inquire` | none | `Refused`, unless settled | answer abort | This node never voted yes, or has forgotten the transaction. It forgets a commit only after all have committed, and then the asker ignores the answer. |
+//! | none | `Prepare` | preparing | | `Prepare` to the resource, at once | The request depends on no record. If an abort of the same transaction is waiting for the disk, the transaction is settled, and the next row applies. |
+//! | none | `Prepare`, if settled or at [`Config::max_joined`] | none | | vote no | A duplicate must not prepare a transaction twice. |
+//! | none | the resource votes yes | none | `Refused`, unless settled | abort to the resource | The transaction was aborted during preparation, or a crash lost the vote. The record prevents a later yes vote for work that the resource has undone. |
+//! | none | `Inquire` | none | `Refused`, unless settled | answer abort | This node never voted yes, or has forgotten the transaction. It forgets a commit only after all participants have committed, so the asker has then decided and ignores the answer. |
 //! | preparing | the resource votes yes | uncertain | `Voted` | vote yes | The vote survives a crash, here and in the resource. |
 //! | preparing | the resource votes no | none | | vote no | A commit needs this node's yes. |
 //! | preparing | decision to abort | none | | abort to the resource, at once | Abort is presumed. |
 //! | preparing | `Inquire` | none | `Refused`, unless settled | abort to the resource, answer abort | The record prevents a yes after a crash. |
 //! | uncertain | timeout | uncertain | | vote yes again; `Inquire` to the others, or in non-blocking mode a proposal to abort | The node does not decide by itself. |
 //! | uncertain | a decision | decided | `Decided` | the decision to the resource, at once | The decision is durable where it was made, or is a presumed abort. |
-//! | uncertain | `Release` above the transaction | decided | `Decided` | abort to the resource, at once | A committed transaction stays open until this node acknowledges it. |
+//! | uncertain | `Release` with a later bound | decided | `Decided` | abort to the resource, at once | A committed transaction would stay open until this node acknowledges it. |
 //! | decided | `Inquire` | decided | | answer the decision | A decision never changes. |
 //! | decided | timeout, restart, or a vote of the resource | decided | | the decision to the resource again; after a timeout with a finished commit, `Acknowledged` again | The resource accepts a decision any number of times. |
 //! | decided: commit | the resource is done | decided | | `Acknowledged` | The commit is durable here and in the resource. |
@@ -68,7 +96,7 @@
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
-//! | none | `Begin` | voting | `Epoch`, once per incarnation | `Prepare` to all, at once if [prompt](Coordinator::is_prompt) | The durable epoch makes the identity unique. |
+//! | none | `Begin` | voting | `Epoch`, once per incarnation | `Prepare` to all, at once if the [epoch is known to be durable](Coordinator::is_prompt) | The durable epoch makes the transaction id unique. |
 //! | voting | a no, or the timeout | none | | abort to the caller and the participants | No commit was recorded, so a restart presumes the same. |
 //! | voting | the last yes, in blocking mode | committed | `Committed` | commit to the caller and the participants | The durable record is the decision. |
 //! | voting | the last yes, in non-blocking mode | proposed | `Committed` | a proposal to commit | After a restart, the record prevents a presumed abort. |
@@ -80,69 +108,71 @@
 //! | none | a yes | none | | abort to the voter | A committed transaction stays open until the voter has acknowledged it. If it has ended since, the vote is old and the voter ignores the answer. |
 //! | none or ended | `Acknowledged` | unchanged | | `Forget` | The transaction has ended, and the participant has missed that. |
 //!
-//! # How little has to be remembered
+//! # Forgetting transactions
 //!
-//! Transactions of one coordinator have identities that grow. A participant keeps one mark for each coordinator: the
-//! latest transaction that it has voted yes on or refused for good ([`Durable::latest`]). A prepare request for a
-//! transaction that is not later, and that it does not know, gets no yes any more. So a duplicate of an old prepare
-//! request cannot prepare anything twice, and a refusal needs no record of its own to be kept. The price: a prepare
-//! request that is overtaken by one of a later transaction of the same coordinator is refused. Links between nodes keep
-//! their order, so that does not happen without a fault.
+//! The transaction ids of one coordinator increase. A participant's mark ([`Durable::latest`]) is the latest of them
+//! that it has voted yes on or durably refused. The participant votes no on a prepare request for any unknown
+//! transaction up to the mark. So a delayed duplicate cannot prepare a transaction twice, and the participant need not
+//! remember each refusal. In exchange, it refuses a prepare request that arrives after it has voted yes on a later
+//! transaction of the same coordinator. Connections between nodes preserve order, so this does not happen without a
+//! fault.
 //!
-//! A coordinator remembers the last [`Config::remembered`] committed transactions that have ended, and of those
-//! before them which was the latest. So it can tell a caller of every transaction of its own, whenever it is asked:
-//! committed, aborted, or that it does not know any more. It never guesses: what is later than the mark and not
-//! remembered was never committed.
+//! A coordinator remembers the last [`Config::remembered`] committed transactions that have ended, and the id of the
+//! latest one that it has forgotten. It can therefore answer [`Command::Ask`] at any time without guessing. If it has
+//! no record of a transaction that it began, the outcome is *aborted* if the transaction is later than the forgotten
+//! one, and *unknown* otherwise.
 //!
-//! # What waits for the disk
+//! # Messages that do not wait for the disk
 //!
-//! A promise waits for every record before it, and under load there are always some: those of other transactions. A
-//! prepare request claims nothing of the disk but the epoch that makes its transaction's identity unique. So the first
-//! ones of an incarnation are promises. Once all have said yes to the latest of them, the epoch is known to be durable
-//! and no prepare request is still waiting: from then on they leave at once ([`Coordinator::is_prompt`]). A prepare
-//! request to a resource claims nothing of its node's disk at all, and neither does a commit or abort: the decision is
-//! durable where it was made. (Where a node gives up its own vote, the refusal is the decision: that is durable first.)
-//! So a transaction in blocking mode waits for two syncs until the last resource is notified, however many others there
-//! are: one at each participant, for the vote, and one at the coordinator, for the decision.
+//! A message or output normally waits until all earlier records are durable. Under load, these always include records
+//! of other transactions. Three kinds of message and output do not need to wait:
 //!
-//! # Blocking
+//! - A prepare request to a participant depends only on the coordinator's epoch, so only the first requests of an
+//!   incarnation wait. Once all participants have voted yes on the latest request, the epoch must be durable, and no
+//!   earlier request can still be waiting. Later requests are sent at once ([`Coordinator::is_prompt`]).
+//! - A prepare request to a resource depends on no record.
+//! - A commit or abort to a resource reports a decision that is durable elsewhere, or a presumed abort. The exception
+//!   is an abort that results from the node's own refusal, which waits for the `Refused` record.
 //!
-//! If the coordinator is down and all other participants are uncertain, these have to wait for it: it may have
-//! committed, or not. No protocol with one place for the decision can do better (Bernstein et al., section 7.4).
+//! So a blocking transaction waits for two consecutive syncs of the log before its last resource is notified,
+//! regardless of the load: one at each participant for the vote, and one at the coordinator for the decision.
 //!
-//! # Non-blocking
+//! # Non-blocking mode
 //!
-//! So a transaction can be decided elsewhere ([`Mode::NonBlocking`]): the decision is a write-once value that the
-//! members agree on by consensus ([`quorate_paxos`]), after Gray and Lamport, *Consensus on Transaction Commit*
-//! (2006). Nothing else changes:
+//! In [`Mode::NonBlocking`], the members agree on the decision with [`quorate_paxos`], following Gray and Lamport,
+//! *Consensus on Transaction Commit* (2006). Voting is unchanged.
 //!
-//! - The coordinator, once all have voted yes, *proposes* to commit. Nobody else ever does.
-//! - A participant that is uncertain for too long proposes to abort.
-//! - The decision binds every node that learns it. With a majority of the members up and connected every participant
-//!   that is up decides, whether the coordinator recovers or not.
+//! - The coordinator *proposes* to commit once all participants have voted yes. No other node ever proposes to commit.
+//! - An uncertain participant proposes to abort after a timeout.
+//! - Every node follows the value that Paxos decides. While a majority of the members is up and connected, every
+//!   running participant decides, even if the coordinator never restarts.
 //!
-//! The record by which a coordinator commits is now the one by which it remembers that it has proposed to, durable
-//! before the proposal leaves. So abort is still presumed: a transaction that the coordinator does not know was
-//! never proposed, or has ended. The votes do not go through consensus (as they would in Paxos Commit): it costs
-//! two more rounds and two more syncs than blocking, one after the other, and nothing while participants vote.
+//! The coordinator's `Committed` record now means that it has proposed to commit, and is durable before the proposal is
+//! sent. So abort can still be presumed: a transaction that the coordinator does not know was never proposed for
+//! commit, was aborted by Paxos, or has ended. Unlike in Paxos Commit, the votes do not go through consensus. So voting
+//! costs the same as in blocking mode, and the decision takes two more round trips and two more consecutive syncs.
 //!
-//! What consensus has decided is kept until no earlier transaction of the same coordinator is open
-//! ([`Message::Release`]): a participant that stays away keeps the decisions after its own from being forgotten.
+//! The members keep the Paxos state of a transaction until no earlier transaction of the same coordinator is open
+//! ([`Message::Release`]). A participant that stays down keeps its transaction open, and so prevents the release of all
+//! later ones.
 //!
-//! # Members that change
+//! # Membership changes
 //!
-//! The machine of `crates/protocols/views` changes the members; for this one that is a crash of all at once. Each goes on with its own records,
-//! and all [take over](take_over) what any majority knew of the consensus. A participant that has left counts as one that has acknowledged, and
-//! participants whose coordinator has left come to a decision by themselves (`termination.rs`).
+//! The crate `quorate-views` wraps the machine to change the members. To this machine, a change looks like a crash of
+//! all nodes at once. Each member restarts from its own records, and [takes over](take_over) the Paxos state of a
+//! majority of the former members. A removed participant counts as having acknowledged. If the coordinator was removed,
+//! the participants decide without it (`termination.rs`).
 //!
-//! # What is assumed of others
+//! # Assumptions
 //!
-//! - A resource that has answered [`Command::Prepared`] with yes can commit and can abort, whatever crashes. It takes
-//!   [`Output::Commit`] and [`Output::Abort`] any number of times, and answers [`Command::Done`] once its disk has it.
-//!   After a restart it says `Prepared` again for each transaction that is in doubt. A transaction whose vote was lost
-//!   in a crash is refused then, for good: the resource undoes it, and the prepare request may come a second time.
-//! - A resource is lost together with its member's disk. For any other resource, run the machine of [`external`].
-//! - Members do not lie. Invalid messages are ignored, and nothing panics.
+//! - After a resource has voted yes with [`Command::Prepared`], it can still commit and still abort after any crash. It
+//!   accepts [`Output::Commit`] and [`Output::Abort`] any number of times, and answers with [`Command::Done`] once the
+//!   result is durable.
+//! - After a restart, a resource repeats `Prepared` for each transaction that is in doubt. If the crash has lost the
+//!   node's vote, the node durably refuses the transaction before the resource undoes it, because the prepare request
+//!   may arrive again.
+//! - A resource is lost together with its member's disk. For a resource that can outlive its member, use [`external`].
+//! - Members are not Byzantine. A node ignores invalid messages, and does not panic on them.
 
 mod compact;
 mod config;
@@ -167,30 +197,30 @@ pub use message::{Command, Message, Output, Timer, Work};
 pub use participant::{Part, Participant, Phase};
 
 use durable::Consensus;
-use participant::Question;
+use participant::PrepareRequest;
 use quorate_machine::{Effects, Event, Machine, NodeId, Piece, Remains, Repair};
 use quorate_paxos as paxos;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
-/// One node: a coordinator and a participant. See the [crate's introduction](crate).
+/// One node, which is both a coordinator and a participant. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Commit<W> {
     coordinator: Coordinator,
     participant: Participant,
-    /// The consensus on the transactions of each coordinator, as far as any was to be decided.
+    /// One Paxos machine per coordinator, which decides its non-blocking transactions. It is created on first use.
     consensus: BTreeMap<NodeId, Consensus>,
-    /// Work passes through and is never kept.
+    /// The machine passes work on to participants and resources, but never stores it.
     work: PhantomData<fn(W)>,
 }
 
 impl<W: Work> Commit<W> {
-    /// The coordinator's side.
+    /// The node's state as a coordinator.
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
     }
 
-    /// The participant's side.
+    /// The node's state as a participant.
     pub fn participant(&self) -> &Participant {
         &self.participant
     }
@@ -203,7 +233,7 @@ impl<W: Work> Commit<W> {
         fx: &mut Effects<Self>,
     ) {
         if !config.is_member(from) {
-            return; // only members have a say
+            return; // Ignore messages from nodes that are not members.
         }
         match message {
             Message::Prepare {
@@ -212,13 +242,13 @@ impl<W: Work> Commit<W> {
                 participants,
                 work,
             } => {
-                let question = Question {
+                let request = PrepareRequest {
                     txn,
                     mode,
                     participants,
                     work,
                 };
-                self.on_prepare(config, from, question, fx);
+                self.on_prepare(config, from, request, fx);
             }
             Message::Voted { txn, vote } => self.on_voted(config, from, txn, vote, fx),
             Message::Decided { txn, decision } if from == txn.coordinator => {
@@ -230,14 +260,14 @@ impl<W: Work> Commit<W> {
                 self.report_outcome(config, from, txn, fx);
             }
             Message::Inquire { txn } => self.on_inquire(config, from, txn, fx),
-            Message::Answered { txn, decision } if self.participant.shares(txn, from) => {
+            Message::Answered { txn, decision } if self.participant.has_participant(txn, from) => {
                 self.on_answered(config, from, txn, decision, fx);
             }
             Message::Release { below } if from == below.coordinator => {
                 self.on_release(config, below, fx);
             }
             Message::Consensus(message) => self.on_consensus(config, from, message, fx),
-            // Not theirs to say.
+            // Ignore these messages if the sender does not have the required role in the transaction.
             Message::Decided { .. }
             | Message::Forget { .. }
             | Message::Answered { .. }
@@ -267,7 +297,7 @@ impl<W: Work> Machine for Commit<W> {
             work: PhantomData,
         };
         commit.recover_consensus(config, durable, fx);
-        commit.resume(config, fx);
+        commit.resume_participant(config, fx);
         commit.end_acknowledged(config, fx);
         commit.resume_proposals(config, fx);
         commit
@@ -287,7 +317,7 @@ impl<W: Work> Machine for Commit<W> {
             Event::Command(Command::Done { txn }) => self.on_done(txn, fx),
             Event::Receive { from, message } => self.receive(config, from, message, fx),
             Event::Timeout(Timer::Votes(txn)) => self.on_votes_timeout(config, txn, fx),
-            Event::Timeout(Timer::Waiting(txn)) => self.on_waiting(config, txn, fx),
+            Event::Timeout(Timer::Waiting(txn)) => self.on_participant_timeout(config, txn, fx),
             Event::Timeout(Timer::Consensus { coordinator, timer }) => {
                 self.on_consensus_timeout(config, coordinator, timer, fx);
             }
@@ -307,7 +337,7 @@ impl<W: Work> Machine for Commit<W> {
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
         match message {
             Message::Prepare { txn, .. } => txn.epoch <= sender.epoch,
-            // Whoever has voted yes, or sees to it that it never will, remembers.
+            // The sender has voted yes or durably refused the transaction, and both raise its mark.
             Message::Voted {
                 txn,
                 vote: Vote::Yes,
@@ -337,7 +367,7 @@ impl<W: Work> Machine for Commit<W> {
     }
 
     /// No other node has this node's votes and decisions, so a damaged log cannot be repaired. The exception is a group
-    /// in which no node has an intact record, because it has never had a transaction.
+    /// in which no node has an intact record, which is taken to have never run a transaction.
     fn repair(
         _config: &Config,
         own: Remains<'_, Record>,

@@ -7,12 +7,12 @@ use quorate_paxos as paxos;
 /// A message between peers. `W` is a participant's share of the work.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message<W> {
-    /// The coordinator asks for a vote, once: a transaction whose prepare request is lost is aborted.
+    /// The coordinator requests a vote. It never resends the request, so the transaction aborts if the request is lost.
     Prepare {
         txn: TxnId,
         /// The commit mode: blocking or non-blocking.
         mode: Mode,
-        /// All participants, ascending.
+        /// All participants, in ascending order.
         participants: Vec<NodeId>,
         /// The receiver's share of the work.
         work: W,
@@ -21,19 +21,19 @@ pub enum Message<W> {
     Voted { txn: TxnId, vote: Vote },
     /// The coordinator's decision.
     Decided { txn: TxnId, decision: Decision },
-    /// A participant has committed, and its resource too.
+    /// A participant confirms that it and its resource have committed.
     Acknowledged { txn: TxnId },
-    /// Every participant has committed: nobody will ask any more.
+    /// The coordinator reports that all participants have committed, so the receiver can drop the transaction.
     Forget { txn: TxnId },
-    /// A participant that is uncertain asks another one. A member that has [inherited](crate::external) a transaction asks all
-    /// members, and the coordinator answers with `Decided`.
+    /// An uncertain participant asks another participant for the decision. A member that has
+    /// [inherited](crate::external) a transaction asks all members, and the coordinator answers with `Decided`.
     Inquire { txn: TxnId },
     /// The answer to an inquiry, from a participant that knows the decision or forces an abort by refusing to vote yes.
     Answered { txn: TxnId, decision: Decision },
-    /// No earlier transaction of the coordinator is open: a participant that is uncertain of one may treat it as
-    /// aborted.
+    /// The coordinator has no open transaction before `below`. A participant that is uncertain of such a transaction
+    /// may abort it.
     Release {
-        /// The earliest that may be open.
+        /// The earliest transaction that may still be open.
         below: TxnId,
     },
     /// A message of the consensus that decides non-blocking transactions.
@@ -41,7 +41,7 @@ pub enum Message<W> {
 }
 
 impl<W> Message<W> {
-    /// The transaction that it is about.
+    /// The transaction that the message is about.
     pub fn txn(&self) -> TxnId {
         match self {
             Message::Release { below } => *below,
@@ -62,8 +62,8 @@ impl<W> Message<W> {
 pub enum Command<W> {
     /// A caller begins a transaction.
     ///
-    /// A request that is repeated while its transaction is open, or committed and not yet forgotten, is the same
-    /// transaction. An aborted one is tried anew.
+    /// If the request is repeated while its transaction is open, or committed and still remembered, it refers to that
+    /// transaction. If the transaction was aborted, the request begins a new one.
     Begin {
         /// The caller's request id.
         request: RequestId,
@@ -72,14 +72,14 @@ pub enum Command<W> {
         /// Each participant's share of the work, in any order.
         work: Vec<(NodeId, W)>,
     },
-    /// A caller asks for the outcome of a transaction; answered at once.
+    /// A caller asks for the outcome of a transaction. The answer does not wait for the transaction to be decided.
     Ask {
         /// The caller's request id.
         request: RequestId,
         txn: TxnId,
     },
-    /// The resource has prepared its share, durably, or refuses it. After a restart a resource repeats this for every
-    /// prepared transaction whose decision it does not know.
+    /// The resource has durably prepared its share, or votes no. After a restart, a resource repeats this command for
+    /// every prepared transaction whose decision it does not know.
     Prepared {
         txn: TxnId,
         /// The resource's vote.
@@ -92,46 +92,47 @@ pub enum Command<W> {
 /// An output to a caller or to this node's resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<W> {
-    /// To the caller: its transaction has this identity, by which it can ask.
+    /// Gives the caller the id of its transaction, for use in [`Command::Ask`].
     Begun {
         /// The caller's request id.
         request: RequestId,
         txn: TxnId,
     },
-    /// To the caller: the transaction was not begun, and has no effect.
+    /// Notifies the caller that the transaction was not begun, and has no effect.
     Rejected {
         /// The caller's request id.
         request: RequestId,
         rejection: Rejection,
     },
-    /// To the caller: the outcome of its transaction.
+    /// Reports the outcome of a transaction to the caller.
     Finished {
         /// The caller's request id.
         request: RequestId,
         txn: TxnId,
         outcome: Outcome,
     },
-    /// To the resource: prepare this, and answer with [`Command::Prepared`].
+    /// Asks the resource to prepare `work`, and to answer with [`Command::Prepared`].
     Prepare {
         txn: TxnId,
-        /// The share of this node.
+        /// This node's share of the work.
         work: W,
     },
-    /// To the resource: commit, and answer with [`Command::Done`]. Repeated until then; after a restart too.
+    /// Instructs the resource to commit, and to answer with [`Command::Done`]. The output is repeated until that answer
+    /// arrives, and again after a restart.
     Commit { txn: TxnId },
-    /// To the resource: undo, if there is anything, and answer with [`Command::Done`]. After a yes vote it is repeated
-    /// like [`Output::Commit`]; otherwise whenever the resource reports the transaction as prepared. For an unknown
-    /// transaction there is nothing to undo.
+    /// Instructs the resource to abort, and to answer with [`Command::Done`]. The resource may not know the
+    /// transaction, and then has nothing to undo. If the node has voted yes, the output is repeated like
+    /// [`Output::Commit`]. Otherwise it is repeated whenever the resource reports the transaction as prepared.
     Abort { txn: TxnId },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Timer {
-    /// The coordinator has waited long enough: for the votes of a transaction, or for consensus on it.
+    /// The coordinator's timeout for the votes on a transaction, or for the decision of Paxos.
     Votes(TxnId),
-    /// A participant has waited long enough: for a decision, for its resource, or to be allowed to forget.
+    /// A participant's timeout while it waits for the decision, for its resource, or for `Forget`.
     Waiting(TxnId),
-    /// A timer of the consensus on transactions of a coordinator.
+    /// A timer of the Paxos machine for one coordinator's transactions.
     Consensus {
         /// The coordinator of the transactions.
         coordinator: NodeId,
@@ -139,6 +140,6 @@ pub enum Timer {
     },
 }
 
-/// A share of work: opaque to the protocol.
+/// A participant's share of a transaction's work, which is opaque to the protocol.
 pub trait Work: Value {}
 impl<T: Value> Work for T {}

@@ -1,8 +1,8 @@
-//! The participant's side: votes, waits, asks, and does what was decided.
+//! The participant: votes, asks for a missing decision, and passes the decision to its resource.
 //!
 //! The table of states in the crate's introduction says why each step is safe.
 
-use crate::durable::raise;
+use crate::durable::raise_mark;
 use crate::{
     Commit, Config, Decision, Durable, Message, Mode, Output, Record, Timer, TxnId, Vote, Work,
 };
@@ -23,7 +23,7 @@ pub struct Participant {
 pub struct Part {
     /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// All participants, ascending.
+    /// All participants, in ascending order.
     pub participants: Vec<NodeId>,
     /// The phase at this node.
     pub phase: Phase,
@@ -34,14 +34,14 @@ pub struct Part {
 /// The phase of a transaction at a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// The resource is preparing its share. The node may still abort by itself.
+    /// The resource is preparing its share. The node has not voted, so it may still abort unilaterally.
     Preparing,
-    /// Voted yes, and knows no decision. It may do nothing by itself.
+    /// The node has voted yes and does not know the decision. It may neither commit nor abort unilaterally.
     Uncertain,
     /// The decision is known.
     Decided {
         decision: Decision,
-        /// Whether the resource has carried it out, as far as this incarnation of the node knows.
+        /// Whether the resource has reported, since the node last started, that it has applied the decision.
         done: bool,
     },
 }
@@ -99,8 +99,8 @@ impl Participant {
         self.joined.get_mut(&txn)
     }
 
-    /// Whether another node takes part in a transaction as well.
-    pub(crate) fn shares(&self, txn: TxnId, other: NodeId) -> bool {
+    /// Returns whether this node participates in `txn`, and `other` does too.
+    pub(crate) fn has_participant(&self, txn: TxnId, other: NodeId) -> bool {
         let part = self.joined.get(&txn);
         part.is_some_and(|part| part.participants.contains(&other))
     }
@@ -113,11 +113,11 @@ impl Participant {
 type Fx<W> = Effects<Commit<W>>;
 
 impl<W: Work> Commit<W> {
-    /// Goes on where the disk says that this node was.
-    pub(crate) fn resume(&self, config: &Config, fx: &mut Fx<W>) {
+    /// After a restart, repeats the known decisions to the resource, and arms a timer for each transaction.
+    pub(crate) fn resume_participant(&self, config: &Config, fx: &mut Fx<W>) {
         for (txn, part) in self.participant.joined() {
             if let Phase::Decided { decision, .. } = part.phase {
-                instruct(txn, decision, fx);
+                notify_resource(txn, decision, fx);
             }
             fx.arm(Timer::Waiting(txn), part.timeout_ticks(config));
         }
@@ -127,17 +127,17 @@ impl<W: Work> Commit<W> {
         &mut self,
         config: &Config,
         from: NodeId,
-        question: Question<W>,
+        request: PrepareRequest<W>,
         fx: &mut Fx<W>,
     ) {
-        let Question {
+        let PrepareRequest {
             txn,
             mode,
             participants,
             work,
-        } = question;
+        } = request;
         let concerns = from == txn.coordinator
-            && config.admits(&participants)
+            && config.are_valid_participants(&participants)
             && participants.contains(&config.id);
         if !concerns || self.participant.joined.contains_key(&txn) {
             return;
@@ -158,14 +158,15 @@ impl<W: Work> Commit<W> {
         fx.output_before_sync(Output::Prepare { txn, work });
     }
 
-    /// The resource has prepared its share, or refuses.
+    /// Handles the resource's vote.
     pub(crate) fn on_prepared(&mut self, config: &Config, txn: TxnId, vote: Vote, fx: &mut Fx<W>) {
         let Some(part) = self.participant.joined.get_mut(&txn) else {
-            // It was told to abort before it had prepared, or a crash took the vote. That is final: the question may
-            // come a second time, and by then this node would vote yes on what its resource has undone.
+            // The transaction was aborted while the resource was preparing, or a crash lost the vote. The refusal must
+            // be durable: otherwise a duplicate prepare request could get a yes vote for work that the resource has
+            // undone.
             if vote == Vote::Yes {
                 self.refuse(txn, fx);
-                // A promise: what decides is the refusal.
+                // The abort waits for the disk, because the `Refused` record is the decision.
                 fx.output(Output::Abort { txn });
             }
             return;
@@ -175,7 +176,7 @@ impl<W: Work> Commit<W> {
                 part.phase = Phase::Uncertain;
                 let participants = part.participants.clone();
                 let (mode, timeout) = (part.mode, part.timeout_ticks(config));
-                raise(&mut self.participant.latest, txn);
+                raise_mark(&mut self.participant.latest, txn);
                 fx.persist(Record::Voted {
                     txn,
                     mode,
@@ -188,12 +189,12 @@ impl<W: Work> Commit<W> {
                 self.participant.joined.remove(&txn);
                 fx.send(txn.coordinator, Message::Voted { txn, vote });
             }
-            (Phase::Decided { decision, .. }, _) => instruct(txn, decision, fx),
+            (Phase::Decided { decision, .. }, _) => notify_resource(txn, decision, fx),
             (Phase::Uncertain, _) => {}
         }
     }
 
-    /// A decision arrives: from the coordinator, from another participant, or by consensus.
+    /// Handles a decision from the coordinator, from another participant, or from Paxos.
     pub(crate) fn on_decided(&mut self, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
         let Some(part) = self.participant.joined.get_mut(&txn) else {
             return;
@@ -206,18 +207,18 @@ impl<W: Work> Commit<W> {
                 };
                 part.as_far.clear();
                 fx.persist(Record::Decided { txn, decision });
-                instruct(txn, decision, fx);
+                notify_resource(txn, decision, fx);
             }
             (Phase::Preparing, Decision::Abort) => {
                 self.participant.joined.remove(&txn);
-                instruct(txn, decision, fx);
+                notify_resource(txn, decision, fx);
             }
-            // Nobody commits what this node has not voted on, and no decision is changed.
+            // A commit is impossible without this node's yes vote, and a decision never changes.
             (Phase::Preparing, Decision::Commit) | (Phase::Decided { .. }, _) => {}
         }
     }
 
-    /// The resource has carried out the decision.
+    /// Handles the resource's report that it has applied the decision.
     pub(crate) fn on_done(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.joined.get_mut(&txn) else {
             return;
@@ -234,8 +235,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Every participant has committed. After a restart the resource is asked once more whether it has, and
-    /// then the coordinator.
+    /// Drops a transaction that all participants have committed. After a restart, the node ignores `Forget` until its
+    /// resource has confirmed the commit again. Its next acknowledgement then prompts another `Forget`.
     pub(crate) fn on_forget(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         let done = Phase::Decided {
             decision: Decision::Commit,
@@ -252,17 +253,18 @@ impl<W: Work> Commit<W> {
         fx.disarm(Timer::Waiting(txn));
     }
 
-    /// Answers another participant that is uncertain.
+    /// Answers an inquiry about the decision. If this node has not voted yes, it refuses the transaction and answers
+    /// with an abort.
     pub(crate) fn on_inquire(&mut self, config: &Config, from: NodeId, txn: TxnId, fx: &mut Fx<W>) {
         if !config.may_have_coordinated(txn.coordinator) {
             return;
         }
         let decision = match self.participant.phase(txn) {
-            Some(Phase::Uncertain) => return self.say_as_far(config, from, txn, fx),
+            Some(Phase::Uncertain) => return self.report_uncertain(config, from, txn, fx),
             Some(Phase::Decided { decision, .. }) => decision,
             Some(Phase::Preparing) => {
                 self.participant.joined.remove(&txn);
-                // First: what the resource is told to undo must not be voted on after a crash.
+                // Log the refusal before the resource undoes the work, so that the node cannot vote yes after a crash.
                 self.refuse(txn, fx);
                 fx.output(Output::Abort { txn });
                 Decision::Abort
@@ -275,19 +277,20 @@ impl<W: Work> Commit<W> {
         fx.send(from, Message::Answered { txn, decision });
     }
 
-    /// Sees to it that this node never votes yes on a transaction that it has not voted on.
+    /// Raises the mark durably, so that this node votes no on any later prepare request for `txn`.
     pub(crate) fn refuse(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         if !self.participant.is_settled(txn) {
-            raise(&mut self.participant.latest, txn);
+            raise_mark(&mut self.participant.latest, txn);
             fx.persist(Record::Refused(txn));
         }
     }
 
-    /// Has waited long enough: asks again.
-    pub(crate) fn on_waiting(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
+    /// Handles a participant's timeout: asks for the decision, or repeats the acknowledgement or the output to the
+    /// resource.
+    pub(crate) fn on_participant_timeout(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         if !config.is_member(txn.coordinator) {
             self.on_termination_timeout(config, txn, fx);
-            return self.wait(config, txn, fx);
+            return self.arm_waiting_timer(config, txn, fx);
         }
         let Some(part) = self.participant.joined.get(&txn) else {
             return;
@@ -312,19 +315,19 @@ impl<W: Work> Commit<W> {
                 decision: Decision::Commit,
                 done: true,
             } => fx.send(txn.coordinator, Message::Acknowledged { txn }),
-            Phase::Decided { decision, .. } => instruct(txn, decision, fx),
+            Phase::Decided { decision, .. } => notify_resource(txn, decision, fx),
         }
-        self.wait(config, txn, fx);
+        self.arm_waiting_timer(config, txn, fx);
     }
 
-    fn wait(&self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
+    fn arm_waiting_timer(&self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         if let Some(part) = self.participant.joined.get(&txn) {
             fx.arm(Timer::Waiting(txn), part.timeout_ticks(config));
         }
     }
 
-    /// A transaction of its coordinator is not open. One that this node is uncertain of is not committed, then:
-    /// that would wait for this node to acknowledge it.
+    /// Aborts `txn` if this node is uncertain of it, given that it is no longer open at its coordinator. A committed
+    /// transaction would stay open until this node has acknowledged it.
     pub(crate) fn on_not_open(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         if self.participant.phase(txn) == Some(Phase::Uncertain) {
             self.on_decided(txn, Decision::Abort, fx);
@@ -342,8 +345,8 @@ impl Part {
     }
 }
 
-/// A coordinator's question.
-pub(crate) struct Question<W> {
+/// The fields of [`Message::Prepare`].
+pub(crate) struct PrepareRequest<W> {
     pub(crate) txn: TxnId,
     pub(crate) mode: Mode,
     pub(crate) participants: Vec<NodeId>,
@@ -351,8 +354,9 @@ pub(crate) struct Question<W> {
 }
 
 /// Passes a decision to the resource without waiting for the disk. Prepare requests do not wait either, so the resource
-/// gets both in their order: an outcome before the next transaction, and an abort before a duplicate request.
-pub(crate) fn instruct<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
+/// receives both in order: a decision precedes the next transaction's request, and an abort precedes a duplicate
+/// request.
+pub(crate) fn notify_resource<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
     fx.output_before_sync(match decision {
         Decision::Commit => Output::Commit { txn },
         Decision::Abort => Output::Abort { txn },

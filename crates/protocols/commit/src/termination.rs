@@ -1,27 +1,29 @@
 //! The termination protocol of participants whose coordinator is no longer a member.
 //!
-//! A non-blocking transaction is still decided by consensus. A blocking one was decided on the coordinator's disk, and
-//! only the participants that were notified know the decision. So the participants ask each other. One that has decided
-//! reports the decision, and one that has not voted yes gives up its vote. If all that are members have voted yes,
-//! nobody can know any more: then they **commit**, since the coordinator may have reported a commit already. It may
-//! also have aborted in its last moment, for want of a vote that came too late, or because a participant refused that
-//! has left as well. The machine of [`external`](crate::external) does not take this risk.
+//! A non-blocking transaction is still decided by consensus. The decision on a blocking transaction was on the
+//! coordinator's disk, so only the participants that received it know it, and the participants ask each other. One that
+//! has decided reports the decision, and one that has not voted yes aborts.
 //!
-//! Nobody else remembers the decision. So a participant keeps it until all others have decided.
+//! If all remaining participants are uncertain, the decision cannot be recovered. They then **commit**, because the
+//! coordinator may already have reported a commit to its caller. This is a risk: the coordinator may instead have
+//! aborted just before its removal, because a vote was late or because another removed participant voted no. The
+//! machine in [`external`](crate::external) does not take this risk.
+//!
+//! Without the coordinator, only the participants remember a commit. So each keeps it until all others have decided.
 
-use crate::participant::instruct;
+use crate::participant::notify_resource;
 use crate::{Commit, Config, Decision, Message, Mode, Phase, TxnId, Vote, Work};
 use quorate_machine::{Effects, NodeId};
 
 type Fx<W> = Effects<Commit<W>>;
 
 impl<W: Work> Commit<W> {
-    /// The other participants that are members and not known to be as far.
-    pub(crate) fn behind(&self, config: &Config, txn: TxnId) -> Vec<NodeId> {
+    /// Returns the other participants that are still members, and are not known to have reached this node's phase.
+    pub(crate) fn lagging_participants(&self, config: &Config, txn: TxnId) -> Vec<NodeId> {
         let Some(part) = self.participant.part(txn) else {
             return Vec::new();
         };
-        let others = config.present(&part.participants).into_iter();
+        let others = config.remaining_members(&part.participants).into_iter();
         let behind = others.filter(|node| *node != config.id && !part.as_far.contains(node));
         behind.collect()
     }
@@ -43,25 +45,26 @@ impl<W: Work> Commit<W> {
                 },
                 _,
             ) => {
-                for node in self.behind(config, txn) {
+                for node in self.lagging_participants(config, txn) {
                     fx.send(node, Message::Inquire { txn });
                 }
                 self.continue_termination(config, txn, fx);
             }
-            (Phase::Decided { decision, .. }, _) => instruct(txn, decision, fx),
+            (Phase::Decided { decision, .. }, _) => notify_resource(txn, decision, fx),
             (Phase::Preparing, _) => {}
         }
     }
 
-    /// Another participant asks, and this one is uncertain too.
-    pub(crate) fn say_as_far(&self, config: &Config, to: NodeId, txn: TxnId, fx: &mut Fx<W>) {
+    /// Answers an inquiry while this node is uncertain. If the coordinator was removed, the node repeats its yes vote
+    /// to the asker.
+    pub(crate) fn report_uncertain(&self, config: &Config, to: NodeId, txn: TxnId, fx: &mut Fx<W>) {
         if !config.is_member(txn.coordinator) {
             let vote = Vote::Yes;
             fx.send(to, Message::Voted { txn, vote });
         }
     }
 
-    /// Another participant has voted yes, and knows no decision.
+    /// Handles another participant's report that it is uncertain.
     pub(crate) fn on_uncertain(
         &mut self,
         config: &Config,
@@ -70,11 +73,12 @@ impl<W: Work> Commit<W> {
         fx: &mut Fx<W>,
     ) {
         if self.participant.phase(txn) == Some(Phase::Uncertain) {
-            self.on_as_far(config, from, txn, fx);
+            self.record_same_phase(config, from, txn, fx);
         }
     }
 
-    /// Another participant knows the decision, or has forgotten it.
+    /// Handles the answer to an inquiry. The sender knows the decision, or has no record of the transaction and reports
+    /// an abort.
     pub(crate) fn on_answered(
         &mut self,
         config: &Config,
@@ -85,13 +89,13 @@ impl<W: Work> Commit<W> {
     ) {
         match self.participant.phase(txn) {
             Some(Phase::Decided { .. }) if !config.is_member(txn.coordinator) => {
-                self.on_as_far(config, from, txn, fx);
+                self.record_same_phase(config, from, txn, fx);
             }
             _ => self.on_decided(txn, decision, fx),
         }
     }
 
-    fn on_as_far(&mut self, config: &Config, from: NodeId, txn: TxnId, fx: &mut Fx<W>) {
+    fn record_same_phase(&mut self, config: &Config, from: NodeId, txn: TxnId, fx: &mut Fx<W>) {
         if let Some(part) = self.participant.part_mut(txn)
             && part.participants.contains(&from)
         {
@@ -100,13 +104,14 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Continues once all other participants have reached the same phase.
+    /// Once all other participants have reached this node's phase, commits an uncertain blocking transaction, or
+    /// forgets a finished commit.
     fn continue_termination(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;
         };
         let (phase, mode) = (part.phase, part.mode);
-        if !self.behind(config, txn).is_empty() {
+        if !self.lagging_participants(config, txn).is_empty() {
             return;
         }
         match phase {
@@ -148,7 +153,7 @@ mod tests {
         (config, node)
     }
 
-    /// The single message that a node sends because of an event; and whether its resource is asked to commit.
+    /// Steps a node. Returns the first message that it sends, and whether it instructs its resource to commit.
     fn step(
         (config, node): &mut (Config, Commit<()>),
         event: Event<Commit<()>>,
@@ -170,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_are_left_have_voted_yes_and_commit() {
+    fn remaining_participants_commit_if_all_voted_yes() {
         let (mut one, mut two) = (uncertain(1), uncertain(2));
         let (asked, _) = step(&mut one, Event::Timeout(Timer::Waiting(TXN)));
         let (answer, _) = step(&mut two, receive(1, asked));

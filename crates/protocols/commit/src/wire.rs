@@ -1,6 +1,6 @@
-//! Two-phase commit's types and their bytes.
+//! The encoding of messages, records, commands and timers.
 //!
-//! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed. A
+//! Input from a peer or a disk is parsed once, in this module. A missing field makes the whole message malformed. A
 //! participant's share of the work is nested as opaque bytes in the resource's own encoding.
 
 use crate::external;
@@ -58,7 +58,7 @@ fn mode(non_blocking: bool) -> Mode {
     }
 }
 
-/// As a key of the consensus.
+/// Transaction ids are encoded as the keys of Paxos.
 impl Wire for TxnId {
     fn encode(&self, out: &mut BytesMut) {
         write(&format::Txn::from(*self), out);
@@ -69,7 +69,7 @@ impl Wire for TxnId {
     }
 }
 
-/// As a value of the consensus.
+/// Decisions are encoded as the values of Paxos.
 impl Wire for Decision {
     fn encode(&self, out: &mut BytesMut) {
         (*self == Decision::Commit).encode(out);
@@ -263,7 +263,7 @@ impl Wire for Timer {
     }
 }
 
-/// For event logs only: work travels inside messages.
+/// Commands are encoded only for event logs. Between nodes, work travels in `Message::Prepare`.
 impl<W: Wire + Work> Wire for Command<W> {
     fn encode(&self, out: &mut BytesMut) {
         use format::command::Kind;
@@ -322,7 +322,8 @@ impl<W: Wire + Work> Wire for Command<W> {
     }
 }
 
-/// For event logs only. A command of the wrapped machine keeps its bytes.
+/// Commands are encoded only for event logs. A command of the wrapped machine has the same encoding as without the
+/// wrapper.
 impl<W: Wire + Work> Wire for external::Command<W> {
     fn encode(&self, out: &mut BytesMut) {
         match self {
@@ -458,17 +459,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_come_back(message in messages()) {
+        fn messages_round_trip(message in messages()) {
             prop_assert_eq!(Message::decode(encode(&message)), Ok(message));
         }
 
         #[test]
-        fn records_come_back(record in records()) {
+        fn records_round_trip(record in records()) {
             prop_assert_eq!(Record::decode(encode(&record)), Ok(record));
         }
 
         #[test]
-        fn commands_and_timers_come_back(command in commands(), txn in txns()) {
+        fn commands_and_timers_round_trip(command in commands(), txn in txns()) {
             prop_assert_eq!(Command::decode(encode(&command)), Ok(command));
             let consensus = Timer::Consensus {
                 coordinator: txn.coordinator,
@@ -489,7 +490,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_panic(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
             let _ = Message::<Bytes>::decode(bytes.clone());
             let _ = Record::decode(bytes.clone());
@@ -497,9 +498,9 @@ mod tests {
             let _ = Timer::decode(bytes);
         }
 
-        /// Bytes that are almost a message: one changed, or the end cut off.
+        /// Decodes valid messages that are truncated or have one byte changed.
         #[test]
-        fn no_damaged_message_panics(message in messages(), at: prop::sample::Index, byte: u8) {
+        fn damaged_messages_do_not_panic(message in messages(), at: prop::sample::Index, byte: u8) {
             let mut bytes = encode(&message).to_vec();
             let at = at.index(bytes.len());
             let _ = Message::<Bytes>::decode(Bytes::copy_from_slice(&bytes[..at]));
@@ -509,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_about_no_transaction_is_malformed() {
+    fn a_message_without_a_transaction_is_malformed() {
         let kind = Some(format::message::Kind::Voted(true));
         let message = format::Message { txn: None, kind };
         let mut bytes = BytesMut::new();

@@ -27,15 +27,15 @@ pub struct Caller {
 /// The set of outcomes reported to a caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Answers {
-    /// Committed.
+    /// Whether the transaction was reported as committed.
     pub committed: bool,
-    /// Aborted.
+    /// Whether the transaction was reported as aborted.
     pub aborted: bool,
-    /// Unknown.
+    /// Whether the outcome was reported as unknown.
     pub unknown: bool,
 }
 
-/// A node's resource, as far as one transaction is concerned.
+/// The state of one transaction in a node's resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Resource {
     /// Whether the resource received a prepare request.
@@ -74,7 +74,7 @@ impl Surroundings {
         resources.map(|((node, txn), resource)| (*node, *txn, resource))
     }
 
-    /// The resource of a node.
+    /// The state of `txn` in the resource of `node`.
     pub fn resource(&self, node: NodeId, txn: TxnId) -> Resource {
         self.resources
             .get(&(node, txn))
@@ -82,7 +82,7 @@ impl Surroundings {
             .unwrap_or_default()
     }
 
-    /// The latest answers to callers and resources, in a line.
+    /// Describes the state of all callers and resources in one line.
     pub(super) fn display(&self) -> String {
         let callers = (0..).zip(&self.callers).filter(|(_, caller)| caller.asked);
         let callers = callers.map(|(number, caller)| {
@@ -120,7 +120,7 @@ impl Surroundings {
         self.questions
     }
 
-    /// How many votes were no.
+    /// The number of no votes so far.
     pub(super) fn refusals(&self) -> u8 {
         self.refusals
     }
@@ -210,7 +210,8 @@ impl Answers {
 }
 
 impl Resource {
-    /// What it may say now.
+    /// Returns the commands that the resource may submit now. `crashed` allows it to repeat a yes vote, `refuses`
+    /// allows a no vote, and `awaited` means that its node is waiting for `Done`.
     pub(super) fn commands(
         self,
         txn: TxnId,
@@ -220,9 +221,10 @@ impl Resource {
     ) -> impl Iterator<Item = Command<()>> {
         let vote = |vote| Command::Prepared { txn, vote };
         let open = self.asked && self.voted.is_none() && self.told != Some(Decision::Commit);
-        // What it is in doubt about it says again after a restart, though it was told: it may not have come to it.
+        // After a crash, the resource may repeat its yes vote until it has applied the decision, even if it has
+        // received it.
         let doubts = crashed && self.voted == Some(Vote::Yes) && !self.done;
-        // If it is told again, it says again that it is done.
+        // The resource repeats `Done` if its node is waiting for it again.
         let done = self.told.is_some() && (awaited || !self.done);
         [
             (open || doubts).then(|| vote(Vote::Yes)),

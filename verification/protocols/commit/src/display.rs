@@ -1,4 +1,4 @@
-//! Nodes in words, for counterexamples and the explorer.
+//! Descriptions of a node's state, for counterexamples and the explorer.
 
 use quorate_commit::{Decision, Phase, Stage, TxnId};
 use quorate_model::Field;
@@ -38,7 +38,7 @@ fn joined(node: &Node) -> Vec<(TxnId, String)> {
     joined.collect()
 }
 
-/// A node in one line.
+/// Describes a node in one line.
 pub(crate) fn line(node: &Node) -> String {
     let mut parts = Vec::new();
     for (role, transactions) in [
@@ -57,7 +57,7 @@ pub(crate) fn line(node: &Node) -> String {
     }
 }
 
-/// The columns of a node: one for each transaction in each role.
+/// The explorer's columns for a node: one for each transaction in each role.
 pub(crate) fn columns(node: &Node) -> Vec<Field> {
     let role = |name, transactions: Vec<(TxnId, String)>| {
         let parts = transactions

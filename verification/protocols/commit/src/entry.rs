@@ -1,4 +1,5 @@
-//! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
+//! The entry of two-phase commit in the table of protocols. It instantiates the verification engines, so unit tests do
+//! not compile it.
 
 use crate::{liveness, replacement, simulation};
 use quorate_check::Entry;

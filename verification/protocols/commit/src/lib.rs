@@ -1,18 +1,18 @@
-//! Two-phase commit, checked.
+//! The model of two-phase commit for the model checker and the simulator.
 //!
-//! Nodes run [`quorate_commit::Commit`] as in production. Around them are callers, who begin transactions and query
-//! their outcomes, and one resource per node, which votes either way, applies a decision at any time, and after a crash
-//! repeats its vote on in-doubt transactions. Callers and resources outlive crashes: the properties AC1 to AC5
-//! (Bernstein, Hadzilacos and Goodman, 1987, section 7.3) are stated on the outputs that they received.
+//! The nodes run the production code, [`quorate_commit::Commit`]. Callers begin transactions and query their outcomes.
+//! Each node has a resource, which votes either way, applies a decision at any time, and repeats its vote on in-doubt
+//! transactions after a crash. Callers and resources survive crashes, so the properties AC1 to AC5 (Bernstein,
+//! Hadzilacos and Goodman, 1987, section 7.3) can refer to the outputs that they received.
 //!
-//! Some configurations are for what the protocol cannot do: plain two-phase commit blocks, and that is found as a
-//! state. The non-blocking mode decides in the same situation, which is a question of liveness
-//! ([`liveness`]).
+//! Some configurations demonstrate the known limit of plain two-phase commit: the checker must find a state in which it
+//! blocks. [`liveness`] checks that the non-blocking mode decides in the same situation.
 //!
 //! [`replacement`] is a second model, in which a resource outlives its member.
 //!
-//! A resource can vote again on a transaction that it has undone, here and in the specification. Otherwise the mutants
-//! `a-vote-that-a-crash-took-is-not-refused` and `the-resource-hears-of-a-refusal-before-the-disk` would do no harm.
+//! In this model and in the specification, a resource can vote again on a transaction that it has undone. Without that
+//! behaviour, the mutants `a-vote-that-a-crash-took-is-not-refused` and
+//! `the-resource-hears-of-a-refusal-before-the-disk` would violate no property.
 
 mod clients;
 mod display;
@@ -56,7 +56,7 @@ pub struct CommitModel {
     name: String,
     nodes: Vec<NodeId>,
     configs: Vec<Config>,
-    /// The transactions: the coordinator, and who takes part.
+    /// The coordinator and the participants of each transaction.
     planned: Vec<(NodeId, Vec<NodeId>)>,
     limits: Limits,
     bounds: Bounds,
@@ -89,7 +89,7 @@ impl CommitModel {
         self
     }
 
-    /// Where the transaction of this caller is decided.
+    /// Returns the commit mode of this caller's transaction.
     fn mode(&self, caller: u64) -> Mode {
         match (self.limits.mode, self.limits.mixes && caller % 2 == 1) {
             (Mode::Blocking, false) | (Mode::NonBlocking, true) => Mode::Blocking,
@@ -97,7 +97,7 @@ impl CommitModel {
         }
     }
 
-    /// The first transaction of each coordinator, if it is begun before anything is looked at.
+    /// Returns the transactions that have already begun in the initial state. Each is the first of its coordinator.
     fn begun(&self) -> impl Iterator<Item = (RequestId, TxnId, &Vec<NodeId>)> {
         let planned = self
             .planned
@@ -116,7 +116,7 @@ impl CommitModel {
             })
     }
 
-    /// Who takes part in a transaction, by the caller that it was begun for.
+    /// Returns the participants of `txn`, or none if no caller has received that id yet.
     fn participants(&self, surroundings: &Surroundings, txn: TxnId) -> &[NodeId] {
         let mut callers = self.planned.iter().zip(surroundings.callers());
         let own = callers.find(|(_, caller)| caller.txn == Some(txn));
@@ -128,7 +128,7 @@ impl CommitModel {
     }
 }
 
-/// Who asks: callers are client 0, and the resource of a node is the client of its number.
+/// The client number that all callers share. A resource uses the number of its node.
 const CALLERS: u8 = 0;
 
 fn planned(limits: &Limits) -> impl Iterator<Item = (NodeId, Vec<NodeId>)> {
@@ -214,7 +214,7 @@ impl Protocol for CommitModel {
         !self.limits.away.contains(&node.0)
     }
 
-    /// A message that the receiver's disk makes it ignore for ever.
+    /// Returns whether a node with the disk `receiver` will always ignore `message`.
     fn is_dead(&self, message: &Message<()>, receiver: &Durable) -> bool {
         let is_over = |txn: &TxnId| {
             let settled = receiver.latest.get(&txn.coordinator) >= Some(txn);
@@ -321,13 +321,15 @@ impl Protocol for CommitModel {
         up.any(|up| {
             let machine = &up.machine;
             match timer {
-                // To propose again adds nothing as long as the consensus has room.
+                // The coordinator may not time out here. Repeating a proposal would add nothing either, as long as
+                // Paxos has room for it.
                 Timer::Votes(_) if !self.limits.impatience => false,
-                // Consensus says again what may be lost once nothing else is on its way.
+                // Paxos retransmits only when no message is in flight and no sync is pending.
                 Timer::Consensus { .. } => quorate_model::liveness::is_quiet(self, state),
-                // What was said again may still wait for the disk: to say it a third time adds nothing.
+                // The previous retransmission may still be waiting for the disk, and another copy would add nothing.
                 Timer::Waiting(_) if up.gate().waiting().len() > 0 => false,
-                // A participant waits for longer than its coordinator, unless that has crashed.
+                // An uncertain participant has a longer timeout than its coordinator, so it times out only if a node is
+                // or was down.
                 Timer::Waiting(txn)
                     if !self.limits.impatience
                         && self.limits.away.is_empty()
@@ -344,9 +346,9 @@ impl Protocol for CommitModel {
         let rounds = state.nodes().flat_map(|node| match node.machine() {
             Some(machine) => machine
                 .consensus()
-                .map(|(_, part)| highest(part.state()))
+                .map(|(_, part)| highest_round(part.state()))
                 .max(),
-            None => node.durable().consensus.values().map(highest).max(),
+            None => node.durable().consensus.values().map(highest_round).max(),
         });
         let mut nodes = self.nodes.iter().zip(state.nodes());
         let misplaced = nodes.find_map(|(id, node)| match node.up() {
@@ -494,8 +496,8 @@ impl Protocol for CommitModel {
     }
 }
 
-/// The highest round that a member has heard of.
-fn highest(known: &paxos::Durable<TxnId, Decision>) -> u64 {
+/// Returns the highest round that a member has promised for an undecided transaction.
+fn highest_round(known: &paxos::Durable<TxnId, Decision>) -> u64 {
     let open = known
         .instances
         .values()

@@ -6,37 +6,37 @@ use quorate_model::Bounds;
 /// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// The transactions, each begun by a caller of its own: the coordinator, and the participants.
+    /// The coordinator and the participants of each transaction. Each transaction has its own caller.
     pub transactions: Vec<(u32, Vec<u32>)>,
     /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
     /// Whether every second transaction is decided in the other mode.
     pub mixes: bool,
-    /// Times that a resource may vote no.
+    /// The maximum number of no votes, summed over all resources.
     pub refusals: u8,
-    /// Times that callers may query the outcome of their transaction.
+    /// The maximum number of outcome queries, summed over all callers.
     pub questions: u8,
     /// Whether a coordinator may time out before all participants have voted.
     pub impatience: bool,
-    /// Ended transactions that a coordinator remembers.
+    /// The number of ended transactions that a coordinator remembers.
     pub remembered: usize,
-    /// Crashes of all nodes together.
+    /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
-    /// Disks that are lost. Their nodes take no part any more.
+    /// The maximum number of lost disks. A node that loses its disk never returns.
     pub lost_disks: u8,
     /// Nodes that never crash.
     pub steady: Vec<u32>,
-    /// Deliveries that leave the message in flight.
+    /// The maximum number of duplicated messages.
     pub duplications: u8,
-    /// Messages in flight.
+    /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// Steps of a node whose records are not durable yet.
+    /// The maximum number of steps per node whose records are not durable yet.
     pub unsynced: usize,
-    /// Promises of a node that wait for its disk.
+    /// The maximum number of messages and outputs per node that wait for its disk.
     pub promises: usize,
-    /// Rounds of consensus.
+    /// The highest round that a Paxos ballot may have.
     pub rounds: u64,
     /// The stage in which every transaction begins.
     pub begun: Begun,
@@ -56,7 +56,7 @@ pub enum Begun {
     Proposed,
 }
 
-/// The bounds as reports print them.
+/// Converts the limits to the bounds that the checker enforces and reports.
 pub(super) fn bounds(limits: &Limits) -> Bounds {
     let mut own = vec![
         ("transactions", limits.transactions.len() as u64),

@@ -1,8 +1,8 @@
 //! Liveness of two-phase commit (AC5: every participant eventually decides), its assumptions and its limits.
 //!
-//! The assumptions are that the network is fair, that disks sync, timers fire, and that **every crashed node
-//! restarts**. Without the last, plain two-phase commit blocks; with consensus in the coordinator's place it does not.
-//! This is checked from a state with the votes on disk: the earlier steps are the same in both modes.
+//! The assumptions are that the network is fair, disks sync, timers fire, and **every crashed node restarts**. Without
+//! the last assumption, plain two-phase commit blocks, but the non-blocking mode does not. The non-blocking mode is
+//! checked from a state in which the votes are durable, because the earlier steps are the same in both modes.
 
 use super::scopes::base;
 use super::{Begun, CommitModel, Limits};
@@ -32,8 +32,8 @@ pub fn scope(scope: Scope) -> Vec<CommitModel> {
     all
 }
 
-/// Enough room for whatever a run without losses has in flight.
-const ROOM: usize = 24;
+/// A bound on the messages in flight that is high enough never to force a loss.
+const IN_FLIGHT_MAX: usize = 24;
 
 fn two() -> Limits {
     Limits {
@@ -41,7 +41,7 @@ fn two() -> Limits {
         transactions: vec![(1, vec![1, 2])],
         refusals: 1,
         crashes: 1,
-        in_flight: ROOM,
+        in_flight: IN_FLIGHT_MAX,
         ..base()
     }
 }
@@ -49,7 +49,7 @@ fn two() -> Limits {
 fn three() -> Limits {
     Limits {
         crashes: 1,
-        in_flight: ROOM,
+        in_flight: IN_FLIGHT_MAX,
         ..base()
     }
 }
@@ -58,11 +58,11 @@ fn three() -> Limits {
 fn is_uncertain(state: &Found) -> bool {
     let disks = state.nodes().map(quorate_model::Node::durable);
     let mut votes = disks.flat_map(|disk| disk.votes.values());
-    votes.any(|joined| joined.decision.is_none()) || someone_is_uncertain(state)
+    votes.any(|joined| joined.decision.is_none()) || is_running_participant_uncertain(state)
 }
 
 /// Whether a participant that is up is uncertain.
-fn someone_is_uncertain(state: &Found) -> bool {
+fn is_running_participant_uncertain(state: &Found) -> bool {
     state.machines().any(|machine| {
         let mut joined = machine.participant().joined();
         joined.any(|(_, part)| part.phase == Phase::Uncertain)
@@ -76,7 +76,8 @@ fn is_unfinished(state: &Found) -> bool {
     votes.any(|joined| joined.decision == Some(Decision::Commit))
 }
 
-/// The properties that hold if every crashed node restarts. The model's rules for timers are assumptions about time.
+/// The properties that hold if every crashed node restarts. The model's restrictions on when timers fire count as
+/// timing assumptions.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
         .assume_held_back(Pattern::timers())
@@ -84,7 +85,7 @@ pub(super) fn promises() -> Liveness<CommitModel> {
         .leads_to(ENDS, |s, _| is_unfinished(s), |s, _| !is_unfinished(s))
 }
 
-/// Everybody who crashes comes back.
+/// A configuration in which every crashed node restarts.
 fn recovering(name: &str, limits: Limits) -> CommitModel {
     let silent = |kind: &str| Pattern::deliveries_of(kind);
     let liveness = promises()
@@ -124,17 +125,21 @@ fn recovering(name: &str, limits: Limits) -> CommitModel {
     CommitModel::new(format!("{name}, one crash and one loss"), limits).with_liveness(liveness)
 }
 
-/// The coordinator never comes back. So many messages are lost, and so many timers fire too early.
-fn abandoned(name: String, limits: Limits, bad: u8) -> (CommitModel, Liveness<CommitModel>) {
+/// A configuration in which the coordinator never restarts. `bad` limits both the lost messages and the premature
+/// timeouts.
+fn without_coordinator(
+    name: String,
+    limits: Limits,
+    bad: u8,
+) -> (CommitModel, Liveness<CommitModel>) {
     let limits = Limits {
         impatience: false,
-        in_flight: ROOM,
+        in_flight: IN_FLIGHT_MAX,
         unsynced: 1,
         promises: 9,
         ..limits
     };
-    // Timers take their time: no decision is reached by consensus as long as proposers come too early, again and
-    // again.
+    // Premature timeouts must be bounded, because Paxos cannot decide while proposers keep preempting each other.
     let liveness = Liveness::default()
         .assume_held_back(Pattern::timers())
         .fair(Pattern::requests(), Fairness::Weak)
@@ -147,8 +152,8 @@ fn abandoned(name: String, limits: Limits, bad: u8) -> (CommitModel, Liveness<Co
         .losses(bad)
         .leads_to(
             DECIDES_ALONE,
-            |s, _| someone_is_uncertain(s),
-            |s, _| !someone_is_uncertain(s),
+            |s, _| is_running_participant_uncertain(s),
+            |s, _| !is_running_participant_uncertain(s),
         );
     (CommitModel::new(name, limits), liveness)
 }
@@ -160,11 +165,11 @@ fn blocking() -> CommitModel {
         ..base()
     };
     let name = "a coordinator that never restarts, blocking".to_owned();
-    let (model, liveness) = abandoned(name, limits, 0);
+    let (model, liveness) = without_coordinator(name, limits, 0);
     model.with_liveness(liveness.must_fail(1_000_000))
 }
 
-/// From the votes on.
+/// A non-blocking configuration that starts with durable yes votes and a coordinator that is down.
 fn non_blocking(what: &str, begun: Begun) -> CommitModel {
     let limits = Limits {
         mode: Mode::NonBlocking,
@@ -174,7 +179,7 @@ fn non_blocking(what: &str, begun: Begun) -> CommitModel {
         ..base()
     };
     let name = format!("a coordinator that {what}, and never restarts");
-    let (model, liveness) = abandoned(name, limits, 2);
+    let (model, liveness) = without_coordinator(name, limits, 2);
     let consensus = Pattern::deliveries_of("Consensus");
     let liveness = liveness
         .without(

@@ -1,4 +1,4 @@
-//! Looks for a mutant of two-phase commit: see `quorate_model::search_mutant`.
+//! Searches for the counterexample to a mutant of two-phase commit. See `quorate_model::search_mutant`.
 
 use quorate_model::{Protocol, Scope, search_mutant};
 use quorate_verify_commit::replacement;

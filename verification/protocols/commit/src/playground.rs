@@ -5,7 +5,7 @@ use crate::{CommitModel, Limits};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
-/// Two transactions in which any participant may vote no, with room for crashes.
+/// Two transactions in which any participant may vote no. The bounds allow crashes.
 pub fn playground() -> Box<dyn Configuration> {
     let limits = Limits {
         transactions: vec![(1, vec![2, 3]); 2],

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 
 type Found = State<CommitModel>;
 
-/// No resource is told the contrary of what it was told before.
+/// No resource receives both a commit and an abort for one transaction.
 const AC2: &str = "AC2: no decision is changed";
-/// Without a failure and a vote against, nothing aborts.
+/// A transaction aborts only after a failure or a no vote.
 const AC4: &str = "AC4: no abort if all vote yes and nothing fails";
-/// What plain two-phase commit cannot get out of by itself.
+/// The state in which plain two-phase commit must wait for the coordinator to restart.
 const BLOCKED: &str =
     "blocked: the coordinator is down, and all the others that are up are uncertain";
 
@@ -34,7 +34,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
             })
         }),
         Property::always_because(AC3, |state: &Found, model| {
-            every_committed(state, model, |node, txn| {
+            check_committed_participants(state, model, |node, txn| {
                 let vote = state.clients().resource(node, txn).voted;
                 ensure(vote == Some(Vote::Yes), || {
                     format!("{txn} is committed, and the vote of {node} is {vote:?}")
@@ -44,7 +44,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
         Property::always_because(
             "a yes vote is durable until its transaction ends",
             |state: &Found, model| {
-                every_committed(state, model, |node, txn| {
+                check_committed_participants(state, model, |node, txn| {
                     let mut own = model.nodes.iter().zip(state.nodes());
                     let resource = state.clients().resource(node, txn);
                     let done = resource.done && resource.told == Some(Decision::Commit);
@@ -96,7 +96,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
             "a waiting participant has an armed timer",
             |state: &Found, model| {
                 running(state).try_for_each(|(up, at)| {
-                    ensure(is_watched(up), || {
+                    ensure(has_armed_timers(up), || {
                         let (id, timers, node) = (model.nodes[at], &up.timers, &up.machine);
                         format!("{id} has armed {timers:?}, and waits in {node:?}")
                     })
@@ -121,14 +121,15 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     all
 }
 
-/// The nodes that are up.
+/// Returns the running nodes, each with its index.
 fn running(state: &Found) -> impl Iterator<Item = (&Up<Node>, usize)> {
     let nodes = state.nodes().zip(0..);
     nodes.filter_map(|(node, at)| Some((node.up()?, at)))
 }
 
-/// Whether something holds of every participant of every transaction that somebody takes for committed.
-fn every_committed(
+/// Checks `holds` for every participant of every transaction that was reported as committed, or that a coordinator has
+/// durably committed.
+fn check_committed_participants(
     state: &Found,
     model: &CommitModel,
     holds: impl Fn(NodeId, TxnId) -> Result<(), String>,
@@ -145,8 +146,9 @@ fn every_committed(
     })
 }
 
-/// Whether whatever waits for somebody else will do something about it.
-fn is_watched(up: &Up<Node>) -> bool {
+/// Returns whether a timer is armed for each transaction that the node has voted yes on, or coordinates and has not
+/// decided.
+fn has_armed_timers(up: &Up<Node>) -> bool {
     use quorate_commit::Timer;
     let armed = |timer| up.timers.contains(&timer);
     let mut joined = up.machine.participant().joined();
@@ -157,13 +159,13 @@ fn is_watched(up: &Up<Node>) -> bool {
         })
 }
 
-/// Whether a message about a transaction is on its way.
+/// Returns whether a message that satisfies `is` is in flight.
 fn in_flight(state: &Found, is: impl Fn(&Message<()>) -> bool) -> bool {
     state.network().any(|envelope| is(&envelope.message))
 }
 
-/// Whether the coordinator of a transaction is down, and all others who are up and take part are uncertain, with
-/// nothing on its way that would help them.
+/// Returns whether a transaction is blocked: its coordinator is down, all its running participants are uncertain, and
+/// no message in flight can resolve it.
 pub(super) fn is_blocked(state: &Found, model: &CommitModel) -> bool {
     let is_up = |id: NodeId| {
         let mut nodes = model.nodes.iter().zip(state.nodes());
@@ -183,7 +185,7 @@ pub(super) fn is_blocked(state: &Found, model: &CommitModel) -> bool {
     })
 }
 
-/// Evidence that the model reaches what it is there to explore.
+/// Reachability properties, which show that the bounds allow the situations that a configuration is meant to check.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
     let mut all = vec![
         Property::sometimes("a transaction commits", |s: &Found, _| {
@@ -263,7 +265,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
         all.push(Property::sometimes(
             "a prepare request leaves while records wait for the disk",
             |s: &Found, _| {
-                // What its caller is told of it waits for them.
+                // `Begun` waits for the disk, so a request for an id that no caller has received must have been sent
+                // without waiting.
                 let told = |txn| {
                     let mut callers = s.clients().callers().iter();
                     callers.any(|one| one.txn == Some(txn))
@@ -408,7 +411,8 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
     all
 }
 
-/// The reasons for which `quorate_commit::invariants` refuses a step. A test compares them with its source.
+/// The errors that `quorate_commit::invariants` can return for a step. A test compares this list with that module's
+/// source.
 pub(crate) const OF_STEPS: &[&str] = &[
     "a participant stays uncertain until it learns the decision",
     "AC2: a decision is not undone",

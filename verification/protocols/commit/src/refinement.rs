@@ -1,14 +1,17 @@
-//! Two-phase commit within the bounds of `MCCommit.tla`.
+//! The refinement mapping from the Rust machine to `MCCommit.tla`.
 //!
-//! The nodes run [`quorate_commit::Commit`] in the model checker's own [`System`]. Their environment is the
-//! specification's: the network is all that was ever sent, bounds are guards, and callers and resources are those of
-//! `Commit.tla`, which [`Surroundings`] keep for the model checker as well. Here they are history: their state follows
-//! from the outputs released to the application.
+//! The nodes run [`quorate_commit::Commit`] in the model checker's [`System`]. The environment follows the
+//! specification: the network is the set of all messages ever sent, and a bound disables the actions that would exceed
+//! it. [`Surroundings`] holds the callers and resources of `Commit.tla`, as it does for the model checker. Here they
+//! are history variables, derived from the nodes' commands and outputs.
 //!
-//! The abstraction names transactions by the request that began them, and forgets what the specification leaves out:
-//! the identifier reported to a caller. A coordinator must take no part itself: its messages to itself are handled at
-//! once, and in the specification they go through the network. Only the blocking mode is compared: in the other one the
-//! specification has a value that is written once where the machine has Paxos, which is compared by itself.
+//! The mapping numbers each transaction by the request that began it. It omits the id that is reported to a caller, as
+//! the specification does. The comparison has two restrictions:
+//!
+//! - The coordinator must not be a participant. The machine handles messages to itself at once, but the specification
+//!   sends them through the network.
+//! - Only the blocking mode is compared. The specification replaces Paxos with a write-once value, and Paxos has its
+//!   own comparison.
 
 use crate::{Resource, Surroundings};
 use quorate_commit::{
@@ -37,10 +40,10 @@ pub static COMPARED: Compared = Compared {
 /// The machine under test. The work of a transaction is irrelevant here, so it is `()`.
 pub type Member = Commit<()>;
 
-/// Who coordinates: the first node.
+/// The first node coordinates all transactions.
 const COORDINATOR: NodeId = NodeId(1);
 
-/// What `MCCommit.tla` declares.
+/// The constants of `MCCommit.tla`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Bounds {
     nodes: Vec<String>,
@@ -93,7 +96,7 @@ pub struct History {
     impatience: u8,
 }
 
-/// The specification's names, in a state with these transactions.
+/// Translates Rust values into the terms of the specification, using these transaction numbers.
 struct Named<'a> {
     bounds: &'a Bounds,
     numbers: &'a BTreeMap<TxnId, u64>,
@@ -116,7 +119,8 @@ impl Named<'_> {
         (1..=self.bounds.nodes.len() as u32).map(NodeId)
     }
 
-    /// A function of all transactions.
+    /// Builds a TLA+ function over all transaction numbers. `of` receives the transaction's id, if it has begun, and
+    /// its number.
     fn each(&self, of: impl Fn(Option<TxnId>, u64) -> Value) -> Value {
         let numbers = 1..=self.bounds.count as u64;
         Value::function(numbers.map(|number| {
@@ -161,7 +165,7 @@ impl Named<'_> {
     }
 }
 
-fn said(decision: Decision) -> &'static str {
+fn decision_name(decision: Decision) -> &'static str {
     match decision {
         Decision::Commit => "Commit",
         Decision::Abort => "Abort",
@@ -189,7 +193,7 @@ impl Terms for Named<'_> {
             Some(Phase::Preparing) => "Preparing",
             Some(Phase::Uncertain) => "Uncertain",
             Some(Phase::Decided { done: true, .. }) => "Done",
-            Some(Phase::Decided { decision, .. }) => said(decision),
+            Some(Phase::Decided { decision, .. }) => decision_name(decision),
         };
         let forgotten = coordinator.forgotten().map_or(0, |txn| self.number(txn));
         let last = coordinator.last(id).map_or(0, |txn| self.number(txn));
@@ -212,7 +216,7 @@ impl Terms for Named<'_> {
     fn durable(&self, disk: &Durable) -> Value {
         let vote = |txn: Option<TxnId>| match txn.and_then(|txn| disk.votes.get(&txn)) {
             None => "None",
-            Some(joined) => joined.decision.map_or("Uncertain", said),
+            Some(joined) => joined.decision.map_or("Uncertain", decision_name),
         };
         let forgotten = disk.forgotten.map_or(0, |txn| self.number(txn));
         Value::record([
@@ -242,7 +246,7 @@ impl Terms for Named<'_> {
             Record::Voted { txn, .. } => Value::record(about("Voted", txn)),
             Record::Refused(txn) => Value::record(about("Refused", txn)),
             Record::Decided { txn, decision } => {
-                let own = [("says", Value::string(said(*decision)))];
+                let own = [("says", Value::string(decision_name(*decision)))];
                 Value::record(about("Decided", txn).into_iter().chain(own))
             }
             Record::Forgotten(txn) => Value::record(about("Forgotten", txn)),
@@ -257,11 +261,11 @@ impl Terms for Named<'_> {
                 Vote::Yes => ("Voted", "Yes"),
                 Vote::No => ("Voted", "No"),
             },
-            Message::Decided { decision, .. } => ("Decided", said(*decision)),
+            Message::Decided { decision, .. } => ("Decided", decision_name(*decision)),
             Message::Acknowledged { .. } => ("Acknowledged", "Nothing"),
             Message::Forget { .. } => ("Forget", "Nothing"),
             Message::Inquire { .. } => ("Inquire", "Nothing"),
-            Message::Answered { decision, .. } => ("Answered", said(*decision)),
+            Message::Answered { decision, .. } => ("Answered", decision_name(*decision)),
             Message::Release { .. } => ("Release", "Nothing"),
             Message::Consensus(_) => ("Consensus", "Nothing"),
         };
@@ -292,7 +296,7 @@ pub struct CommitSubject {
 }
 
 impl CommitSubject {
-    /// Two-phase commit within the bounds of a configuration's text.
+    /// Creates the subject from the text of a TLC configuration file.
     ///
     /// # Errors
     ///
@@ -312,7 +316,7 @@ impl CommitSubject {
         })
     }
 
-    /// The specification's name of what happens; `None` if it is out of bounds.
+    /// Returns the specification's name for `action`, or `None` if the specification or its bounds exclude it.
     fn name(
         &self,
         state: &State<Members<Member>>,
@@ -321,7 +325,8 @@ impl CommitSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => receives(&envelope.message),
-            // The same without the message afterwards.
+            // The specification never removes a message, so only `Duplicate` delivers one. `requests` adds the
+            // requests.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(_, Timer::Votes(_)) => {
                 (history.impatience < self.bounds.max_impatience).then_some("LosesPatience")
@@ -341,7 +346,7 @@ impl CommitSubject {
         }
     }
 
-    /// What callers and resources may say.
+    /// Adds the commands that callers and resources may submit within the bounds.
     fn requests(
         &self,
         state: &State<Members<Member>>,
@@ -377,7 +382,7 @@ impl CommitSubject {
             let phase = up.machine.participant().phase(txn);
             let awaited = matches!(phase, Some(Phase::Decided { done: false, .. }));
             let refuses = history.refusals < self.bounds.max_refusals;
-            for (command, name) in sayings(*resource, txn, awaited, refuses) {
+            for (command, name) in resource_commands(*resource, txn, awaited, refuses) {
                 out.push(Move {
                     action: request(node, command),
                     name,
@@ -387,8 +392,8 @@ impl CommitSubject {
     }
 }
 
-/// What a resource may say.
-fn sayings(
+/// Returns the commands that a resource may submit, each with the name of its action in the specification.
+fn resource_commands(
     resource: Resource,
     txn: TxnId,
     awaited: bool,
@@ -473,7 +478,8 @@ impl Subject for CommitSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Promises for the same step leave together, into sets: their order and number make no difference.
+            // Messages and outputs that wait for the same sync are released together into sets, so their order and
+            // duplicates do not matter.
             let steps = up.unsynced.iter().map(Vec::len);
             mapping::waiting(&named, NodeId(at as u32 + 1), up.gate(), steps).hash(hasher);
         }
@@ -543,7 +549,10 @@ impl Subject for CommitSubject {
             Value::record([
                 ("asked", asked.into()),
                 ("voted", Value::string(voted)),
-                ("told", Value::set(told.map(|one| Value::string(said(one))))),
+                (
+                    "told",
+                    Value::set(told.map(|one| Value::string(decision_name(one)))),
+                ),
                 ("done", done.into()),
             ])
         };
@@ -563,7 +572,7 @@ impl Subject for CommitSubject {
                 ("asked", caller.asked.into()),
                 (
                     "told",
-                    Value::set(told.map(|(_, one)| Value::string(said(one)))),
+                    Value::set(told.map(|(_, one)| Value::string(decision_name(one)))),
                 ),
             ])
         };

@@ -1,8 +1,9 @@
-//! A resource that outlives its member: two-phase commit while a member is replaced in front of its database.
+//! A model of two-phase commit in which a member is replaced, and its resource survives.
 //!
-//! Nodes 1 and 2 found the cluster, and node 1 coordinates one transaction. At any moment one of them is lost, and node 3 replaces
-//! it and takes over its resource. The nodes run [`External`] within [`Views`], as in production. An operator resolves what the nodes
-//! report, and commits only if the caller or a resource has received a commit.
+//! Nodes 1 and 2 are the initial members, and node 1 coordinates one transaction. At any moment, one of them may be
+//! lost. Node 3 then replaces it and takes over its resource. The nodes run [`External`] within [`Views`], as in
+//! production. An operator decides the transactions that the nodes report as unresolved, and commits only if the caller
+//! or a resource has received a commit.
 
 use crate::{CALLERS, Surroundings, resource_of};
 use quorate_commit::external::{self, External};
@@ -26,8 +27,8 @@ const NODES: [NodeId; 3] = [COORDINATOR, OTHER, SUCCESSOR];
 /// The client number of the operator, after those of the resources.
 const OPERATOR: u8 = 4;
 
-/// No further view follows, so the members need not learn that theirs has settled. This bound excludes every delivery of
-/// `Entered` that has an effect.
+/// The name of the bound that excludes every delivery of `Entered` that has an effect. No further view follows, so the
+/// members need not learn that all of them have entered the new one.
 const SETTLED: &str = "settled views";
 
 /// The role of the lost member in the transaction.
@@ -43,7 +44,7 @@ enum Role {
 struct Plan {
     lost: Role,
     mode: Mode,
-    /// The ended transactions that a coordinator remembers.
+    /// The number of ended transactions that a coordinator remembers.
     remembered: usize,
     refusals: u8,
     crashes: u8,
@@ -112,7 +113,7 @@ pub struct ReplacementModel {
     bounds: Bounds,
 }
 
-/// The caller, the resources and the operator. A resource is known by its first member.
+/// The caller, the resources and the operator. A resource is identified by the member that it first belonged to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     surroundings: Surroundings,
@@ -160,14 +161,14 @@ impl ReplacementModel {
                 crashes: plan.crashes,
                 duplications: plan.duplications,
                 in_flight: 2,
-                // A busy node takes no event, but its messages to itself can add batches.
+                // A node handles no external event during a sync, but its messages to itself can add batches.
                 unsynced: 6,
                 own,
             },
         }
     }
 
-    /// The member that is lost, and the founder that stays.
+    /// Returns the initial member that is lost, and the one that stays.
     fn lost_and_kept(&self) -> (NodeId, NodeId) {
         match self.plan.lost {
             Role::Participant => (OTHER, COORDINATOR),
@@ -186,13 +187,14 @@ impl ReplacementModel {
         }
     }
 
-    /// The first member of the resource that `node` serves.
+    /// Returns the member that the resource of `node` first belonged to.
     fn first_member(&self, node: NodeId) -> NodeId {
         if node == SUCCESSOR { self.lost() } else { node }
     }
 
-    /// The lost member leaves first, which erases its state and so saves states. Then the successor enters, and its request for
-    /// records announces the view to the founder that stays.
+    /// Returns the next step of the replacement. The lost member leaves first, which erases its state and so reduces
+    /// the state space. Then the successor enters, and the remaining member learns of the new view from the successor's
+    /// request for records.
     fn next_change(&self, state: &Found) -> Option<Request<Member>> {
         let (lost, kept) = self.lost_and_kept();
         let has_heard = |id| node(state, id).durable().heard_of() > 0;
@@ -257,7 +259,7 @@ fn node(state: &Found, id: NodeId) -> &quorate_model::Node<Member> {
     nodes.nth(id.0 as usize - 1).expect("the node exists")
 }
 
-/// The machine within the view of `id`, if that node is up and a member.
+/// Returns the two-phase commit machine of node `id`, if that node is up and a member.
 fn machine(state: &Found, id: NodeId) -> Option<&External<()>> {
     node(state, id).machine()?.machine()
 }

@@ -17,7 +17,7 @@ pub fn scope(scope: Scope) -> Vec<CommitModel> {
         .collect()
 }
 
-/// A coordinator that takes no part itself, and two participants.
+/// A coordinator that is not a participant, and two participants.
 pub(super) fn base() -> Limits {
     Limits {
         nodes: 3,
@@ -41,7 +41,7 @@ pub(super) fn base() -> Limits {
     }
 }
 
-/// A coordinator that takes part, and another participant.
+/// A coordinator that is also a participant, and one other participant.
 fn pair() -> Limits {
     Limits {
         nodes: 2,
@@ -50,7 +50,7 @@ fn pair() -> Limits {
     }
 }
 
-/// Two transactions of the same participants.
+/// Two transactions with the same participants.
 fn sharing() -> Limits {
     Limits {
         transactions: vec![(1, vec![1, 2]), (1, vec![1, 2])],
@@ -60,7 +60,7 @@ fn sharing() -> Limits {
     }
 }
 
-/// Consensus of all three decides.
+/// A non-blocking transaction, which the three nodes decide by consensus.
 fn agreed() -> Limits {
     Limits {
         mode: Mode::NonBlocking,

@@ -1,7 +1,8 @@
-//! Two-phase commit, simulated: the model's callers, resources and properties, with many transactions at a time.
+//! The simulation of two-phase commit, which uses the model's callers, resources and properties with many concurrent
+//! transactions.
 //!
-//! Two to five nodes are each a coordinator, a participant and a member of the consensus. Transactions have any
-//! participants, and both modes are in one run.
+//! A run has two to five nodes, each of which can be a coordinator, a participant and a Paxos member. Transactions have
+//! random participants, and each run uses both modes.
 
 use crate::{CommitModel, Limits, Node, liveness, scopes};
 use quorate_check::{RunEvent, SimulatedModel};
@@ -36,7 +37,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<CommitModel> {
         config.max_coordinated = max_coordinated;
     });
     let termination_time = Time::millis(400 * u64::from(timeout_ticks + votes));
-    // Transactions wait for a member without its disk until it is removed, which is simulated with `views`.
+    // A lost disk blocks transactions until its member is removed, so this run does not check liveness. The simulation
+    // of `views` covers the removal.
     let model = match loses_a_disk {
         true => model,
         false => model.with_liveness(liveness::promises()),
@@ -98,7 +100,7 @@ fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
                 .nodes()
                 .flat_map(|node| node.durable().consensus.values());
             let instances: usize = disks.map(|disk| disk.instances.len()).sum();
-            // The sum of all increases is the highest number.
+            // The counter adds up the returned values, so returning each increase makes it report the maximum.
             let more = (instances as u64).saturating_sub(highest);
             highest += more;
             more
@@ -106,7 +108,7 @@ fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
     )
 }
 
-/// Counts the outputs by which callers are told such an outcome.
+/// Returns a filter for the outputs that report an outcome that satisfies `like`.
 fn outcomes(
     like: fn(&Outcome) -> bool,
 ) -> impl Fn(&State<CommitModel>, &CommitModel, &RunEvent<'_, Node>) -> bool {
@@ -116,7 +118,7 @@ fn outcomes(
     }
 }
 
-/// A coordinator, and participants.
+/// Draws the coordinator and the participants of a transaction.
 fn transaction(random: &mut Random, nodes: u32) -> (u32, Vec<u32>) {
     let mut participants: Vec<u32> = (1..=nodes).collect();
     random.shuffle(&mut participants);

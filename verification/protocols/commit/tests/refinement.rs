@@ -1,5 +1,6 @@
-//! Two-phase commit in Rust and in TLA+ are the same within the bounds of a crash; and if either is changed, or
-//! the abstraction lies, that is found. `specs/check` fetches TLC; `quorate-refinement` compares larger graphs.
+//! Tests that the Rust machine and the TLA+ specification have the same state graph in a configuration with one crash,
+//! and that the comparison detects a change to either of them or to the mapping. `specs/check` downloads TLC, and
+//! `quorate-refinement` compares larger graphs.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
@@ -79,10 +80,10 @@ fn a_specification_without_an_action_is_found_out() {
 
 #[test]
 #[ignore = "needs TLC"]
-fn a_specification_that_speaks_before_its_disk_has_it_is_found_out() {
+fn sending_before_the_sync_is_found_out() {
     let from = "    IF u.records = <<>> THEN [u EXCEPT !.before = @ \\cup messages]\n";
     let to = "    IF TRUE THEN [u EXCEPT !.before = @ \\cup messages]\n";
-    // With a crash there is far more that may be said too early.
+    // Use the configuration without crashes, because with a crash this change adds far more states.
     let calm = COMMIT.configuration("MCCommitCalm");
     let report = within(&calm, "Commit.tla", from, to);
     assert_eq!(
@@ -93,7 +94,7 @@ fn a_specification_that_speaks_before_its_disk_has_it_is_found_out() {
 
 #[test]
 #[ignore = "needs TLC"]
-fn a_specification_that_answers_without_refusing_for_good_is_found_out() {
+fn answering_without_a_durable_refusal_is_found_out() {
     let from = "is = \"None\" -> answer(Refuse(u, t), \"Abort\")";
     let report = against("Commit.tla", from, "is = \"None\" -> answer(u, \"Abort\")");
     assert_eq!(found(&report).name, "ReceivesInquire");
@@ -122,7 +123,7 @@ fn what_only_the_specification_does_is_counted() {
     assert!(report.states_not_reached > 0);
 }
 
-/// Two-phase commit with an abstraction that knows a decision where there is none.
+/// A deliberately wrong mapping, which reports uncertain participants as committed.
 struct Presuming(CommitSubject);
 
 impl Subject for Presuming {

@@ -1,6 +1,6 @@
-//! Two-phase commit's messages and durable records. Work is opaque here: the resource's own encoding.
+//! The protobuf schema of messages, records, commands and timers. Work is opaque bytes in the resource's own encoding.
 //!
-//! The bytes are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
+//! The schema is proto3. A tag never changes its meaning, and a new field gets a new tag.
 
 use bytes::Bytes;
 
@@ -44,10 +44,10 @@ pub(crate) mod message {
         /// Whether to commit.
         #[prost(bool, tag = "8")]
         Answered(bool),
-        /// The transaction is the earliest that may be open.
+        /// The field `txn` of the message is the earliest transaction that may still be open.
         #[prost(message, tag = "9")]
         Release(super::Nothing),
-        /// A message of quorate.paxos.v1; its key is the transaction, its value whether to commit.
+        /// An encoded Paxos message, whose key is the transaction and whose value is whether to commit.
         #[prost(bytes, tag = "10")]
         Consensus(Bytes),
     }
@@ -93,7 +93,7 @@ pub(crate) mod record {
         Forgotten(super::Txn),
         #[prost(message, tag = "8")]
         Abandoned(super::Txn),
-        /// A record of quorate.paxos.v1.
+        /// An encoded Paxos record.
         #[prost(bytes, tag = "9")]
         Consensus(Bytes),
     }
@@ -138,7 +138,7 @@ pub(crate) struct Decided {
     pub(crate) commit: bool,
 }
 
-/// For event logs.
+/// Only event logs contain timers.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Timer {
     #[prost(oneof = "timer::Kind", tags = "1, 2, 3")]
@@ -157,7 +157,7 @@ pub(crate) mod timer {
     }
 }
 
-/// A timer of the consensus on transactions of a coordinator.
+/// A timer of the Paxos machine for one coordinator's transactions.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Consensus {
     #[prost(uint32, tag = "1")]
@@ -166,14 +166,15 @@ pub(crate) struct Consensus {
     pub(crate) timer: Bytes,
 }
 
-/// For event logs.
+/// Only event logs contain commands.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Command {
     #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4")]
     pub(crate) kind: Option<command::Kind>,
 }
 
-/// For event logs: the command of an operator. Its tag follows those of [`Command`].
+/// An operator's command in an event log. Its tag follows those of [`Command`], so that a decoder can distinguish the
+/// two.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Resolution {
     #[prost(message, optional, tag = "5")]

@@ -1,4 +1,5 @@
-//! The answers that a member accepts for an inherited transaction. The model of a replacement covers the rest.
+//! Tests of the answers that a member accepts for an inherited transaction. The model
+//! `quorate_verify_commit::replacement` covers the other behaviour of `External`.
 
 use quorate_commit::external::{self, External};
 use quorate_commit::{
@@ -55,7 +56,8 @@ fn output(output: Output<()>) -> Promise<Node> {
     Promise::Output(external::Output::Commit(output))
 }
 
-/// A coordinator of release 0.5 answers as a participant does, with a presumed abort.
+/// A coordinator of release 0.5 replies to an inquiry with `Answered` and a presumed abort, which the successor must
+/// ignore.
 #[test]
 fn only_the_coordinators_decision_aborts_an_inherited_transaction() {
     let (txn, decision) = (TXN, Decision::Abort);

@@ -1,6 +1,6 @@
 //! Scenarios of two-phase commit as scripts with their transcripts, one file each in `scripts/`.
 //!
-//! The commands are those of `quorate_scripts`, and these:
+//! Scripts can use the commands of `quorate_scripts`, and the following ones:
 //!
 //! | command | effect |
 //! |---|---|
@@ -107,11 +107,11 @@ quorate_scripts::scripts! {
     coordinator_crashes_before_it_has_decided
     coordinator_crashes_after_it_has_decided
     blocked
-    one_who_has_committed_tells_the_other
-    one_who_has_not_voted_gives_up_its_vote
-    a_vote_that_a_crash_took_is_refused
-    agreed_without_the_coordinator
-    what_a_caller_is_told_later
-    questions_wait_for_the_first_epoch_only
-    a_question_comes_again_after_the_abort
+    a_committed_participant_answers_an_inquiry
+    an_inquiry_aborts_a_participant_that_has_not_voted
+    a_vote_lost_in_a_crash_is_refused
+    consensus_decides_without_the_coordinator
+    outcome_queries
+    prepare_requests_wait_only_for_the_epoch
+    a_duplicate_prepare_request_follows_the_abort
 }

@@ -1,5 +1,5 @@
-//! Whatever members, callers and resources say, in any order and however senseless: no step panics, memory stays what
-//! the disk says, and nothing that a step may not do is done.
+//! Property tests with arbitrary messages, commands and timeouts in any order. A node must not panic or violate an
+//! invariant, and its memory must match its disk.
 
 use proptest::prelude::*;
 use quorate_commit::{
@@ -90,32 +90,32 @@ fn events() -> impl Strategy<Value = Event<Node>> {
     ]
 }
 
-/// A node whose disk is as quick as it can be.
-struct Quick {
+/// A node whose records become durable immediately after each step.
+struct SyncedNode {
     config: Config,
     disk: Durable,
     host: Host<Node>,
     env: ManualEnvironment<Node>,
 }
 
-impl Quick {
+impl SyncedNode {
     fn start(config: Config, disk: Durable) -> Self {
         let mut env = ManualEnvironment::default();
         let host = Host::start(config.id, &config, &disk, &mut env);
-        let mut quick = Quick {
+        let mut node = SyncedNode {
             config,
             disk,
             host,
             env,
         };
-        quick.sync();
-        while let Some(event) = quick.host.next_own() {
-            assert_eq!(quick.step(event), Ok(()));
+        node.sync();
+        while let Some(event) = node.host.next_own() {
+            assert_eq!(node.step(event), Ok(()));
         }
-        quick
+        node
     }
 
-    /// Steps the node, and what it tells itself.
+    /// Steps the node with `event`, and then with every message that it sends to itself.
     fn step(&mut self, event: Event<Node>) -> Result<(), &'static str> {
         let mut next = Some(event);
         while let Some(event) = next {
@@ -152,10 +152,11 @@ fn scaled<T>(default: T, full: T) -> T {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(scaled(64, 256)))]
 
-    /// `None` writes the next records of a compaction, so that they are interleaved with any steps.
+    /// Each `None` in `events` writes the next records of a compaction, so compaction is interleaved with arbitrary
+    /// steps.
     #[test]
     fn compacted_records_replace_all_earlier_records(
-        said in proptest::collection::vec(proptest::option::weighted(0.6, events().boxed()), 0..120),
+        events in proptest::collection::vec(proptest::option::weighted(0.6, events().boxed()), 0..120),
     ) {
         let config = Config {
             remembered: 2,
@@ -164,7 +165,7 @@ proptest! {
         let mut fx = Effects::new();
         let mut node = Node::start(&config, &Durable::default(), &mut fx);
         let mut log = ManualLog::default();
-        for event in said {
+        for event in events {
             if let Some(event) = event {
                 node.step(&config, event, &mut fx);
                 log.append(fx.records().iter().cloned());
@@ -183,20 +184,20 @@ proptest! {
     }
 
     #[test]
-    fn nothing_that_is_said_breaks_a_node(said in proptest::collection::vec(events(), 0..120)) {
+    fn arbitrary_events_preserve_the_invariants(events in proptest::collection::vec(events(), 0..120)) {
         let config = Config {
             max_coordinated: 3,
             max_joined: 3,
             remembered: 1,
             ..Config::new(NodeId(1), (1..=3).map(NodeId))
         };
-        let mut quick = Quick::start(config, Durable::default());
-        for (at, event) in said.into_iter().enumerate() {
-            prop_assert_eq!(quick.step(event), Ok(()));
-            prop_assert!(quick.host.machine.coordinator().open().len() <= 3);
-            prop_assert!(quick.host.machine.participant().joined().len() <= 3);
+        let mut node = SyncedNode::start(config, Durable::default());
+        for (at, event) in events.into_iter().enumerate() {
+            prop_assert_eq!(node.step(event), Ok(()));
+            prop_assert!(node.host.machine.coordinator().open().len() <= 3);
+            prop_assert!(node.host.machine.participant().joined().len() <= 3);
             if at % 40 == 39 {
-                quick = Quick::start(quick.config, quick.disk);
+                node = SyncedNode::start(node.config, node.disk);
             }
         }
     }
