@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// membership changes.
 const EPOCHS_APART: u64 = 1_000_000;
 
-/// Returns a lower bound, exclusive, for the epochs of transactions that begin after `changes` membership changes.
+/// Returns an exclusive lower bound for the epochs of transactions that begin after `changes` membership changes.
 pub fn epochs_above(changes: u64) -> u64 {
     changes.saturating_mul(EPOCHS_APART)
 }

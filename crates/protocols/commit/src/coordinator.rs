@@ -294,8 +294,8 @@ impl<W: Work> Commit<W> {
         });
     }
 
-    /// Answers a member that has [inherited](crate::external) a transaction. The coordinator has not waited for that member's
-    /// acknowledgement, so it does not presume an abort for a transaction that it may have forgotten.
+    /// Answers a member that has [inherited](crate::external) a transaction. The coordinator has not waited for that
+    /// member's acknowledgement, so it does not presume an abort for a transaction that it may have forgotten.
     pub(crate) fn report_outcome(
         &mut self,
         config: &Config,

@@ -163,8 +163,8 @@ impl Durable {
         self.latest.get(&txn.coordinator) >= Some(&txn)
     }
 
-    /// Returns whether the participant has logged `decision`. Any decision matches a settled transaction that it has no
-    /// record of.
+    /// Returns whether the participant has logged `decision`. If it has no record of `txn`, returns whether its mark
+    /// covers `txn`, because it may have decided and then forgotten the transaction.
     pub(crate) fn has_decided(&self, txn: TxnId, decision: Decision) -> bool {
         match self.votes.get(&txn) {
             Some(joined) => joined.decision == Some(decision),

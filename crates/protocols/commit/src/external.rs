@@ -8,11 +8,12 @@
 //!
 //! A transaction is *inherited* if the resource has prepared it, but the node has no record of it. [`Commit`] aborts
 //! such a transaction, because the node cannot have sent a yes vote. But a previous member may have voted for the same
-//! resource, and the transaction may be committed. So [`External`] asks all members, and accepts only answers that
-//! cannot be presumed aborts:
+//! resource, and the transaction may be committed. So [`External`] asks all members, and accepts only these answers,
+//! none of which can be a mere presumption:
 //!
 //! - the coordinator's decision, which it gives only while it still knows the outcome;
-//! - a commit from any participant. A participant also answers "aborted" if it has forgotten a commit, so that answer is ignored;
+//! - a commit from any participant. A participant's abort is ignored, because it gives the same answer for a commit
+//!   that it has forgotten;
 //! - the decision of consensus.
 //!
 //! Transaction ids are unique only within one cluster. So the application must not report transactions that another
@@ -27,8 +28,9 @@
 //!
 //! # Resolution
 //!
-//! While no member answers, the transaction stays prepared and is reported as [`Output::Unresolved`]. An operator can then look at
-//! the other resources, and decide it with [`Command::Resolve`]. XA calls this a heuristic decision.
+//! Until a member answers with the decision, the transaction stays prepared and is reported as [`Output::Unresolved`].
+//! An operator can then look at the other resources, and decide it with [`Command::Resolve`]. XA calls this a heuristic
+//! decision.
 
 use crate::participant::notify_resource;
 use crate::{Commit, Decision, Durable, Message, Mode, Phase, Record, Timer, TxnId, Vote, Work};
@@ -340,8 +342,8 @@ pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Reco
     crate::take_over(&config.commit, durable, peer)
 }
 
-/// An output of the wrapped machine keeps its hash, so that [`Commit`] can replay the event log of a node whose resource does
-/// not outlive it.
+/// An output of the wrapped machine keeps its hash, so that [`Commit`] can replay the event log of a node whose
+/// resource does not outlive it.
 impl<W: Hash> Hash for Output<W> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {

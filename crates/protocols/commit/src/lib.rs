@@ -30,48 +30,53 @@
 //! (1987), chapter 7. Presumed abort is from Mohan, Lindsay and Obermarck, *Transaction Management in the R\*
 //! Distributed Database Management System* (1986).
 //!
-//! Functions without a link are private methods of [`Commit`]. The TLA+ column names the action in
-//! `specs/commit/Commit.tla`, and the operator that it applies. The last column names the property that the model
-//! checker uses to guard the rule. AC1 to AC5 are the book's conditions for atomic commitment; see also [`invariants`].
+//! [`Commit`] does no I/O. Each [`Machine::step`] handles one event, and produces [`Effects`]: records to persist,
+//! messages to send and timers to arm. Most functions in the table are private methods of [`Commit`]. The TLA+ column
+//! names the action in `specs/commit/Commit.tla`, and the operator that it applies. The last column names the property
+//! that the model checker uses to guard the rule. AC1 to AC5 are the book's conditions for atomic commitment; see also
+//! [`invariants`].
 //!
 //! | rule | function | TLA+ | property |
 //! |---|---|---|---|
-//! | The coordinator sends [`Message::Prepare`] (the book's VOTE-REQ) to all participants. | `begin` in `coordinator.rs` | `Begin`, `OnBegin` | AC4: no abort if all vote yes and nothing fails |
-//! | A participant sends a yes vote ([`Message::Voted`]) only after it is durable in the resource and in the node's log. | `on_prepare` and `on_prepared` in `participant.rs` | `Vote`, `OnPrepared` | a yes vote is durable until its transaction ends |
-//! | If all vote yes, the coordinator logs the commit and then sends [`Message::Decided`]. The transaction is committed once that record is durable. | `on_voted` and `commit` in `coordinator.rs` | `Receive`, `CommitIt` | AC3: commit only if all have voted yes |
-//! | The coordinator aborts after a no vote, or if the votes time out. | `abort` in `coordinator.rs` | `Receive` or `LosePatience`, `AbortIt` | AC1: participants that decide decide the same |
-//! | A participant that has voted yes is *uncertain*: it may neither commit nor abort until it learns the decision. | `on_decided` in `participant.rs` | `Receive`, `OnDecided` | a participant stays uncertain until it learns the decision |
-//! | *Cooperative termination:* after a timeout, an uncertain participant asks the coordinator, and sends [`Message::Inquire`] (DECISION-REQ) to the other participants. | `on_participant_timeout` in `participant.rs` | `Wait`, `OnWaiting` | AC5: every participant that has voted decides |
-//! | A participant that knows the decision answers with it. One that has not voted yes aborts, and answers with that decision. | `on_inquire` in `participant.rs` | `Receive`, `OnInquire` | AC1: participants that decide decide the same |
-//! | *Presumed abort:* the coordinator logs no abort, and answers a yes vote for an unknown transaction with an abort. So it keeps a commit until all participants have sent [`Message::Acknowledged`]. | `on_voted` and `on_acknowledged` in `coordinator.rs` | `Receive`, `OnVoted` and `OnAcknowledged` | a coordinator keeps a committed transaction until it has ended |
+//! | The coordinator sends [`Message::Prepare`] (the book's VOTE-REQ) to all participants. | [`begin`](Commit::begin) in `coordinator.rs` | `Begin`, `OnBegin` | AC4: no abort if all vote yes and nothing fails |
+//! | A participant sends a yes vote ([`Message::Voted`]) only after it is durable in the resource and in the node's log. | [`on_prepare`](Commit::on_prepare) and [`on_prepared`](Commit::on_prepared) in `participant.rs` | `Vote`, `OnPrepared` | a yes vote is durable until its transaction ends |
+//! | If all vote yes, the coordinator logs the commit and then sends [`Message::Decided`]. The transaction is committed once that record is durable. | [`on_voted`](Commit::on_voted) and [`commit`](Commit::commit) in `coordinator.rs` | `Receive`, `CommitIt` | AC3: commit only if all have voted yes |
+//! | The coordinator aborts after a no vote, or if the votes time out. | [`abort`](Commit::abort) in `coordinator.rs` | `Receive` or `LosePatience`, `AbortIt` | AC1: participants that decide decide the same |
+//! | A participant that has voted yes is *uncertain*: it may neither commit nor abort until it learns the decision. | [`on_decided`](Commit::on_decided) in `participant.rs` | `Receive`, `OnDecided` | a participant stays uncertain until it learns the decision |
+//! | *Cooperative termination:* after a timeout, an uncertain participant asks the coordinator, and sends [`Message::Inquire`] (DECISION-REQ) to the other participants. | [`on_participant_timeout`](Commit::on_participant_timeout) in `participant.rs` | `Wait`, `OnWaiting` | AC5: every participant that has voted decides |
+//! | A participant that knows the decision answers with it. One that has not voted yes aborts, and answers with that decision. | [`on_inquire`](Commit::on_inquire) in `participant.rs` | `Receive`, `OnInquire` | AC1: participants that decide decide the same |
+//! | *Presumed abort:* the coordinator logs no abort, and answers a yes vote for an unknown transaction with an abort. So it keeps a commit until all participants have sent [`Message::Acknowledged`]. | [`on_voted`](Commit::on_voted) and [`on_acknowledged`](Commit::on_acknowledged) in `coordinator.rs` | `Receive`, `OnVoted` and `OnAcknowledged` | a coordinator keeps a committed transaction until it has ended |
 //! | A restarted node recovers its votes and decisions from its log. | [`Machine::start`] | `Recover`, `Start` | memory and disk agree once synced |
 //!
 //! The protocol **blocks** if the coordinator is down and all running participants are uncertain. They must wait for
-//! the coordinator, because it may have decided either way (Bernstein et al., section 7.4).
+//! the coordinator, because it may have decided either way. No protocol that stores the decision on a single node can
+//! avoid this (Bernstein et al., section 7.4). The protocol above is therefore called the *blocking mode*
+//! ([`Mode::Blocking`]).
 //!
 //! # Differences from the textbook
 //!
-//! - **Only participants retry**, so the coordinator needs no timer for a committed transaction. An uncertain
-//!   participant repeats its vote to request the decision. A participant that has committed repeats its
+//! - **The coordinator resends its decision only on request**, so it needs no timer for a committed transaction. An
+//!   uncertain participant repeats its vote to request the decision. A participant that has committed repeats its
 //!   acknowledgement.
 //! - **[`Message::Forget`] ends a committed transaction.** A participant keeps a commit until all participants have
-//!   committed, because another one may still inquire. It can then answer "abort" for any transaction that it does not
-//!   know.
-//! - **A participant keeps no abort record for a transaction on which it has not voted yes.** Instead it keeps one
-//!   *mark* per coordinator, which bounds its state. The mark is the latest transaction that it has voted yes on or
-//!   durably refused. See [Forgetting transactions](#forgetting-transactions).
+//!   committed, because another one may still inquire. So no uncertain participant can ask about a forgotten commit,
+//!   and "abort" is a safe answer for any unknown transaction.
+//! - **A participant does not remember each transaction that it aborts before voting.** To bound its state, it keeps
+//!   only one *mark* per coordinator. The mark is the latest transaction that it has voted yes on or *durably refused*,
+//!   that is, logged that it will never vote yes on. See [Forgetting transactions](#forgetting-transactions).
 //! - **The coordinator logs no start record**, which saves a sync. To keep transaction ids unique, it logs a new
-//!   *epoch* once per incarnation, that is, once between two restarts. See [`TxnId`].
+//!   *epoch* once per *incarnation*, which is the time from a start of the node until it stops or crashes. See
+//!   [`TxnId`].
 //! - **A transaction can be decided by consensus**, so that it does not block. See [Non-blocking
 //!   mode](#non-blocking-mode).
 //!
 //! # States
 //!
-//! A reply waits until the records before it are durable, unless the table says "at once". An event that is not listed changes nothing.
-//! The tables assume that the coordinator is still a member.
+//! A reply waits until the records before it are durable, unless the table says "at once". An event that is not listed
+//! changes nothing. The tables assume that the coordinator is still a member.
 //!
-//! A participant's states are those of [`Phase`]. A transaction is *settled* if it is not later than the participant's mark for its
-//! coordinator.
+//! A participant's states are those of [`Phase`]. A transaction is *settled* if it is not later than the participant's
+//! mark for its coordinator.
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
@@ -85,14 +90,15 @@
 //! | preparing | `Inquire` | none | `Refused`, unless settled | abort to the resource, answer abort | The record prevents a yes after a crash. |
 //! | uncertain | timeout | uncertain | | vote yes again; `Inquire` to the others, or in non-blocking mode a proposal to abort | The node does not decide by itself. |
 //! | uncertain | a decision | decided | `Decided` | the decision to the resource, at once | The decision is durable where it was made, or is a presumed abort. |
-//! | uncertain | `Release` with a later bound | decided | `Decided` | abort to the resource, at once | A committed transaction would stay open until this node acknowledges it. |
+//! | uncertain | `Release` or Paxos reports that the transaction is no longer open at its coordinator | decided | `Decided` | abort to the resource, at once | A committed transaction would stay open until this node acknowledges it. |
 //! | decided | `Inquire` | decided | | answer the decision | A decision never changes. |
-//! | decided | timeout, restart, or a vote of the resource | decided | | the decision to the resource again; after a timeout with a finished commit, `Acknowledged` again | The resource accepts a decision any number of times. |
+//! | decided | timeout, restart, or a vote of the resource | decided | | the decision to the resource again; but a timeout repeats `Acknowledged` instead, if the resource has committed | The resource accepts a decision any number of times. |
 //! | decided: commit | the resource is done | decided | | `Acknowledged` | The commit is durable here and in the resource. |
 //! | decided: commit, done | `Forget` | none | `Forgotten` | | All participants have committed. |
 //! | decided: abort | the resource is done | none | `Forgotten` | | The answer for an unknown transaction is abort too. |
 //!
-//! A coordinator's states are those of [`Stage`].
+//! A transaction is *open* at its coordinator while it is in one of the states of [`Stage`]. A committed transaction
+//! has *ended* once all participants have acknowledged it. In the state "none", the coordinator has no record of it.
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
@@ -105,8 +111,8 @@
 //! | proposed | consensus decides to abort | none | `Abandoned` | abort to the caller and the participants | A majority has stored the decision. |
 //! | committed | a vote | committed | | commit to the voter | The voter has missed the decision. |
 //! | committed | the last `Acknowledged` | ended | `Ended` | `Forget` to all; in non-blocking mode also `Release` | `Forget` waits for the record, because a participant that has forgotten does not acknowledge again. |
-//! | none | a yes | none | | abort to the voter | A committed transaction stays open until the voter has acknowledged it. If it has ended since, the vote is old and the voter ignores the answer. |
-//! | none or ended | `Acknowledged` | unchanged | | `Forget` | The transaction has ended, and the participant has missed that. |
+//! | none | a yes | none | | abort to the voter | A committed transaction stays open until the voter has acknowledged it. If it has since ended and been forgotten, the vote is a delayed copy, and the voter ignores the answer. |
+//! | none or ended | `Acknowledged` | unchanged | | `Forget` | The transaction has ended, and the participant has missed the `Forget`. |
 //!
 //! # Forgetting transactions
 //!
@@ -124,8 +130,8 @@
 //!
 //! # Messages that do not wait for the disk
 //!
-//! A message or output normally waits until all earlier records are durable. Under load, these always include records
-//! of other transactions. Three kinds of message and output do not need to wait:
+//! A message or output normally waits until all earlier records are durable. Under load, some records of other
+//! transactions are always waiting for a sync. Three kinds of message and output do not need to wait:
 //!
 //! - A prepare request to a participant depends only on the coordinator's epoch, so only the first requests of an
 //!   incarnation wait. Once all participants have voted yes on the latest request, the epoch must be durable, and no
@@ -134,7 +140,7 @@
 //! - A commit or abort to a resource reports a decision that is durable elsewhere, or a presumed abort. The exception
 //!   is an abort that results from the node's own refusal, which waits for the `Refused` record.
 //!
-//! So a blocking transaction waits for two consecutive syncs of the log before its last resource is notified,
+//! So a transaction in blocking mode waits for two consecutive syncs of the log before its last resource is notified,
 //! regardless of the load: one at each participant for the vote, and one at the coordinator for the decision.
 //!
 //! # Non-blocking mode
@@ -152,9 +158,9 @@
 //! commit, was aborted by Paxos, or has ended. Unlike in Paxos Commit, the votes do not go through consensus. So voting
 //! costs the same as in blocking mode, and the decision takes two more round trips and two more consecutive syncs.
 //!
-//! The members keep the Paxos state of a transaction until no earlier transaction of the same coordinator is open
-//! ([`Message::Release`]). A participant that stays down keeps its transaction open, and so prevents the release of all
-//! later ones.
+//! The members keep the Paxos state of a transaction until neither it nor an earlier transaction of the same
+//! coordinator is open ([`Message::Release`]). A participant that stays down keeps its transaction open, and so
+//! prevents the release of all later ones.
 //!
 //! # Membership changes
 //!
@@ -168,11 +174,16 @@
 //! - After a resource has voted yes with [`Command::Prepared`], it can still commit and still abort after any crash. It
 //!   accepts [`Output::Commit`] and [`Output::Abort`] any number of times, and answers with [`Command::Done`] once the
 //!   result is durable.
-//! - After a restart, a resource repeats `Prepared` for each transaction that is in doubt. If the crash has lost the
-//!   node's vote, the node durably refuses the transaction before the resource undoes it, because the prepare request
-//!   may arrive again.
+//! - After a restart, a resource repeats `Prepared` for each prepared transaction whose decision it does not know. If
+//!   the crash has lost the node's vote, the node durably refuses the transaction before the resource undoes it,
+//!   because the prepare request may arrive again.
 //! - A resource is lost together with its member's disk. For a resource that can outlive its member, use [`external`].
 //! - Members are not Byzantine. A node ignores invalid messages, and does not panic on them.
+
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "the introduction links private functions, so that rustdoc checks their names"
+)]
 
 mod compact;
 mod config;

@@ -27,7 +27,8 @@ pub struct Part {
     pub participants: Vec<NodeId>,
     /// The phase at this node.
     pub phase: Phase,
-    /// The other participants that are known to have reached this phase. Used only if the coordinator has left.
+    /// The other participants that are known to have reached this phase. The set is used only if the coordinator is no
+    /// longer a member.
     pub as_far: BTreeSet<NodeId>,
 }
 
@@ -326,8 +327,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Aborts `txn` if this node is uncertain of it, given that it is no longer open at its coordinator. A committed
-    /// transaction would stay open until this node has acknowledged it.
+    /// Handles a report that `txn` is no longer open at its coordinator. An uncertain participant then aborts, because
+    /// a committed transaction would stay open until this node has acknowledged it.
     pub(crate) fn on_not_open(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         if self.participant.phase(txn) == Some(Phase::Uncertain) {
             self.on_decided(txn, Decision::Abort, fx);

@@ -1,8 +1,8 @@
 //! The termination protocol of participants whose coordinator is no longer a member.
 //!
 //! A non-blocking transaction is still decided by consensus. The decision on a blocking transaction was on the
-//! coordinator's disk, so only the participants that received it know it, and the participants ask each other. One that
-//! has decided reports the decision, and one that has not voted yes aborts.
+//! coordinator's disk, so it survives only at the participants that received it. The participants therefore ask each
+//! other. One that has decided reports the decision, and one that has not voted yes aborts.
 //!
 //! If all remaining participants are uncertain, the decision cannot be recovered. They then **commit**, because the
 //! coordinator may already have reported a commit to its caller. This is a risk: the coordinator may instead have
@@ -28,7 +28,7 @@ impl<W: Work> Commit<W> {
         behind.collect()
     }
 
-    /// Handles a participant's timeout in a transaction whose coordinator has left.
+    /// Handles a participant's timeout in a transaction whose coordinator is no longer a member.
     pub(crate) fn on_termination_timeout(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;
@@ -105,7 +105,7 @@ impl<W: Work> Commit<W> {
     }
 
     /// Once all other participants have reached this node's phase, commits an uncertain blocking transaction, or
-    /// forgets a finished commit.
+    /// forgets a transaction that the resource has committed.
     fn continue_termination(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;

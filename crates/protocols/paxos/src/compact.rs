@@ -1,7 +1,7 @@
 //! Log compaction: records that rebuild the durable state, one key at a time.
 //!
-//! The records of a key produce its current state whichever older records precede them, so the log may drop any of
-//! those.
+//! Replaying the records of a key gives its current state, regardless of the older records before them. So the log may
+//! drop any of the older records.
 
 use crate::{Acceptor, Ballot, Durable, Instance, Record};
 use quorate_machine::Value;

@@ -25,8 +25,8 @@ pub struct Config {
     /// The maximum number of keys that the node stores. At this limit it refuses requests for new keys, and ignores
     /// messages about them, until some keys are released.
     pub keys_max: usize,
-    /// This node uses only rounds above this one. If a member rejoins with the same id but without its disk, the value
-    /// must be higher each time, so that the member never reuses a ballot.
+    /// This node uses only rounds above this one. If a member rejoins with the same id but without its disk, raise this
+    /// value each time, so that the member never reuses a ballot.
     pub above_round: u64,
 }
 

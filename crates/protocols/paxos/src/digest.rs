@@ -1,4 +1,4 @@
-//! The digest of a node's state, which is its [`Outline`].
+//! The digest of a node's state. The log stores the digest as an [`Outline`].
 //!
 //! Each key contributes a pseudo-random vector, and the digest is the XOR of these vectors. A step therefore updates
 //! the digest in constant time, and a repair can compute which keys the damaged records held.

@@ -141,8 +141,8 @@ pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
     Ok(())
 }
 
-/// Returns whether `value` is durably chosen: each disk of a majority has accepted it under some common ballot or a
-/// later one, or has recorded it as decided.
+/// Returns whether `value` is durably chosen. This requires a ballot and a majority of disks, each of which has
+/// accepted `value` under that ballot or a higher one, has recorded it as decided, or has released `key`.
 pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, value: &V) -> bool {
     // A node that has released the key counts too, because it can never accept another value.
     let settled = |disk: &Durable<K, V>| {

@@ -6,25 +6,27 @@
 //! same one. Progress requires that a majority of the members is up and connected.
 //!
 //! The paper's *proposal number* is a [`Ballot`] here, and a *chosen* value is called *decided*. A *decision* is the
-//! instance of one key. Every node is a proposer, an acceptor and a learner.
+//! instance of the protocol that runs for one key. A proposer is *preempted* when an acceptor promises a higher ballot
+//! than the proposer's. Every node is a proposer, an acceptor and a learner.
 //!
 //! # The protocol
 //!
-//! Functions without a link are private methods of [`Paxos`]. The TLA+ column names the operator in
-//! `specs/paxos/Paxos.tla` that the actions `ClientProposes`, `Receive` and `Retry` apply. The last column names the
-//! property that the model checker uses to guard the rule; [`invariants`] has the checks that it shares with the
-//! simulator and the tests.
+//! [`Paxos`] does no I/O. Each [`Machine::step`] handles one event, and produces [`Effects`]: records to persist,
+//! messages to send and timers to arm. Most functions in the table are private methods of [`Paxos`]. The TLA+ column
+//! names an operator in `specs/paxos/Paxos.tla`, where the actions `ClientProposes`, `Receive` and `Retry` call these
+//! operators. The last column names the property that the model checker uses to guard the rule. The model checker, the
+//! simulator and the tests share the checks in [`invariants`].
 //!
 //! | rule | function | TLA+ | property |
 //! |---|---|---|---|
-//! | **Phase 1a.** A proposer picks a new, unique ballot and sends [`Message::Prepare`]. | `start_phase_1` in `proposer.rs` | `Begin` | a ballot proposes one value |
-//! | **Phase 1b.** Unless it has promised a higher ballot, an acceptor promises to accept no lower one. It reports its highest accepted proposal in [`Message::Promised`]. | `on_prepare` in `acceptor.rs` | `Promises` | promises never go back |
-//! | **Phase 2a.** After a majority has promised, the proposer sends [`Message::Accept`] with the value of the highest reported proposal, or with its own value if none was reported. | `on_promised`, `finish_phase_1` and `propose` in `proposer.rs` | `OnPromised`, `Conclude`, `Propose` | agreement; a decided value was proposed |
-//! | **Phase 2b.** Unless it has promised a higher ballot, an acceptor accepts the proposal and replies with [`Message::Accepted`]. | `on_accept` in `acceptor.rs` | `Accepts` | nothing is accepted below a promise |
-//! | A value is decided once a majority has accepted it under one ballot. | `on_accepted` in `proposer.rs` | `OnAccepted` | a decided value is on a majority of disks |
-//! | A learner learns the value from [`Message::Decided`]. | `learn` in `learner.rs` | `Learn` | a learner decides once |
-//! | An acceptor writes to stable storage before it replies. | [`Effects::persist`], then [`Effects::send`] | `Persist`, `Send`, and the action `Sync` | a released message is backed by its sender's disk |
-//! | A preempted proposer tries again with a higher ballot. | `on_refused` and `on_retry` in `proposer.rs` | `OnRefused`, `OnRetry` | a request is answered |
+//! | **Phase 1a.** A proposer picks a new, unique ballot and sends [`Message::Prepare`]. | [`start_phase_1`](Paxos::start_phase_1) in `proposer.rs` | `Begin` | a ballot proposes one value |
+//! | **Phase 1b.** Unless it has promised a higher ballot, an acceptor promises to accept no lower one. It reports its highest accepted proposal in [`Message::Promised`]. | [`acceptor_for`](Paxos::acceptor_for) and [`on_prepare`](Paxos::on_prepare) in `acceptor.rs` | `OnAsked`, `Promises` | promises never go back |
+//! | **Phase 2a.** After a majority has promised, the proposer sends [`Message::Accept`] with the value of the highest reported proposal, or with its own value if none was reported. | [`on_promised`](Paxos::on_promised), [`finish_phase_1`](Paxos::finish_phase_1) and [`propose`](Paxos::propose) in `proposer.rs` | `OnPromised`, `Conclude`, `Propose` | agreement; a decided value was proposed |
+//! | **Phase 2b.** Unless it has promised a higher ballot, an acceptor accepts the proposal and replies with [`Message::Accepted`]. | [`acceptor_for`](Paxos::acceptor_for) and [`on_accept`](Paxos::on_accept) in `acceptor.rs` | `OnAsked`, `Accepts` | nothing is accepted below a promise |
+//! | A value is decided once a majority has accepted it under one ballot. | [`on_accepted`](Paxos::on_accepted) in `proposer.rs` | `OnAccepted` | a decided value is on a majority of disks |
+//! | A learner learns the value from [`Message::Decided`]. | [`learn`](Paxos::learn) in `learner.rs` | `Learn` | a learner decides once |
+//! | An acceptor writes to stable storage before it replies. The reply is held back, and is released once the record is durable. | [`Effects::persist`], then [`Effects::send`] | `Persist`, `Send`, and the action `Sync` | a released message is backed by its sender's disk |
+//! | A preempted proposer tries again with a higher ballot. | [`on_refused`](Paxos::on_refused) and [`on_retry`](Paxos::on_retry) in `proposer.rs` | `OnRefused`, `OnRetry` | a request is answered |
 //!
 //! # Differences from the paper
 //!
@@ -33,7 +35,7 @@
 //!   proposer therefore backs off for a random time, whose upper bound doubles up to [`Config::doublings_max`] times.
 //! - **Accepting a ballot also promises it.** An `Accept` can arrive without its `Prepare`, and the acceptor must not
 //!   accept a lower ballot afterwards.
-//! - **An acceptor answers a low ballot** with [`Message::Refused`], so that the proposer knows which round to exceed.
+//! - **An acceptor answers a low ballot** with [`Message::Refused`], so that the proposer knows which ballot to exceed.
 //!   The paper mentions this as an optimization.
 //! - **The proposer is the distinguished learner.** It counts the acceptances and notifies all members once, which
 //!   takes a linear number of messages. A node that misses the notification learns the value when it next proposes or
@@ -48,8 +50,8 @@
 //!
 //! **Reads.** [`Command::Read`] runs phase 1 without a value to propose. If the promises report no accepted value,
 //! nothing was decided when the read began, and the answer is [`Output::Undecided`]. A reported value may have been
-//! decided, so the node completes phase 2 with it before it answers. A read that arrives during phase 1 is not answered
-//! as undecided by that phase, because its promises may predate a decision that the client already knows.
+//! decided, so the node completes phase 2 with it before it answers. Only a phase 1 that began after the read arrived
+//! can answer it as undecided, because earlier promises may predate a decision that the client already knows.
 //!
 //! **Releasing old keys.** An acceptor that forgot an accepted value could help to decide a different one. It may
 //! safely stop taking part, however, as if it had crashed. So [`Command::Release`] drops the state of all keys below a
@@ -59,10 +61,10 @@
 //!
 //! **Lost disks and damaged logs.** A node that has lost its disk rebuilds its state from all other nodes
 //! ([`Machine::restore`], `restore.rs`). A node with a damaged log merges the intact records of all nodes, and
-//! continues only if their digests show that no decided value is missing ([`Machine::repair`], `repair.rs`,
-//! `digest.rs`).
+//! continues only if the nodes' stored digests (hashes of their state) show that no decided value is missing
+//! ([`Machine::repair`], `repair.rs`, `digest.rs`).
 //!
-//! **Embedding.** Another machine can contain a [`Paxos`] to make a decision that the crash of a minority cannot block.
+//! **Embedding.** Another machine can contain a [`Paxos`] to make decisions even while a minority of the nodes is down.
 //! The outer machine keeps [`Durable`] in its own durable state, and wraps the messages, records and timers in its own
 //! variants. It steps the `Paxos` with a separate [`Effects`], and merges those effects with [`Effects::embed`]. An
 //! idle `Paxos` arms no timers and sends no messages.
@@ -71,6 +73,11 @@
 //!
 //! The members are fixed; the crate `quorate-views` wraps the machine to change them. Every decision runs both phases.
 //! For a stable leader that skips phase 1, use the crate `quorate-multi-paxos`.
+
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "the introduction links private functions, so that rustdoc checks their names"
+)]
 
 mod acceptor;
 mod ballot;

@@ -2,8 +2,8 @@
 //!
 //! A request opens an *attempt* for its key, or joins the open one. The attempt tries increasing ballots until a value
 //! is decided, or until all its requests are answered or refused. In phase 1, the promises of a majority reveal the
-//! only value that a lower ballot can have decided. Phase 2 proposes that value, or the attempt's own value if the
-//! promises report none.
+//! only value that may have been decided under a lower ballot. Phase 2 proposes that value, or the attempt's own value
+//! if the promises report none.
 
 use crate::{Ballot, Config, Instance, Message, Output, Paxos, Proposal, Record, Refusal};
 use crate::{Slot, Timer};

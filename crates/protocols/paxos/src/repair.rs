@@ -1,13 +1,14 @@
-//! Repair of a log that has gaps, using the logs of the other members, which may have gaps too.
+//! Repair of a log that has gaps (runs of damaged records), using the logs of the other members, which may have gaps
+//! too.
 //!
 //! The node merges the intact records of all logs, as in `restore.rs`. This is safe if no decided value is missing, so
 //! the repair must show that every majority contains a member that is *accounted for*. A member is accounted for if its
-//! log has no gaps, or if its intact records and values from the other logs add up to its stored
-//! [digest](crate::digest).
+//! log has no gaps, or if its stored [digest](crate::digest) can be reproduced from its intact records together with
+//! values from the other logs.
 //!
-//! Lost promises need no such proof once all members have answered. A proposer with an intact log has recorded its
-//! ballot, so the merge restores the promise. A proposer with a damaged log has stopped, so it no longer relies on any
-//! promise.
+//! Lost promises need no such proof once all members have answered the request for their logs. A proposer with an
+//! intact log has recorded its ballot, so the merge restores the promise. A proposer with a damaged log has stopped, so
+//! it no longer relies on any promise.
 //!
 //! If the node's digest shows that its gaps held only keys that are known to be decided, the repair need not wait for
 //! absent members. If all members have answered and the proof fails, the node does not start, and the error lists the

@@ -1,9 +1,9 @@
 //! Recovery of a node that has lost its disk.
 //!
 //! The node merges the state of all other nodes. A proposer makes its ballot durable before it sends `Prepare`, so the
-//! highest ballot of the other nodes is at least as high as any lost promise. If a lost acceptance helped to decide a
-//! value, the rest of that majority has accepted the value too. So the proposal with the highest ballot among the other
-//! nodes has the only value that may have been decided.
+//! highest ballot of the other nodes is at least as high as any promise that this node made to them. If a lost
+//! acceptance helped to decide a value, the rest of that majority has accepted the value too. So the proposal with the
+//! highest ballot among the other nodes has the only value that may have been decided.
 
 use crate::{Durable, Instance, Record};
 use quorate_machine::Value;

@@ -31,7 +31,8 @@ impl<K> Slots<K> {
         if self.keys.len() >= limit as usize {
             return None;
         }
-        // Slots are allocated without gaps, so the lowest new slot is the number of used and free ones.
+        // Slots are allocated without gaps, so the first slot that was never used equals the count of used and free
+        // slots.
         let next = (self.keys.len() + self.free.len()) as u32;
         let slot = self.free.pop_first().unwrap_or(Slot(next));
         self.keys.insert(slot, key);

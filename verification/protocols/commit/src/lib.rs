@@ -321,8 +321,8 @@ impl Protocol for CommitModel {
         up.any(|up| {
             let machine = &up.machine;
             match timer {
-                // The coordinator may not time out here. Repeating a proposal would add nothing either, as long as
-                // Paxos has room for it.
+                // Without `impatience`, the coordinator does not time out on votes. The timer also repeats a proposal,
+                // but that has no effect unless Paxos has refused the proposal as busy or full.
                 Timer::Votes(_) if !self.limits.impatience => false,
                 // Paxos retransmits only when no message is in flight and no sync is pending.
                 Timer::Consensus { .. } => quorate_model::liveness::is_quiet(self, state),

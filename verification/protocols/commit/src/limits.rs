@@ -51,8 +51,8 @@ pub enum Begun {
     Not,
     /// Every participant has voted yes.
     Voted,
-    /// Every participant has voted yes, and the coordinator has proposed to commit. The coordinator and the first participant have
-    /// accepted that.
+    /// Every participant has voted yes, and the coordinator has proposed to commit. The coordinator and the first
+    /// participant have accepted that proposal as Paxos acceptors.
     Proposed,
 }
 

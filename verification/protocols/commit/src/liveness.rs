@@ -16,7 +16,7 @@ type Found = State<CommitModel>;
 pub const DECIDES: &str = "AC5: every participant that has voted decides";
 /// AC5, for the participants that are up.
 pub const DECIDES_ALONE: &str = "every running participant decides, even if other nodes stay down";
-/// A committed transaction eventually ends everywhere, so logs can be released.
+/// A committed transaction eventually ends everywhere, so that the nodes can drop its records.
 pub const ENDS: &str = "a committed transaction takes effect everywhere, and is forgotten";
 
 /// The liveness configurations of a scope.

@@ -107,7 +107,8 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     all.push(Property::no_deadlock(|state: &Found, _| {
         let mut resources = state.clients().resources();
         let is_lost = state.spent().lost_disks > 0;
-        // A resource that has voted yes keeps its locks until it learns the decision. A lost disk needs an operator.
+        // A resource that has voted yes keeps its locks until it learns the decision. States with a lost disk are
+        // exempt, because they need an operator.
         is_lost || resources.all(|(_, _, one)| one.voted != Some(Vote::Yes) || one.told.is_some())
     }));
     if limits.refusals == 0 && limits.crashes == 0 && !limits.impatience {
@@ -265,8 +266,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
         all.push(Property::sometimes(
             "a prepare request leaves while records wait for the disk",
             |s: &Found, _| {
-                // `Begun` waits for the disk, so a request for an id that no caller has received must have been sent
-                // without waiting.
+                // `Begun` waits for the disk, so a prepare request whose transaction id no caller has received must
+                // have been sent without waiting.
                 let told = |txn| {
                     let mut callers = s.clients().callers().iter();
                     callers.any(|one| one.txn == Some(txn))

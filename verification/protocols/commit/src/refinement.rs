@@ -325,8 +325,8 @@ impl CommitSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => receives(&envelope.message),
-            // The specification never removes a message, so only `Duplicate` delivers one. `requests` adds the
-            // requests.
+            // The specification never removes a message, so only `Duplicate` delivers one. The method `requests`
+            // generates the clients' requests separately.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(_, Timer::Votes(_)) => {
                 (history.impatience < self.bounds.max_impatience).then_some("LosesPatience")

@@ -27,8 +27,8 @@ const NODES: [NodeId; 3] = [COORDINATOR, OTHER, SUCCESSOR];
 /// The client number of the operator, after those of the resources.
 const OPERATOR: u8 = 4;
 
-/// The name of the bound that excludes every delivery of `Entered` that has an effect. No further view follows, so the
-/// members need not learn that all of them have entered the new one.
+/// The name of a bound that keeps members from learning, through the message `Entered`, that all of them have entered
+/// the new view (membership). Only a further membership change would need that, and the model has none.
 const SETTLED: &str = "settled views";
 
 /// The role of the lost member in the transaction.

@@ -5,9 +5,10 @@
 //! [`Limits::retries`] unanswered requests to other nodes. Requests and answers travel between a client and a node
 //! without delay. This is the strictest case for linearizability, because delays only allow more orders.
 //!
-//! Two kinds of change violate no safety property, and therefore have no mutants. A proposer could count its own
-//! acceptance before it is durable, because every message about the decision waits for that record. A preempted
-//! proposer that retries with too low a round, or never retries, violates only liveness.
+//! Two kinds of change violate no safety property, and therefore have no mutants (patches with a deliberate bug that
+//! the checks must find). A proposer could count its own acceptance before it is durable, because every message about
+//! the decision waits for that record. A preempted proposer that retries with too low a round, or never retries,
+//! violates only liveness.
 
 mod clients;
 mod display;

@@ -18,7 +18,8 @@ pub struct Limits {
     pub retries: u32,
     /// The maximum number of release commands. Each raises the bound of the released keys by one.
     pub releases: u8,
-    /// The number of most recent decisions that are not released.
+    /// How far releases lag behind decisions. Key `k` may be released once the highest decided key is at least
+    /// `k + kept - 1`. With 0, a key may be released before it is decided.
     pub kept: Key,
     /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,

@@ -72,11 +72,12 @@ pub struct Limits {
     pub untimely: Option<u8>,
 }
 
-/// The liveness assumption that a configuration drops. Without `Timing` or `Majority` the property must fail.
+/// The liveness assumption that a configuration drops. With the variants `Timing` and `Majority`, the property must
+/// fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// The configuration keeps all assumptions. Each element adds a check of the same graph that drops one of them, and
-    /// consists of the assumption's name and the actions that lose their fairness.
+    /// The configuration keeps all assumptions. Each element adds a check of the same state graph without one
+    /// assumption. The element holds that assumption's name, and the actions that are then no longer fair.
     Nothing(Vec<(&'static str, Pattern)>),
     /// Crashed nodes need not restart, and the property must still hold.
     Recovery,

@@ -360,8 +360,8 @@ impl PaxosSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => Some(receives(&envelope.message)),
-            // The specification never removes a message, so only `Duplicate` delivers one. `requests` adds the
-            // requests.
+            // The specification never removes a message, so only `Duplicate` delivers one. The method `requests`
+            // generates the clients' requests separately.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(node, _) => {
                 let paxos = &mapping::up(state, *node)?.machine;

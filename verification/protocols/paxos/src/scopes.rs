@@ -49,7 +49,7 @@ fn proposers(clients: u8) -> Vec<Vec<Op>> {
 fn quick() -> Configurations {
     vec![
         ("two proposers", base()),
-        // This configuration is small enough for the actor model.
+        // This configuration is small enough for the search on stateright's actor model.
         (
             "three nodes and one message in flight",
             Limits {
