@@ -180,7 +180,7 @@ CollectHeld(t) ==
 Learn(t, m) == CollectHeld([t EXCEPT !.n.rows[m.from] = Merge(@, m.holds)])
 
 -----------------------------------------------------------------------------
-(* Spreading: crates/protocols/broadcast/src/spread.rs                               *)
+(* Spreading: crates/protocols/broadcast/src/spread.rs                     *)
 
 HoldMessages == 2 * WindowMessages
 Fits(l, b) == Kept(l, b.sender) = 0 \/ Kept(l, b.sender) + Len(b.payloads) <= HoldMessages
@@ -233,7 +233,7 @@ OnFlush(t) ==
         ELSE Promise(u, {Message(u, "Update", p, cut.news) : p \in Peers(u)})
 
 -----------------------------------------------------------------------------
-(* Repair: crates/protocols/broadcast/src/repair.rs                                  *)
+(* Retransmission: crates/protocols/broadcast/src/retransmit.rs            *)
 
 Lacks(l, holds) == \E p \in Member : holds[p] > l.holds[p] /\ HasRoom(l, p)
 

@@ -1,7 +1,8 @@
-//! What the machine itself costs: members that broadcast batches to each other, their disks and network perfect.
+//! Measures the CPU cost of the machine alone. Members broadcast batches to each other, with disks and a network in
+//! memory that never fail.
 //!
-//! `cargo bench -p quorate-broadcast`: the figures are deliveries a second of all members together, with the records
-//! folded into durable state as well.
+//! Run it with `cargo bench -p quorate-broadcast`. The results are deliveries per second of all members together, and
+//! include applying the records to the durable state.
 
 use divan::Bencher;
 use divan::counter::ItemsCount;
@@ -81,7 +82,7 @@ impl Group {
         }
     }
 
-    /// Each member broadcasts so many messages in a turn, and everything arrives.
+    /// Each member broadcasts one batch of `messages` messages, and the group runs until the network is empty.
     fn round(&mut self, messages: usize, payload: &Payload) {
         for at in 0..self.members.len() {
             let payloads = vec![payload.clone(); messages];
@@ -99,7 +100,7 @@ impl Group {
     }
 }
 
-/// Batches of so many 64-byte messages, in groups of three and of sixteen.
+/// The arguments are the size of the group and the number of 64-byte messages in a batch.
 #[divan::bench(args = [(3, 1), (3, 10), (3, 100), (16, 1), (16, 100)])]
 fn deliveries(bencher: Bencher<'_, '_>, (size, messages): (u32, usize)) {
     let payload: Payload = vec![7_u8; 64].into();
@@ -111,7 +112,7 @@ fn deliveries(bencher: Bencher<'_, '_>, (size, messages): (u32, usize)) {
     assert!(group.delivered > 0, "nothing was measured");
 }
 
-/// A message is taken while so many others wait for a cause: they must not cost anything.
+/// Delivers one message while `pending` others wait for a cause. The time should not depend on `pending`.
 #[divan::bench(args = [0, 100, 10_000])]
 fn beside_pending(bencher: Bencher<'_, '_>, pending: u64) {
     let batch = |sender: u32, first: u64, after: &[(u32, u64)]| {
@@ -127,7 +128,7 @@ fn beside_pending(bencher: Bencher<'_, '_>, pending: u64) {
     };
     let mut ledger = Ledger::default();
     for first in 1..=pending {
-        // A cause that never comes.
+        // Member 3 never broadcasts, so these batches stay pending.
         ledger.take(batch(2, first, &[(3, 1)]));
     }
     let mut first = 0;

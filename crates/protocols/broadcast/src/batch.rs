@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A vector clock that counts the messages of each member.
 pub type Clock = VectorClock<NodeId>;
 
-/// The content of a broadcast message: opaque, but its size counts against limits.
+/// The content of a broadcast message. The protocol does not interpret it, but counts its size against the limits.
 pub trait Payload: Value {
     /// The approximate size in memory, in bytes.
     fn size_bytes(&self) -> usize {
@@ -31,24 +31,26 @@ impl Payload for Arc<[u8]> {
     }
 }
 
-/// Messages that one member broadcast at once. They share one set of causes, are stored together or not at
-/// all, and are delivered one after the other.
+/// Messages that one member broadcast together. They have the same causes, are stored atomically, and are delivered
+/// consecutively.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Batch<P> {
-    /// The member that broadcast it.
+    /// The member that broadcast the batch.
     pub sender: NodeId,
-    /// The sequence number of its first message. A sender's messages are numbered from 1, without gaps.
+    /// The sequence number of the first message. A sender's messages are numbered from 1, without gaps.
     pub first: u64,
-    /// How many messages of *other* members the sender had delivered before: only those counts that have
-    /// grown since its previous batch. Batches of a sender are taken in order, so the rest is known, and
-    /// need not be checked again (Singhal and Kshemkalyani 1992).
+    /// The causes of the batch: the number of messages of each *other* member that the sender had delivered before it.
+    ///
+    /// This vector timestamp is compressed (Singhal and Kshemkalyani 1992). It has only the entries that have grown
+    /// since the sender's previous batch. A sender's batches are delivered in order, so the receiver has already
+    /// checked the other entries.
     pub after: Clock,
-    /// The messages; at least one.
+    /// The messages. A batch has at least one.
     pub payloads: Box<[P]>,
 }
 
 impl<P> Batch<P> {
-    /// The sequence number of its last message; `None` if it has no messages, or if its numbers are out of range.
+    /// The sequence number of the last message, or `None` if the batch is empty or its numbers are out of range.
     pub fn last(&self) -> Option<u64> {
         let more = (self.payloads.len() as u64).checked_sub(1)?;
         let last = self.first.checked_add(more)?;
@@ -57,14 +59,14 @@ impl<P> Batch<P> {
 }
 
 impl<P: Payload> Batch<P> {
-    /// The bytes of its payloads.
+    /// The total size of the payloads, in bytes.
     pub fn size_bytes(&self) -> usize {
         let sizes = self.payloads.iter().map(Payload::size_bytes);
         sizes.fold(0, usize::saturating_add)
     }
 }
 
-/// Short, because counterexamples are read by people.
+/// The format is short to keep counterexamples readable.
 impl<P: fmt::Debug> fmt::Debug for Batch<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}#{}{:?}", self.sender, self.first, self.payloads)?;
@@ -75,15 +77,15 @@ impl<P: fmt::Debug> fmt::Debug for Batch<P> {
     }
 }
 
-/// A batch in the order in which this member delivers.
+/// A delivered batch, with its position in this member's delivery order and its vector timestamp.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Delivery<P> {
-    /// The place of its first message in this member's own order of all messages, counted from 1. The same
-    /// message has the same position whenever it is delivered again.
+    /// The position of the first message in this member's delivery order, counted from 1. A message that is delivered
+    /// again after a restart has the same position.
     pub position: u64,
-    /// The vector time of its first message: what happened before it, itself included.
+    /// The full vector timestamp of the first message. It counts that message and all messages that happened before it.
     pub clock: Clock,
-    /// The messages.
+    /// The delivered messages.
     pub batch: Arc<Batch<P>>,
 }
 
@@ -92,7 +94,7 @@ pub struct Delivery<P> {
 pub struct Delivered<'a, P> {
     /// The position in this member's delivery order.
     pub position: u64,
-    /// The member that broadcast it.
+    /// The member that broadcast the message.
     pub sender: NodeId,
     /// The sequence number among the sender's messages.
     pub sequence: u64,
@@ -100,7 +102,7 @@ pub struct Delivered<'a, P> {
 }
 
 impl<P> Delivery<P> {
-    /// The position of its last message.
+    /// The position of the last message.
     pub fn last(&self) -> u64 {
         let messages = self.batch.payloads.len() as u64;
         self.position.saturating_add(messages).saturating_sub(1)
@@ -117,7 +119,7 @@ impl<P> Delivery<P> {
         })
     }
 
-    /// The vector time of the message with this sequence number.
+    /// The vector timestamp of the message with this sequence number.
     pub fn clock_of(&self, sequence: u64) -> Clock {
         let mut clock = self.clock.clone();
         clock.set(self.batch.sender, sequence);
@@ -125,7 +127,7 @@ impl<P> Delivery<P> {
     }
 }
 
-/// Short, because counterexamples are read by people.
+/// The format is short to keep counterexamples readable.
 impl<P: fmt::Debug> fmt::Debug for Delivery<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "@{} {:?}", self.position, self.batch)

@@ -1,22 +1,24 @@
-//! Log compaction: records that produce the same state as all before them.
+//! Log compaction: a short list of records that produces the same ledger as the whole log.
 //!
-//! Deliveries follow from the order of the records, so these are one step: no other record may stand between them. What is
-//! kept must be little, therefore. Usually it is, as every member has the rest; as long as it is not, the log is not much more
-//! than what is kept.
+//! The order of the records determines the order of delivery, so a compaction is written in one step, with no other
+//! record in between. That step is usually small, because stable and consumed messages are discarded. While a member
+//! has to keep many messages, its log is not much larger than those messages.
 
 use crate::{Batch, Clock, Ledger, Payload, Record};
 use quorate_machine::NodeId;
 use std::sync::Arc;
 
-/// One record has so many of them, to which its last batch may add.
+/// The payload size at which a compaction begins a new record. The last batch of a record may take it beyond this size.
 const RECORD_BYTES: usize = 1 << 20;
 
 impl<P: Payload> Ledger<P> {
-    /// See [`Machine::compact`](quorate_machine::Machine::compact): all at once, or what follows on `last`, for another member that has got
-    /// only a part. If that record is not there any more, it gets all once again.
+    /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns all records, or only those after `last` for
+    /// a peer that has fetched a part of them. If `last` is no longer one of the records, the peer receives all of them
+    /// again.
     pub(crate) fn compacted_after(&self, last: Option<&Record<P>>) -> Vec<Record<P>> {
         if last.is_some_and(|last| last.batches.is_empty() && last.causes.is_empty()) {
-            return Vec::new(); // as the last of them is
+            // Only the final record has neither batches nor causes.
+            return Vec::new();
         }
         let mut records = self.compact();
         let known = records.iter().position(|record| Some(record) == last);
@@ -24,13 +26,15 @@ impl<P: Payload> Ledger<P> {
         records
     }
 
-    /// All of them; none if there is nothing.
+    /// Returns all records of a compaction. An empty ledger needs none.
     fn compact(&self) -> Vec<Record<P>> {
         let senders: Vec<NodeId> = self.received().iter().map(|(sender, _)| sender).collect();
         if senders.is_empty() {
             // A restored member has a position before it has any message.
             let position = Some(self.position()).filter(|position| *position > 0);
-            return Vec::from_iter(position.map(|position| Record::about(self.stable(), position)));
+            return Vec::from_iter(
+                position.map(|position| Record::without_batches(self.stable(), position)),
+            );
         }
         let kept = || senders.iter().flat_map(|one| self.kept_after(*one, 0));
         let is_consumed = |batch: &&Arc<Batch<P>>| {
@@ -42,19 +46,21 @@ impl<P: Payload> Ledger<P> {
             batch.first > delivered
         };
         let consumed: Vec<_> = kept().filter(is_consumed).collect();
-        // They will be delivered once more, up to where they were.
+        // Applying the records delivers the consumed batches again. The first record lowers the position by their
+        // number of messages, so that the unconsumed batches get their old positions.
         let again = consumed.iter().map(|batch| batch.payloads.len() as u64);
         let again: u64 = again.sum();
-        let forgotten = self.forgotten();
+        let forgotten = self.discarded();
         let mut records = vec![Record {
             causes: senders
                 .iter()
                 .map(|one| (*one, self.causes_before(*one)))
                 .collect(),
             lost: self.lost().clone(),
-            ..Record::about(&forgotten, self.consumed().saturating_sub(again))
+            ..Record::without_batches(&forgotten, self.consumed().saturating_sub(again))
         }];
-        // Delivered in this order, whatever the order was among those that nobody will ask for again.
+        // The order of the batches reproduces the delivery order of the unconsumed ones. The order among the consumed
+        // batches does not matter, because the application never sees them again.
         let delivered = self.unconsumed().map(|delivery| &delivery.batch);
         let mut bytes = RECORD_BYTES;
         for batch in consumed
@@ -64,25 +70,26 @@ impl<P: Payload> Ledger<P> {
         {
             if bytes >= RECORD_BYTES {
                 bytes = 0;
-                records.push(Record::about(&forgotten, 0));
+                records.push(Record::without_batches(&forgotten, 0));
             }
             bytes += batch.size_bytes();
             if let Some(record) = records.last_mut() {
                 record.batches.push(batch.clone());
             }
         }
-        records.push(Record::about(self.stable(), self.consumed()));
+        records.push(Record::without_batches(self.stable(), self.consumed()));
         records
     }
 
-    /// The causes that the messages of `sender` had before the first one that is not consumed.
+    /// Returns the accumulated causes of the batches of `sender`, up to its first unconsumed batch.
     fn causes_before(&self, sender: NodeId) -> Clock {
         let mut unconsumed = self.unconsumed();
         let first = unconsumed.find(|delivery| delivery.batch.sender == sender);
         let Some(first) = first else {
             return self.causes(sender);
         };
-        // With those of its own, which it adds anyway.
+        // This clock includes the causes of the unconsumed batch itself. That is harmless, because its delivery adds
+        // them anyway.
         let mut causes = first.clock.clone();
         causes.set(sender, 0);
         causes

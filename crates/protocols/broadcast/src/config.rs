@@ -3,30 +3,31 @@
 use quorate_machine::NodeId;
 use std::fmt;
 
-/// The configuration of one node; all but `id` must be the same on every member.
+/// The configuration of one node. All fields except `id` must be the same on every member.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
+    /// The id of this node.
     pub id: NodeId,
-    /// All members, this node included, each once, ascending. Another machine changes them: `crates/protocols/views`.
+    /// All members including this node, in ascending order and without duplicates. The crate `quorate-views` changes
+    /// the membership.
     pub members: Vec<NodeId>,
     /// Whether the group may have former members. Their messages are still relayed.
     pub has_former: bool,
     /// The interval between two checks for messages that peers lack, in ticks.
     pub repair_ticks: u32,
-    /// Messages in one batch, at most: what one command broadcasts must fit.
+    /// The maximum number of messages in a batch. The messages of one command must fit into one batch.
     pub batch_messages: usize,
-    /// Bytes of payloads in one batch, at most.
+    /// The maximum total size of the payloads in a batch, in bytes.
     pub batch_bytes: usize,
-    /// Own messages that some member does not have yet, or that the own application has not consumed,
-    /// at most. Beyond it broadcasts are refused.
+    /// The size of the window: the maximum number of this node's messages that some member still lacks, or that the
+    /// local application has not consumed. Further broadcasts are refused.
     pub window_messages: usize,
-    /// The limit of that window in bytes of payloads.
+    /// The maximum total size of the payloads in the window, in bytes.
     pub window_bytes: usize,
 }
 
 impl Config {
-    /// A configuration for production with ticks of some ten milliseconds.
+    /// Returns a configuration for production, which assumes ticks of about ten milliseconds.
     pub fn new(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Self {
         let mut members: Vec<NodeId> = members.into_iter().collect();
         members.sort_unstable();
@@ -52,29 +53,30 @@ impl Config {
         }
     }
 
-    /// Every member but this node.
+    /// All members except this node.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> + use<'_> {
         let id = self.id;
         self.members.iter().copied().filter(move |peer| *peer != id)
     }
 
-    /// The place of a node among the members.
+    /// The index of `node` in `members`, or `None` if it is not a member.
     pub(crate) fn slot(&self, node: NodeId) -> Option<usize> {
         self.members.binary_search(&node).ok()
     }
 
-    /// Whether `node` may have broadcast something.
+    /// Whether `node` can be the sender of a message. Former members are not listed, so any node can be if the group
+    /// has some.
     pub(crate) fn may_have_sent(&self, node: NodeId) -> bool {
         self.has_former || self.slot(node).is_some()
     }
 
-    /// Messages of one sender that a node holds, at most. A sender may learn earlier than others that a
-    /// message is held everywhere, and go on by a window; so this is two of them.
+    /// The maximum number of messages of one sender that a node keeps. This is two windows, because the sender may
+    /// learn that one window is stable, and send the next, before this node learns it.
     pub fn hold_messages(&self) -> usize {
         self.window_messages.saturating_mul(2)
     }
 
-    /// Bytes of one sender's payloads that a node holds, at most: two windows.
+    /// The maximum total size of one sender's payloads that a node keeps, in bytes. This is two windows.
     pub fn hold_bytes(&self) -> usize {
         self.window_bytes.saturating_mul(2)
     }
@@ -102,14 +104,14 @@ impl Config {
     }
 }
 
-/// Why a configuration cannot be run.
+/// The reason why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigError {
     /// The node is not among the members.
     NotAMember(NodeId),
     /// A member is listed twice or out of order.
     MembersNotAscending,
-    /// A limit of zero would stop everything.
+    /// The named setting is zero, which would prevent all progress.
     ZeroLimit(&'static str),
     /// A batch would not fit into the window.
     BatchBeyondWindow,
@@ -137,43 +139,43 @@ impl fmt::Display for ConfigError {
 mod tests {
     use super::*;
 
-    /// The verdict on a configuration that is good but for `change`.
-    fn verdict(change: impl FnOnce(&mut Config)) -> Result<(), ConfigError> {
+    /// Applies `change` to a valid configuration, and validates the result.
+    fn validate_with(change: impl FnOnce(&mut Config)) -> Result<(), ConfigError> {
         let mut config = Config::new(NodeId(2), [3, 1, 2, 2].map(NodeId));
         change(&mut config);
         config.validate()
     }
 
     #[test]
-    fn members_are_each_listed_once_in_order_and_with_the_node_itself() {
-        assert_eq!(verdict(|_| ()), Ok(()));
-        let refused = verdict(|config| config.id = NodeId(4));
+    fn members_must_be_sorted_unique_and_include_the_node() {
+        assert_eq!(validate_with(|_| ()), Ok(()));
+        let refused = validate_with(|config| config.id = NodeId(4));
         assert_eq!(refused, Err(ConfigError::NotAMember(NodeId(4))));
         for members in [vec![1, 2, 2], vec![2, 1, 3]] {
             let members = members.into_iter().map(NodeId).collect();
-            let refused = verdict(|config| config.members = members);
+            let refused = validate_with(|config| config.members = members);
             assert_eq!(refused, Err(ConfigError::MembersNotAscending));
         }
     }
 
     #[test]
-    fn limits_that_would_stop_everything_are_refused_by_name() {
+    fn zero_limits_and_windows_below_one_batch_are_rejected() {
         let zero = |name| Err(ConfigError::ZeroLimit(name));
         assert_eq!(
-            verdict(|config| config.repair_ticks = 0),
+            validate_with(|config| config.repair_ticks = 0),
             zero("repair_ticks")
         );
         assert_eq!(
-            verdict(|config| config.batch_messages = 0),
+            validate_with(|config| config.batch_messages = 0),
             zero("batch_messages")
         );
         assert_eq!(
-            verdict(|config| config.batch_bytes = 0),
+            validate_with(|config| config.batch_bytes = 0),
             zero("batch_bytes")
         );
-        let small = verdict(|config| config.window_messages = config.batch_messages - 1);
+        let small = validate_with(|config| config.window_messages = config.batch_messages - 1);
         assert_eq!(small, Err(ConfigError::BatchBeyondWindow));
-        let small = verdict(|config| config.window_bytes = config.batch_bytes - 1);
+        let small = validate_with(|config| config.window_bytes = config.batch_bytes - 1);
         assert_eq!(small, Err(ConfigError::BatchBeyondWindow));
     }
 }

@@ -1,7 +1,7 @@
 //! Invariants of a member, of a step, and of a whole group.
 //!
-//! The names are those of `specs/broadcast`. The model checker evaluates them in every state; debug builds
-//! evaluate [`node`] after every step.
+//! They correspond to the properties in `specs/broadcast`. The model checker evaluates them in every state, and debug
+//! builds evaluate [`node`] after every step.
 
 use crate::{Broadcast, Clock, Config, Ledger, Payload};
 use quorate_machine::NodeId;
@@ -28,7 +28,7 @@ pub fn node<P: Payload>(config: &Config, member: &Broadcast<P>) -> Result<(), &'
     Ok(())
 }
 
-/// Whether one clock is nowhere behind another.
+/// Whether every entry of `more` is at least as large as that of `less`.
 fn covers(more: &Clock, less: &Clock) -> bool {
     less <= more
 }
@@ -59,9 +59,11 @@ pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(
     Ok(())
 }
 
-/// Checks a step against the limits on stored messages: a member broadcasts only what fits into its window, and accepts
-/// another's messages only within the limit. One that has lost its disk may return with more than that, as it takes
-/// over what each of the others holds.
+/// Checks a step against the limits on stored messages. A member broadcasts only within its window, and accepts a
+/// peer's messages only within the limit for one sender.
+///
+/// A member that was restored after a lost disk may already exceed these limits, because it copies the messages of all
+/// peers. So the check only forbids growth beyond a limit.
 ///
 /// # Errors
 ///
@@ -88,7 +90,8 @@ pub fn window<P: Payload>(
     }
 }
 
-/// Garbage collection: messages that a member considers stable are on the disk of every other member.
+/// Checks garbage collection: the messages that member `id` considers `stable` must be on the disk of every other
+/// member.
 pub fn stable_is_durable<'a, P: Payload>(
     id: NodeId,
     stable: &Clock,
@@ -101,7 +104,8 @@ pub fn stable_is_durable<'a, P: Payload>(
 /// The earlier name of [`stable_is_durable`].
 pub use stable_is_durable as floor_is_held;
 
-/// Retention: a sender of which `other` lacks a message that `holder` has received and can no longer supply, if there is one.
+/// Checks that `holder` can still supply every message that it has received and that `other` lacks. Returns the sender
+/// of a message that was discarded too early, if there is one.
 pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> Option<NodeId> {
     holder.received().iter().find_map(|(sender, number)| {
         let received = other.received().get(sender);
@@ -113,7 +117,7 @@ pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> O
     })
 }
 
-/// Stability: a member whose disk lacks the message `number` of `sender`, if there is one.
+/// Returns a member whose disk lacks the message `number` of `sender`. The message is stable only if there is none.
 pub fn member_without<'a, P: Payload>(
     sender: NodeId,
     number: u64,
@@ -123,10 +127,10 @@ pub fn member_without<'a, P: Payload>(
     disks.find_map(|(id, disk)| (disk.received().get(sender) < number).then_some(id))
 }
 
-/// Agreement: of two members, wherever both hold a message, it is the same message.
+/// Checks agreement: if both ledgers keep a batch of `sender` with the same sequence number, the two batches are equal.
 pub fn same_messages<P: Payload>(sender: NodeId, one: &Ledger<P>, other: &Ledger<P>) -> bool {
     let shared = one.received().get(sender).min(other.received().get(sender));
-    // Ledgers keep their batches in order, so one pass finds the pairs.
+    // Both ledgers keep their batches in order, so one pass finds all pairs with the same number.
     let mut theirs = other.kept_after(sender, 0).peekable();
     let mine = one.kept_after(sender, 0);
     mine.take_while(|batch| batch.first <= shared).all(|batch| {
@@ -139,18 +143,20 @@ pub fn same_messages<P: Payload>(sender: NodeId, one: &Ledger<P>, other: &Ledger
 /// A violation of causal delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Misdelivery {
-    /// A message before one of its causes.
+    /// A message was delivered before one of its causes.
     CauseMissing,
-    /// A message after a later one of its sender.
+    /// A message was delivered after a later message of the same sender.
     OutOfOrder,
-    /// A message at two positions.
+    /// A message was delivered at two positions.
     Twice,
-    /// Another message at a position than the first time, or a position left out.
+    /// A position was used for two different messages, or was skipped.
     OrderChanged,
 }
 
-/// Causal delivery: checks `message`, delivered at index `at`, against an application's `history`, and appends it if it
-/// is the next new one. `is_later` is true of the messages that its sender broadcast after it. Returns the violations.
+/// Checks the delivery of `message` at index `at` against an application's `history`, and returns the violations. A new
+/// message at the next index is appended to `history`.
+///
+/// `is_later` must be true for the messages that the same sender broadcast after `message`.
 pub fn delivery<N: PartialEq>(
     history: &mut Vec<N>,
     at: usize,

@@ -1,44 +1,45 @@
-//! A member's ledger: the messages of every sender, which of them are delivered, and in which order.
+//! A member's ledger: the messages that it keeps of each sender, and the order in which it has delivered them.
 //!
-//! The ledger is both the state in memory and the durable state. Records say which batches were taken, and
-//! [`Ledger::take`] is all that decides about delivery, so folding the records gives the same deliveries in the same
-//! order at the same positions as the first time. No record says "delivered", and none can be missing.
+//! The same type is the state in memory and the durable state. Records list the accepted batches, and the ledger derives
+//! the deliveries from them deterministically, in [`Ledger::take`]. So replaying the records gives the same deliveries
+//! at the same positions, and a delivery needs no record of its own.
 //!
 //! ```text
-//! one sender's messages          consumed ≤ delivered ≤ held
+//! the messages of one sender, by sequence number
 //!
-//!   1 … floor … consumed … delivered … held
-//!   └─ forgotten ─┘└─ delivered, ──┘└ pending ┘
-//!    (held by all,    kept for who
-//!     and consumed)    lacks it
+//!   1 … min(stable, consumed) … delivered … received
+//!   └────── discarded ──────┘└── kept ──┘└ pending ┘
 //! ```
 //!
-//! # The check for delivery
+//! A delivered message is kept while a peer may lack it, or the application has not consumed it. A pending message
+//! waits for its causes; the pending messages are the paper's delay queue.
 //!
-//! A sender's batches are taken in the order of their numbers, so there is one candidate per sender, the
-//! first that is not delivered. It names what it waits for: the first of its causes that is missing. A
-//! delivery looks at the candidates that wait for it, one per member at most, whatever is pending behind
-//! them.
+//! # Checking the delivery condition
+//!
+//! A sender's batches are accepted in order, so only its first pending batch is a candidate for delivery. The ledger
+//! remembers the first missing cause of each candidate. After a delivery, it checks only the candidates that waited for
+//! that delivery. There is at most one candidate per sender, so the cost does not depend on the number of pending
+//! batches.
 
 use crate::{Batch, Clock, Delivery, Payload};
 use quorate_machine::NodeId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The messages of one sender that are held.
+/// The messages that a member keeps of one sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Stream<P> {
     sender: NodeId,
-    /// By number, without gaps; those that are not delivered come last.
+    /// The batches in the order of their sequence numbers, without gaps. The pending batches come last.
     batches: VecDeque<Arc<Batch<P>>>,
-    /// How many of them are not delivered.
+    /// The number of batches that are not delivered yet.
     pending: usize,
-    /// Messages in them, and the bytes of those.
+    /// The number of messages in `batches`. `bytes` is the total size of their payloads.
     messages: usize,
     bytes: usize,
-    /// The causes of the last delivered batch.
+    /// The vector timestamp of the last delivered batch, without the sender's own entry.
     causes: Clock,
-    /// The dependency of the first pending batch: a member, and the number of its messages needed.
+    /// The missing cause that blocks the first pending batch, as a sender and a sequence number.
     waits: Option<(NodeId, u64)>,
 }
 
@@ -52,21 +53,22 @@ impl<P> Stream<P> {
 /// The messages that a member has received and their delivery state, in memory or on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ledger<P> {
-    /// Ordered by sender; those who never broadcast are absent.
+    /// The streams are sorted by sender. A member that has never broadcast has no stream.
     streams: Vec<Stream<P>>,
-    /// How many messages of each member were taken.
+    /// The number of messages received from each member.
     holds: Clock,
-    /// How many of them are delivered.
+    /// The paper's vector clock: the number of delivered messages of each member.
     delivered: Clock,
-    /// How many of them the application has consumed.
+    /// The number of messages of each member that the application has consumed.
     consumed: Clock,
-    /// How many of them every member holds.
+    /// The number of stable messages of each member. A message is stable if every member has it.
     floor: Clock,
     /// The position of the last delivered message.
     position: u64,
-    /// Deliveries that are not consumed yet.
+    /// The deliveries that the application has not consumed yet, in order.
     unconsumed: VecDeque<Arc<Delivery<P>>>,
-    /// Of former members, the first message that no member has: it and those after it will not come.
+    /// For each former member, the sequence number of its first lost message. That message and all later ones will
+    /// never arrive.
     lost: Clock,
 }
 
@@ -96,7 +98,7 @@ impl<P: Payload> Ledger<P> {
         self.received()
     }
 
-    /// How many messages of each member are delivered.
+    /// This member's vector clock: the number of delivered messages of each member.
     pub fn delivered(&self) -> &Clock {
         &self.delivered
     }
@@ -111,12 +113,12 @@ impl<P: Payload> Ledger<P> {
         self.stable()
     }
 
-    /// How many messages of each member the application has consumed: whole batches only.
+    /// The number of messages of each member that the application has consumed. Only whole batches count.
     pub fn consumed_of_each(&self) -> &Clock {
         &self.consumed
     }
 
-    /// The causes of the last delivered batch of `sender`.
+    /// The vector timestamp of the last delivered batch of `sender`, without the sender's own entry.
     pub fn causes(&self, sender: NodeId) -> Clock {
         let stream = self.stream(sender);
         stream.map_or_else(Clock::new, |stream| stream.causes.clone())
@@ -127,7 +129,7 @@ impl<P: Payload> Ledger<P> {
         self.position
     }
 
-    /// The position up to which the application has consumed, at the end of a batch.
+    /// The position up to which the application has consumed messages. This is always the end of a batch.
     pub fn consumed(&self) -> u64 {
         let first = self.unconsumed.front();
         first.map_or(self.position, |delivery| {
@@ -151,7 +153,7 @@ impl<P: Payload> Ledger<P> {
         self.unconsumed.range(first..)
     }
 
-    /// How many messages of `sender` are kept, and their bytes.
+    /// The number of messages of `sender` that this ledger keeps, and their size in bytes.
     pub fn kept(&self, sender: NodeId) -> (usize, usize) {
         let stream = self.stream(sender);
         stream.map_or((0, 0), |stream| (stream.messages, stream.bytes))
@@ -175,7 +177,8 @@ impl<P: Payload> Ledger<P> {
         })
     }
 
-    /// The causes that a batch of `sender` would name now: what is delivered of others since its last.
+    /// Returns [`Batch::after`] for the next batch of `sender`, which is this member: the entries of the vector clock
+    /// for other members that have grown since its previous batch.
     pub(crate) fn causes_since_last(&self, sender: NodeId) -> Clock {
         let mut news = self.delivered.clone();
         news.set(sender, 0);
@@ -189,8 +192,8 @@ impl<P: Payload> Ledger<P> {
         news
     }
 
-    /// Takes a batch if it is the next of its sender, and delivers what has all its causes now. Says
-    /// whether it was taken.
+    /// Adds `batch` if it has its sender's next sequence number, and then delivers all batches whose causes are
+    /// delivered. Returns whether the batch was added.
     pub fn take(&mut self, batch: Arc<Batch<P>>) -> bool {
         let sender = batch.sender;
         let next = self.holds.get(sender).saturating_add(1);
@@ -208,8 +211,8 @@ impl<P: Payload> Ledger<P> {
         true
     }
 
-    /// The application has consumed everything up to `position`; what is beyond the last delivery, or in
-    /// the middle of a batch, does not count.
+    /// Marks the deliveries up to `position` as consumed. A batch counts only if `position` covers all its messages. A
+    /// position beyond the last delivery has no effect on later deliveries.
     pub fn consume(&mut self, position: u64) {
         while let Some(first) = self.unconsumed.front()
             && first.last() <= position
@@ -219,20 +222,21 @@ impl<P: Payload> Ledger<P> {
             }
             self.unconsumed.pop_front();
         }
-        self.forget();
+        self.discard();
     }
 
-    /// A member that has lost its disk goes on behind messages that all others have forgotten: it had them, and will
-    /// not get them again. `position` is beyond that of anything that was delivered here before.
+    /// Skips the messages up to `floor` that this ledger has not received, and raises the last position to `position`.
     ///
-    /// A log that is written anew begins so, too.
-    pub(crate) fn begin(&mut self, floor: &Clock, position: u64) {
+    /// A member that has lost its disk needs this, because it cannot fetch messages that all peers have discarded. It
+    /// passes a position above all that it has used before. The first record of a compacted log skips the discarded
+    /// messages in the same way.
+    pub(crate) fn skip_to(&mut self, floor: &Clock, position: u64) {
         self.position = self.position.max(position);
         for (sender, number) in floor.iter() {
             if number <= self.holds.get(sender) {
                 continue;
             }
-            // Batches that wait here are older than the floor, so all of them go.
+            // All stored batches of this sender are below `floor`, so they are skipped too.
             let at = self.stream_or_new(sender);
             let stream = &mut self.streams[at];
             stream.batches.clear();
@@ -241,13 +245,14 @@ impl<P: Payload> Ledger<P> {
             for clock in [&mut self.holds, &mut self.delivered, &mut self.consumed] {
                 clock.set(sender, number);
             }
-            self.wake(at);
+            self.unblock_waiting(at);
         }
         self.deliver_ready();
     }
 
-    /// The causes of messages that a log which was written anew does not have.
-    pub(crate) fn pass_over(&mut self, causes: &[(NodeId, Clock)]) {
+    /// Restores the causes of messages that a compacted log omits. Later batches carry only the entries that have
+    /// changed, so their vector timestamps depend on these.
+    pub(crate) fn restore_causes(&mut self, causes: &[(NodeId, Clock)]) {
         for (sender, causes) in causes {
             let at = self.stream_or_new(*sender);
             self.streams[at].causes.merge(causes);
@@ -259,8 +264,9 @@ impl<P: Payload> Ledger<P> {
         &self.lost
     }
 
-    /// No message waits any longer for these and later ones of their senders.
-    pub(crate) fn lose(&mut self, lost: &Clock) {
+    /// Marks the messages in `lost`, and all later ones of the same senders, as lost. Pending batches stop waiting for
+    /// them.
+    pub(crate) fn mark_lost(&mut self, lost: &Clock) {
         if lost.is_empty() {
             return;
         }
@@ -271,20 +277,20 @@ impl<P: Payload> Ledger<P> {
         self.deliver_ready();
     }
 
-    /// The missing dependencies: members, each with the number of its messages needed.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = (NodeId, u64)> {
+    /// The missing causes that block pending batches, each as a sender and a sequence number.
+    pub(crate) fn missing_causes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.streams.iter().filter_map(|stream| stream.waits)
     }
 
-    /// Whether `sender`'s messages up to this one are delivered, as far as they are not lost.
-    fn has_come(&self, sender: NodeId, number: u64) -> bool {
+    /// Whether each message of `sender` up to `number` is either delivered or lost.
+    fn is_delivered_or_lost(&self, sender: NodeId, number: u64) -> bool {
         let delivered = self.delivered.get(sender);
         let lost = self.lost.get(sender);
         delivered >= number || (lost > 0 && delivered.saturating_add(1) >= lost)
     }
 
-    /// How many messages of each member are not kept any more.
-    pub(crate) fn forgotten(&self) -> Clock {
+    /// The number of messages of each member that this ledger has discarded.
+    pub(crate) fn discarded(&self) -> Clock {
         let mut forgotten = self.holds.clone();
         for stream in &self.streams {
             if let Some(first) = stream.batches.front() {
@@ -297,11 +303,11 @@ impl<P: Payload> Ledger<P> {
     /// Marks the messages up to `floor` as stable, and discards those that are also consumed.
     pub fn collect(&mut self, floor: &Clock) {
         self.floor.merge(floor);
-        self.forget();
+        self.discard();
     }
 
-    /// Forgets what every member holds and the application has consumed.
-    fn forget(&mut self) {
+    /// Discards the batches that are both stable and consumed.
+    fn discard(&mut self) {
         for stream in &mut self.streams {
             let done = self.consumed.get(stream.sender);
             let done = self.floor.get(stream.sender).min(done);
@@ -315,40 +321,43 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// Delivers what has all its causes, the candidate of the lowest sender first, until none has.
+    /// Delivers batches until no pending batch has all its causes delivered. The sender with the lowest id goes first,
+    /// so that the order is deterministic.
     fn deliver_ready(&mut self) {
         let unchecked = |stream: &Stream<P>| stream.pending > 0 && stream.waits.is_none();
         while let Some(at) = self.streams.iter().position(unchecked) {
             let Some(batch) = self.streams[at].candidate().cloned() else {
-                return; // not reached: something is pending
+                return; // Unreachable, because the stream has a pending batch.
             };
-            match self.missing(&batch) {
+            match self.missing_cause(&batch) {
                 Some(missing) => self.streams[at].waits = Some(missing),
                 None => {
                     self.deliver(at, batch);
-                    self.wake(at);
+                    self.unblock_waiting(at);
                 }
             }
         }
     }
 
-    /// Those that waited for a message of this stream which is delivered now are to be checked again.
-    fn wake(&mut self, at: usize) {
+    /// Unblocks the streams whose missing cause was a message of the stream `at` that is now delivered. `deliver_ready`
+    /// then checks them again.
+    fn unblock_waiting(&mut self, at: usize) {
         let sender = self.streams[at].sender;
         for at in 0..self.streams.len() {
             if let Some((member, number)) = self.streams[at].waits
                 && member == sender
-                && self.has_come(sender, number)
+                && self.is_delivered_or_lost(sender, number)
             {
                 self.streams[at].waits = None;
             }
         }
     }
 
-    /// The first cause of a batch that is not delivered.
-    fn missing(&self, batch: &Batch<P>) -> Option<(NodeId, u64)> {
+    /// Returns the first cause of `batch` that is neither delivered nor lost. This is the paper's delivery condition
+    /// for the other members' entries: `VT(m)[k] ≤ VT(p)[k]`.
+    fn missing_cause(&self, batch: &Batch<P>) -> Option<(NodeId, u64)> {
         let mut causes = batch.after.iter();
-        causes.find(|(member, number)| !self.has_come(*member, *number))
+        causes.find(|(member, number)| !self.is_delivered_or_lost(*member, *number))
     }
 
     fn deliver(&mut self, at: usize, batch: Arc<Batch<P>>) {
@@ -411,7 +420,7 @@ impl<P: Payload> Ledger<P> {
                 return Err("a pending message waits for a cause");
             }
             if let Some((member, number)) = stream.waits
-                && self.has_come(member, number)
+                && self.is_delivered_or_lost(member, number)
             {
                 return Err("a message is delivered as soon as its causes are");
             }

@@ -1,48 +1,88 @@
-//! Reliable causal broadcast as one deterministic [`Machine`].
+//! Reliable causal broadcast with vector clocks, as one deterministic [`Machine`].
 //!
-//! Every member of a group may broadcast, and every member delivers every message to its application: an answer never
-//! before the question, whoever asked and whoever answered. It is the causal broadcast of Birman, Schiper and
-//! Stephenson ("Lightweight Causal and Atomic Group Multicast", 1991), in the terms of Cachin, Guerraoui and Rodrigues
-//! (2011, section 3.9) for processes that crash and recover with their disks. How it goes, from top to bottom:
+//! Every member of a group may broadcast messages, and every member delivers every message to its application. The
+//! *causes* of a message are the messages that its sender had broadcast or delivered before it. No member delivers a
+//! message before its causes, so a reply never appears before its question. Members may deliver concurrent messages in
+//! different orders.
 //!
-//! **Broadcasting** (`spread.rs`). Messages gather until [`Timer::Flush`], a timer of zero ticks, fires at the end of
-//! the driver's turn; then they become one [`Batch`], one record and one [`Message::Update`] to each peer. A batch
-//! names its causes: how many messages of each member its sender had delivered before. It is durable before it leaves,
-//! which [`Effects::send`] sees to, so a member that restarts never gives a number to two messages.
+//! The protocol is CBCAST from Birman, Schiper and Stephenson, "Lightweight Causal and Atomic Group Multicast" (1991).
+//! The guarantees are those of Cachin, Guerraoui and Rodrigues, *Introduction to Reliable and Secure Distributed
+//! Programming* (2011), section 3.9, for processes that crash and recover with their disks.
 //!
-//! **Delivery** (`ledger.rs`). A member takes the batches of each sender in the order of their numbers, and delivers
-//! each when all of its causes are delivered. Both follow from the records alone; so a member that restarts finds the
-//! same order, and the same position for each message. The application says what it has [consumed](Command::Consumed);
-//! what it has not is delivered again. That is: **at least once, always in the same order, and exactly once for an
-//! application that remembers the last position it has seen.**
+//! # The protocol
 //!
-//! **Guarantees.** A member delivers every message, including its own, after all messages that the sender had delivered
-//! before it. Members may deliver concurrent messages in different orders. An application that never consumes its
-//! messages fills its node, and eventually stops the group. A message that is only [`Output::Accepted`] may be lost with
-//! its sender's disk. A message that is [`Output::Stable`] is on every disk.
+//! Each member `p` has a vector clock `VT(p)`, which counts the delivered messages of each member
+//! ([`Ledger::delivered`]). The sender `i` of a message `m` increments its own entry, and attaches its clock as the
+//! timestamp `VT(m)`. A member `p` delays the delivery of `m` until both of these conditions hold:
 //!
-//! **Repair** (`repair.rs`). A member that delivers a message keeps it on disk until every member has it, and supplies
-//! it to members that lack it. So a message that one member delivered reaches all that are up or recover, even if its
-//! sender never does. Every message between members reports what its sender has received (a matrix clock: Wuu and
-//! Bernstein's two-dimensional time table, 1984, of which each member keeps the rows that it has received directly). A
-//! member whose row shows that it lacks messages is sent an offer periodically.
+//! ```text
+//! VT(m)[i] = VT(p)[i] + 1                 m is the next message of its sender
+//! VT(m)[k] ≤ VT(p)[k]   for all k ≠ i     p has delivered all other causes of m
+//! ```
 //!
-//! **Limits.** A member keeps, per sender, what is pending, what somebody lacks and what its application has not
-//! consumed, up to a limit; beyond it nothing is taken, nothing acknowledged, and so nothing lost. A sender counts its
-//! own messages that are not stable yet, and refuses broadcasts beyond a window. So **a member that stays down stops
-//! the group** once every window is full: [`Refusal::Full`] names it.
+//! Here, `VT(m)[i]` is the sequence number [`Batch::first`], and the other entries are [`Batch::after`].
+//! [`Ledger::take`] applies both conditions. The table names the actions and operators of
+//! `specs/broadcast/Broadcast.tla`, and the properties that the model checker verifies with [`invariants`].
 //!
-//! **Former members.** The machine of `crates/protocols/views` changes the members. Any member that has messages of
-//! former members relays them to all that lack them. A message that no member has is [lost](Output::Lost), and nothing
-//! waits for it.
+//! | rule | function | TLA+ | property |
+//! |---|---|---|---|
+//! | The sender timestamps a message with its vector clock. | `create_batch` in `spread.rs`, after [`Command::Broadcast`] | `Submit`, `Flush` | a message number is used once; a message is delivered after its causes |
+//! | The sender delivers its own message without delay, and sends it to all peers. | `on_flush` in `spread.rs`, as [`Message::Update`] | `Flush` | own messages are delivered at once |
+//! | A message must be the next one of its sender. | [`Ledger::take`] | `Receive`, with `Take` | messages of a sender are delivered in order; no message is delivered twice |
+//! | A message stays pending until its other causes are delivered. | `missing_cause` in `ledger.rs` | `Receive`, with `Deliverable` | a message is delivered after its causes |
+//! | A delivery advances the vector clock, which may unblock pending messages. | `deliver_ready` in `ledger.rs`, for [`Output::Delivered`] | `Receive`, with `Deliver` and `Settle` | a message is delivered as soon as its causes are |
+//! | A member keeps a message until it is *stable*, which means that every member has it. | `advance_stable` in `retransmit.rs`, and [`Ledger::collect`] | `Receive`, with `Learn` and `Collect` | a member keeps a message until every member has it |
 //!
-//! **A lost disk** (`restore.rs`). The member takes over what the others keep and delivers it, perhaps once more and at
-//! new positions, which are beyond all that it ever gave. Lost are its own messages that had reached nobody.
+//! # Differences from the paper
 //!
-//! **A damaged log** (`salvage.rs`). The member keeps its intact messages, and takes the others from any log that has them.
+//! The paper assumes lossless FIFO links, and a membership service that removes a crashed process from the group. Here,
+//! links may lose, duplicate and reorder messages, and a crashed member restarts from its disk. That needs more rules:
 //!
-//! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests share
-//! them.
+//! | rule | reason | function | TLA+ | property |
+//! |---|---|---|---|---|
+//! | A member persists a message before it sends, acknowledges or delivers it. | After a restart, the member must not reuse a sequence number, or lack a message that it has acknowledged. | [`Effects::send`] and [`Effects::output`] wait for the [`Record`] | `Sync`, `Crash` | a received message is on its sender's disk; a released message is backed by its sender's disk |
+//! | A member drops a message that arrives before an earlier one of the same sender, and requests both. | The stored messages of a sender then have no gaps, so one count acknowledges them all. | `on_update` in `spread.rs`, with [`Message::Ask`] | `Receive`, with `OnUpdate` | a sender's messages are held without gaps |
+//! | Any member retransmits the messages that a peer lacks. | A message that one member has delivered must reach the others, even if its sender never recovers. | `on_repair` and `on_ask` in `retransmit.rs`, after [`Timer::Repair`] | `Repair`; `Receive`, with `OnAsk` | every member delivers every message |
+//! | A restarted member delivers its unconsumed messages again. | The application may have crashed before it processed them. | [`Machine::start`] | `Recover`, `Consumes` | redelivery keeps the order |
+//!
+//! To save writes and bytes, the unit of the protocol is a [`Batch`] of messages with one timestamp. The timestamp has
+//! only the entries that have changed since the sender's previous batch. Messages are queued until [`Timer::Flush`]
+//! fires, at the end of the driver's turn. They then become one batch, one record, and one update for each peer.
+//!
+//! The paper's totally ordered multicast (ABCAST) and its overlapping groups are not implemented.
+//!
+//! # Use in production
+//!
+//! **Delivery and restarts.** A member numbers its deliveries with consecutive *positions*. The order of delivery depends
+//! only on the member's records, so each message has the same position after a restart. The application reports the
+//! position up to which it has [consumed](Command::Consumed) messages, and a restarted member delivers the later ones
+//! again. So delivery is **at least once, always in the same order, and exactly once for an application that remembers
+//! the last position that it has processed.**
+//!
+//! **Durability.** An [accepted](Output::Accepted) message is on its sender's disk, and may be lost with that disk. A
+//! [stable](Output::Stable) message is on every disk.
+//!
+//! **Acknowledgements** (`retransmit.rs`). Every [`Message`] reports how many messages of each member its sender has on
+//! disk. A member keeps these reports as the rows of a [matrix clock](Broadcast::matrix_clock). This is the time table
+//! of Wuu and Bernstein (1984), except that members do not forward each other's rows. A member periodically sends an
+//! [offer](Message::Offer) to each peer whose row shows that it lacks messages.
+//!
+//! **Flow control.** A member keeps a message until it is both stable and consumed. It refuses further broadcasts while
+//! its own kept messages fill its [window](Config::window_messages). It also [limits](Config::hold_messages) the messages
+//! that it keeps of each peer. It neither accepts nor acknowledges a batch beyond that limit, so the batch is
+//! retransmitted later. As a result, **a member that stays down stops the group** once all windows are full, and
+//! [`Refusal::Full`] names that member. An application that never consumes its messages eventually stops the group too.
+//!
+//! **Membership changes.** The crate `quorate-views` adds and removes members. Any member that has messages of a former
+//! member relays them to the peers that lack them. If no member has such a message, it is reported as
+//! [lost](Output::Lost), and other messages stop waiting for it.
+//!
+//! **A lost disk** ([`Machine::restore`], in `restore.rs`). The member copies the messages that its peers keep, and
+//! delivers them at new positions, above all that it has used before. So its application may receive a message twice.
+//! The member's own messages that had reached no peer are lost.
+//!
+//! **A damaged log** ([`Machine::repair`], in `repair.rs`). The member keeps its intact messages, and copies the others
+//! from any log that has them.
 
 mod batch;
 mod compact;
@@ -52,7 +92,7 @@ mod ledger;
 mod message;
 mod repair;
 mod restore;
-mod salvage;
+mod retransmit;
 mod spread;
 #[cfg(feature = "wire")]
 mod wire;
@@ -69,16 +109,15 @@ use std::hash::{Hash, Hasher};
 /// One member of a broadcast group. See the [crate's introduction](crate).
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Broadcast<P> {
-    /// This member.
     id: NodeId,
-    /// This member's messages, durable or not yet.
+    /// The messages that this member has received or broadcast, including those that are not durable yet.
     ledger: Ledger<P>,
     /// The matrix clock: the messages that each member is known to have on its disk, in the order of
     /// [`Config::members`]. This member's own entry is not used.
     rows: Vec<Clock>,
-    /// Messages to broadcast at the end of the turn.
+    /// The messages that the next [`Timer::Flush`] broadcasts.
     outbox: spread::Outbox<P>,
-    /// Whether a batch was received since the last update to all peers.
+    /// Whether this member has received a batch that it has not yet acknowledged to all peers.
     untold: bool,
     /// Whether a request for missing batches is outstanding.
     asking: bool,
@@ -126,7 +165,7 @@ impl<P: Payload> Broadcast<P> {
         self.outbox.payloads()
     }
 
-    /// Whether a batch was received since the last update to all peers.
+    /// Whether this member has received a batch that it has not yet acknowledged to all peers.
     pub fn is_untold(&self) -> bool {
         self.untold
     }
@@ -141,17 +180,17 @@ impl<P: Payload> Broadcast<P> {
         self.unrecorded
     }
 
-    /// Writes down what was taken, and how far everybody else is by now.
+    /// Persists `batches`, together with the current counts of stable and of consumed messages.
     fn record(&mut self, batches: Vec<std::sync::Arc<Batch<P>>>, fx: &mut Effects<Self>) {
         self.unrecorded = false;
         fx.persist(Record {
             batches,
-            ..Record::about(self.ledger.stable(), self.ledger.consumed())
+            ..Record::without_batches(self.ledger.stable(), self.ledger.consumed())
         });
     }
 
-    /// Tells the application what was delivered after this position.
-    fn tell_deliveries(&self, position: u64, fx: &mut Effects<Self>) {
+    /// Outputs the unconsumed deliveries after `position` to the application.
+    fn output_deliveries(&self, position: u64, fx: &mut Effects<Self>) {
         for delivery in self.ledger.delivered_after(position) {
             fx.output(Output::Delivered(delivery.clone()));
         }
@@ -164,10 +203,10 @@ impl<P: Payload> Broadcast<P> {
         message: Message<P>,
         fx: &mut Effects<Self>,
     ) {
-        if from == config.id || !self.is_credible(config, from, message.received()) {
+        if from == config.id || !self.is_valid_acknowledgement(config, from, message.received()) {
             return;
         }
-        self.learn(config, from, message.received(), fx);
+        self.update_matrix_clock(config, from, message.received(), fx);
         match message {
             Message::Update { holds, news } => self.on_update(config, from, &holds, news, fx),
             Message::Offer { holds } => self.on_offer(config, from, &holds, fx),
@@ -189,12 +228,12 @@ impl<P: Payload> Machine for Broadcast<P> {
     type Output = Output<P>;
 
     fn apply(durable: &mut Ledger<P>, record: &Record<P>) {
-        durable.pass_over(&record.causes);
-        durable.lose(&record.lost);
+        durable.restore_causes(&record.causes);
+        durable.mark_lost(&record.lost);
         for batch in &record.batches {
             durable.take(batch.clone());
         }
-        durable.begin(&record.floor, record.consumed);
+        durable.skip_to(&record.floor, record.consumed);
         durable.collect(&record.floor);
         durable.consume(record.consumed);
     }
@@ -210,7 +249,7 @@ impl<P: Payload> Machine for Broadcast<P> {
             asking: false,
             unrecorded: false,
         };
-        machine.tell_deliveries(0, fx);
+        machine.output_deliveries(0, fx);
         machine
     }
 
@@ -236,8 +275,8 @@ impl<P: Payload> Machine for Broadcast<P> {
         self.compact(config, last)
     }
 
-    /// A peer asks again at each repair interval. The supplies begin with the same batch of each sender, but later ones
-    /// may be longer.
+    /// A peer repeats its request at each repair interval. The replies begin with the same batch of each sender, but
+    /// later replies may be longer. So only those first batches identify a retransmission.
     fn hash_retransmitted(message: &Message<P>, hasher: &mut impl Hasher) -> bool {
         let Message::Supply { batches, .. } = message else {
             return false;
@@ -270,7 +309,7 @@ impl<P: Payload> Machine for Broadcast<P> {
     }
 
     fn outline(&self) -> Option<Outline> {
-        Some(salvage::outline(self.id, &self.ledger))
+        Some(repair::outline(self.id, &self.ledger))
     }
 
     fn repair(
@@ -278,6 +317,6 @@ impl<P: Payload> Machine for Broadcast<P> {
         own: Remains<'_, Record<P>>,
         peers: Vec<Remains<'_, Record<P>>>,
     ) -> Repair<Record<P>> {
-        salvage::repair(config, own, peers)
+        repair::repair(config, own, peers)
     }
 }

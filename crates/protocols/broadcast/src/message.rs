@@ -8,48 +8,53 @@ use std::sync::Arc;
 /// A request from the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<P> {
-    /// Broadcast these messages, one after the other and all or none. Answered by [`Output::Accepted`] or
-    /// [`Output::Refused`]; if the node crashes before, by neither, and then it is not known whether the messages are
-    /// broadcast: they are if they are delivered to their own sender after its restart.
+    /// Broadcasts these messages in order, either all of them or none. The answer is [`Output::Accepted`] or
+    /// [`Output::Refused`].
+    ///
+    /// If the node crashes before it answers, the outcome is unknown. The messages were broadcast if the node delivers
+    /// them to its own application after the restart.
     Broadcast {
-        /// Chosen by the caller to recognise the answer.
+        /// An id that the caller chooses to match the answer to this command.
         id: u64,
-        /// The messages; at least one.
+        /// The messages. The list must not be empty.
         payloads: Vec<P>,
     },
-    /// The application needs nothing up to this position any more: it will not be delivered again after a
-    /// restart, once that is on disk, which takes no longer than [`Timer::Repair`]. A batch counts once all
-    /// of it is consumed. What is never consumed fills the node, which then refuses
-    /// broadcasts, its own and those of others.
+    /// Reports that the application has finished with the messages up to `position`. A batch counts once all its
+    /// messages are consumed.
+    ///
+    /// The position is persisted by the next [`Timer::Repair`] at the latest. Once it is durable, a restart does not
+    /// deliver these messages again. If the application never consumes, the node fills up, and then refuses its own
+    /// broadcasts and the batches of its peers.
     Consumed {
-        /// The position of a message's delivery.
+        /// The position of the last consumed message in this member's delivery order.
         position: u64,
     },
 }
 
-/// Why a broadcast was refused. It had no effect and will have none.
+/// The reason why a broadcast was refused. A refused broadcast never takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// The window is full: too many messages of this node are not yet held by every member.
+    /// The window is full: too many of this node's messages are not yet both stable and consumed.
     Full {
-        /// The member that has the fewest of them: one that is down or slow, or this node if it is its own application
-        /// that does not consume.
+        /// The member that has acknowledged the fewest of this node's messages, probably because it is down or slow. If
+        /// all members have all messages, this is the node itself, whose application has not consumed them.
         waiting_for: NodeId,
     },
     /// The messages do not fit into one batch.
     TooLarge,
-    /// There is nothing to broadcast.
+    /// The command has no messages.
     Empty,
 }
 
 /// An output to the application.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Output<P> {
-    /// The messages are durable here. They reach every member, unless this disk is lost before another member has them.
+    /// The messages are durable on this node. They will reach every member, unless this node's disk is lost before
+    /// another member has them.
     Accepted {
         /// The caller's id.
         id: u64,
-        /// The sequence number of the first of them.
+        /// The sequence number of the command's first message.
         first: u64,
     },
     /// The messages are not broadcast.
@@ -58,21 +63,23 @@ pub enum Output<P> {
         id: u64,
         refusal: Refusal,
     },
-    /// Messages are delivered, in causal order, each at its position; own ones as well. At least once:
-    /// after a restart everything is delivered again that was not [consumed](Command::Consumed), in the
-    /// same order and at the same positions.
+    /// Delivers a batch in causal order. A member also delivers its own batches.
+    ///
+    /// Delivery is at least once: after a restart, all messages that were not [consumed](Command::Consumed) are
+    /// delivered again, in the same order and at the same positions.
     Delivered(Arc<Delivery<P>>),
-    /// Every member has this node's messages up to this number on its disk. Broadcasts that were refused
-    /// may be tried again.
+    /// Every member has this node's messages up to `sequence` on its disk. Broadcasts that were refused because the
+    /// window was full may be retried.
     Stable {
-        /// The number of the last of them.
+        /// The sequence number of this node's last stable message.
         sequence: u64,
     },
-    /// Messages of a former member that others refer to are lost: no member has them.
+    /// Messages of a former member are lost, because no current member has them. Messages that depend on them are
+    /// delivered without them.
     Lost {
         /// The former member.
         sender: NodeId,
-        /// The number of the first of them.
+        /// The sequence number of the first lost message.
         first: u64,
     },
 }
@@ -89,7 +96,8 @@ impl<P: fmt::Debug> fmt::Debug for Output<P> {
     }
 }
 
-/// A message between peers. Each reports, and so acknowledges, the messages that its sender has on disk.
+/// A protocol message between two members. Every variant acknowledges the broadcast messages that its sender has on
+/// disk.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<P> {
     /// The sender's acknowledgements, and its new batch if there is one.
@@ -99,13 +107,13 @@ pub enum Message<P> {
         /// The sender's own next batch.
         news: Option<Arc<Batch<P>>>,
     },
-    /// An offer of messages that the receiver may lack, as far as the sender knows. Answered by [`Message::Ask`], or by
-    /// [`Message::Update`] if nothing is lacking.
+    /// An offer of messages that the receiver has not acknowledged. The receiver answers with [`Message::Ask`], or with
+    /// [`Message::Update`] if it needs none of them.
     Offer {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
     },
-    /// A request for the messages after `holds`. Answered by [`Message::Supply`].
+    /// A request for the messages after `holds`. The answer is [`Message::Supply`].
     Ask {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
@@ -114,7 +122,7 @@ pub enum Message<P> {
     Supply {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
-        /// Batches of any member, those of each member in order.
+        /// Batches that any member has broadcast. The batches of each sender are in order.
         batches: Vec<Arc<Batch<P>>>,
     },
 }
@@ -135,7 +143,7 @@ impl<P> Message<P> {
         self.received()
     }
 
-    /// The batches that it carries.
+    /// The batches that this message carries.
     pub fn batches(&self) -> &[Arc<Batch<P>>] {
         match self {
             Message::Update { news, .. } => news.as_slice(),
@@ -145,7 +153,7 @@ impl<P> Message<P> {
     }
 }
 
-/// Short, because counterexamples are read by people.
+/// The format is short to keep counterexamples readable.
 impl<P: fmt::Debug> fmt::Debug for Message<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -165,21 +173,21 @@ impl<P: fmt::Debug> fmt::Debug for Message<P> {
 /// One durable write: the batches that a step accepted, and which messages are stable and consumed by then.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Record<P> {
-    /// Batches that were taken, in this order; own ones must be durable before anybody hears of them.
+    /// The accepted batches, in the order of their acceptance. A member's own batch must be durable before it is sent
+    /// or delivered.
     pub batches: Vec<Arc<Batch<P>>>,
     /// The stable messages: every member has them, so they can be discarded once they are consumed.
     pub floor: Clock,
     /// The position up to which the application has consumed.
     pub consumed: u64,
-    /// The causes of discarded messages, by sender. Only in the first record of a compacted log.
+    /// The causes of discarded messages, by sender. Only the first record of a compacted log has them.
     pub causes: Vec<(NodeId, Clock)>,
     /// The number of the first lost message of each former member.
     pub lost: Clock,
 }
 
 impl<P> Record<P> {
-    /// A record without batches.
-    pub(crate) fn about(floor: &Clock, consumed: u64) -> Self {
+    pub(crate) fn without_batches(floor: &Clock, consumed: u64) -> Self {
         Record {
             batches: Vec::new(),
             floor: floor.clone(),
@@ -190,7 +198,7 @@ impl<P> Record<P> {
     }
 }
 
-/// Without causes and lost messages if there are none, as almost always.
+/// The fields `causes` and `lost` are omitted when they are empty, which is almost always.
 impl<P: fmt::Debug> fmt::Debug for Record<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut record = f.debug_struct("Record");
@@ -211,7 +219,8 @@ impl<P: fmt::Debug> fmt::Debug for Record<P> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// The end of a turn (zero ticks): queued messages become one batch, and one update for each peer.
+    /// A timer of zero ticks, which fires at the end of the driver's turn. The member puts the queued messages into one
+    /// batch, and sends one update to each peer.
     Flush,
     /// The periodic check for messages that peers lack.
     Repair,

@@ -1,205 +1,384 @@
-//! Repair: finding the messages that a member lacks, and supplying them.
+//! Repair of a member's damaged log from the logs of its peers, which may be damaged too.
 //!
-//! Nothing is retransmitted unrequested: [`Message::Offer`] says what there is, the receiver asks for what it lacks,
-//! and is supplied with as much as a message may carry, again and again. So a batch that was lost travels once more,
-//! and not once from each member that has it; a member that was down for long is supplied as fast as it can receive.
+//! A *gap* is a place in a log where records are lost. The [outline](Machine::outline) is a summary of the ledger that the
+//! runtime stores apart from the records.
+//!
+//! A batch is the same on every member, so any intact copy can replace a lost one. But each member has its own order of
+//! delivery, which no other log records. If there is one gap, and it held batches of only one sender, the order follows
+//! from the rest of the log, and the outline confirms it. Otherwise the member delivers its messages again at new
+//! positions, as after a lost disk.
+//!
+//! A sender's sequence numbers must be consecutive, so the member cannot continue if one of its own messages has no copy.
+//!
+//! | damage | result |
+//! |---|---|
+//! | one gap before the outline, with messages of at most one sender | The member keeps all positions. Only a peer with a copy of those messages has to answer. |
+//! | any other gap | The member uses new positions, and may deliver consumed messages again. All peers have to answer, unless the outline shows which messages the member had. |
+//! | a message without any intact copy | The repair reports the sender and the sequence numbers, and the member does not start. |
+//! | the same, but the message is stable and some member has consumed it | The member skips that message and the earlier ones of its sender, and continues. |
+//!
+//! A gap after the outline can hide the member's own last messages. If they had reached no other member, nothing shows that
+//! they existed. They are lost, and their sequence numbers are used again, as after a lost disk.
 
-use crate::{Batch, Broadcast, Clock, Config, Message, Output, Payload, Record, Timer};
-use quorate_clocks::Causality;
-use quorate_machine::{Effects, NodeId};
+#[cfg(test)]
+mod tests;
+
+use crate::{Batch, Broadcast, Clock, Config, Ledger, Payload, Record};
+use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-impl<P: Payload> Broadcast<P> {
-    /// Whether a peer that follows the protocol may say that it holds this.
-    pub(crate) fn is_credible(&self, config: &Config, from: NodeId, holds: &Clock) -> bool {
-        let mut members = holds.iter();
-        // Own messages are durable here before anybody has them.
-        config.slot(from).is_some()
-            && holds.get(config.id) <= self.ledger.received().get(config.id)
-            && members.all(|(member, _)| config.may_have_sent(member))
-    }
+/// See [`Machine::outline`]. The numbers are the total of received messages, a hash of their counts by sender, the last
+/// position, and the count of messages of `own`. The fifth number stays zero, because `quorate-views` uses it.
+pub(crate) fn outline<P: Payload>(own: NodeId, ledger: &Ledger<P>) -> Outline {
+    let received = ledger.received();
+    let (position, own) = (ledger.position(), received.get(own));
+    [total(received), hash(received), position, own, 0]
+}
 
-    /// Notes what a peer has on its disk.
-    pub(crate) fn learn(
+fn total(clock: &Clock) -> u64 {
+    let counts = clock.iter().map(|(_, count)| count);
+    counts.fold(0, u64::saturating_add)
+}
+
+fn hash(clock: &Clock) -> u64 {
+    let words = clock
+        .iter()
+        .flat_map(|(sender, count)| [sender.0.into(), count]);
+    words.fold(0, |hash: u64, word| {
+        (hash ^ word)
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            .rotate_left(29)
+    })
+}
+
+fn raise(clock: &mut Clock, sender: NodeId, number: u64) {
+    clock.set(sender, number.max(clock.get(sender)));
+}
+
+/// Whether `record` is the first record of a compaction. A compaction is written in one step, so all of it is intact if
+/// its first record is, and the log before it is not needed.
+fn begins_compaction<P>(record: &Record<P>) -> bool {
+    !record.causes.is_empty()
+}
+
+/// Whether a log whose oldest record is `record` is complete. Otherwise it begins with leftovers from before a
+/// compaction, whose earlier records were already deleted.
+fn begins_log<P>(record: &Record<P>) -> bool {
+    let is_first = record.batches.first().is_some_and(|batch| batch.first == 1);
+    begins_compaction(record) || (is_first && record.consumed == 0)
+}
+
+/// The intact contents of the logs of all members that have answered.
+struct Pool<P> {
+    /// The batches, indexed by their sender and their first sequence number.
+    batches: BTreeMap<(NodeId, u64), Arc<Batch<P>>>,
+    stable: Clock,
+    /// The messages that some member's application has consumed.
+    consumed: Clock,
+    lost: Clock,
+}
+
+/// The facts about one member that follow from the intact pieces of its log.
+#[derive(Default)]
+struct Evidence {
+    /// A lower bound for the messages that the member had received.
+    received: Clock,
+    /// Whether `received` is exact. This is known if an outline after the last gap matches it.
+    is_exact: bool,
+    /// The messages that the member had discarded before its first gap.
+    forgotten: Clock,
+    /// The highest delivery position that occurs in the log.
+    position: u64,
+}
+
+/// See [`Machine::repair`].
+pub(crate) fn repair<P: Payload>(
+    config: &Config,
+    own: Remains<'_, Record<P>>,
+    peers: Vec<Remains<'_, Record<P>>>,
+) -> Repair<Record<P>> {
+    let have_all_answered = peers.iter().all(|peer| peer.has_answered);
+    let mut pool = Pool {
+        batches: BTreeMap::new(),
+        stable: Clock::new(),
+        consumed: Clock::new(),
+        lost: Clock::new(),
+    };
+    let mut pieces = Vec::from_iter(own.pieces);
+    let is_compaction =
+        |piece: &Piece<_>| matches!(piece, Piece::Record(record) if begins_compaction(record));
+    pieces.drain(..pieces.iter().rposition(is_compaction).unwrap_or(0));
+    let mut evidence = pool.read(config, config.id, pieces.iter().cloned());
+    let answered = peers.into_iter().filter(|peer| peer.has_answered);
+    let peers = Vec::from_iter(answered.map(|peer| pool.read(config, peer.node, peer.pieces)));
+    if let Some(ledger) = pool.replay(config, &pieces) {
+        return Repair::Complete(ledger.compacted_after(None));
+    }
+    if !have_all_answered && !evidence.is_exact {
+        return Repair::NeedsAll;
+    }
+    evidence.received.merge(&pool.stable);
+    for peer in &peers {
+        raise(
+            &mut evidence.received,
+            config.id,
+            peer.received.get(config.id),
+        );
+    }
+    if !pieces.iter().any(|piece| matches!(piece, Piece::Record(_))) {
+        // A member without any intact record skips the messages that all its peers have discarded.
+        for (sender, _) in pool.stable.iter() {
+            let forgotten = peers.iter().map(|peer| peer.forgotten.get(sender));
+            evidence.forgotten.set(sender, forgotten.min().unwrap_or(0));
+        }
+    }
+    let (ledger, losses) = pool.rebuild(config, &evidence);
+    let records = ledger.compacted_after(None);
+    match losses.is_empty() {
+        true => Repair::Complete(records),
+        false if !have_all_answered => Repair::NeedsAll,
+        false => Repair::Lost {
+            what: losses.join(", and "),
+            rest: records,
+        },
+    }
+}
+
+impl<P: Payload> Pool<P> {
+    fn read(
         &mut self,
         config: &Config,
-        from: NodeId,
-        holds: &Clock,
-        fx: &mut Effects<Self>,
-    ) {
-        let slot = config.slot(from);
-        if let Some(row) = slot.and_then(|slot| self.rows.get_mut(slot)) {
-            if matches!(holds.compare(row), Causality::Before | Causality::Equal) {
-                return; // no news
+        node: NodeId,
+        pieces: impl Iterator<Item = Piece<Record<P>>>,
+    ) -> Evidence {
+        let (mut evidence, mut prefix, mut has_gaps) =
+            (Evidence::default(), Ledger::default(), false);
+        // For the records after the first gap, `later` holds the total of messages received before the record, the
+        // sender of its first batch, and that sender's previous sequence number.
+        let (mut later, mut consumed, mut offset) = (Vec::new(), 0, None);
+        for piece in pieces {
+            match piece {
+                Piece::Record(record) => {
+                    self.add(config, &record, &mut evidence.received);
+                    consumed = consumed.max(record.consumed);
+                    if begins_compaction(&record) {
+                        (prefix, has_gaps) = (Ledger::default(), false);
+                    }
+                    if !has_gaps {
+                        Broadcast::apply(&mut prefix, &record);
+                    } else if let Some(batch) = record.batches.first() {
+                        let added = record
+                            .batches
+                            .iter()
+                            .map(|batch| batch.payloads.len() as u64);
+                        let count = total(&evidence.received).saturating_sub(added.sum());
+                        later.push((count, batch.sender, batch.first - 1));
+                    }
+                }
+                Piece::Outline([count, counts, position, own, _]) => {
+                    raise(&mut evidence.received, node, own);
+                    let received = &evidence.received;
+                    evidence.is_exact = [total(received), hash(received)] == [count, counts];
+                    evidence.position = position;
+                    offset = Some(position.saturating_sub(count));
+                }
+                _ => (has_gaps, evidence.is_exact) = (true, false),
             }
-            row.merge(holds);
-            self.collect(config, fx);
         }
+        self.consumed.merge(prefix.consumed_of_each());
+        // A position is the number of delivered messages plus an offset, which is not zero after a restore or an
+        // earlier repair.
+        let offset = offset
+            .unwrap_or(0)
+            .max(prefix.position().saturating_sub(total(prefix.delivered())));
+        for (count, sender, before) in later {
+            if count.saturating_add(offset) <= consumed {
+                raise(&mut self.consumed, sender, before);
+            }
+        }
+        evidence.forgotten = prefix.discarded();
+        evidence.position = evidence.position.max(consumed).max(prefix.position());
+        evidence
     }
 
-    /// Lets go of what every member has on its disk.
-    pub(crate) fn collect(&mut self, config: &Config, fx: &mut Effects<Self>) {
-        let mut floor = Clock::new();
-        for (sender, held) in self.ledger.received().iter() {
-            let rows = config.members.iter().zip(&self.rows);
-            let others = rows.filter(|(member, _)| **member != config.id);
-            // Whether the own disk has it does not matter here: until it does, the others are not told
-            // that this member has it, and keep it.
-            let least = others.map(|(_, row)| row.get(sender)).fold(held, u64::min);
-            floor.set(sender, least);
+    /// Adds the contents of `record`, and raises `received` to the messages that its writer must have had.
+    fn add(&mut self, config: &Config, record: &Record<P>, received: &mut Clock) {
+        self.stable.merge(&record.floor);
+        self.lost.merge(&record.lost);
+        received.merge(&record.floor);
+        if begins_compaction(record) {
+            // In the first record of a compaction, `floor` counts the discarded messages, and only consumed messages
+            // are discarded.
+            self.consumed.merge(&record.floor);
         }
-        let before = self.ledger.stable();
-        let stable = floor.get(config.id);
-        if stable > before.get(config.id) {
-            fx.output(Output::Stable { sequence: stable });
-        }
-        if floor
-            .iter()
-            .any(|(sender, number)| number > before.get(sender))
-        {
-            self.ledger.collect(&floor);
-            self.unrecorded = true;
-        }
-    }
-
-    /// Whether somebody who holds this has something that could be taken.
-    fn lacks(&self, config: &Config, holds: &Clock) -> bool {
-        let mut theirs = holds.iter();
-        theirs.any(|(sender, number)| {
-            number > self.ledger.received().get(sender) && self.has_room(config, sender)
-        })
-    }
-
-    /// Asks, unless an answer is awaited already: else every message behind a gap would ask for all of it.
-    pub(crate) fn ask(&mut self, whom: NodeId, fx: &mut Effects<Self>) {
-        if !self.asking {
-            self.asking = true;
-            let holds = self.ledger.received().clone();
-            fx.send(whom, Message::Ask { holds });
-        }
-    }
-
-    pub(crate) fn on_offer(
-        &mut self,
-        config: &Config,
-        from: NodeId,
-        holds: &Clock,
-        fx: &mut Effects<Self>,
-    ) {
-        if self.lacks(config, holds) {
-            return self.ask(from, fx);
-        }
-        // The sender has not heard what this member holds.
-        let holds = self.ledger.received().clone();
-        fx.send(from, Message::Update { holds, news: None });
-    }
-
-    pub(crate) fn on_ask(
-        &mut self,
-        config: &Config,
-        from: NodeId,
-        holds: &Clock,
-        fx: &mut Effects<Self>,
-    ) {
-        let batches = self.supply(config, holds);
-        if !batches.is_empty() {
-            let holds = self.ledger.received().clone();
-            fx.send(from, Message::Supply { holds, batches });
-        }
-    }
-
-    pub(crate) fn on_supply(
-        &mut self,
-        config: &Config,
-        from: NodeId,
-        holds: &Clock,
-        batches: Vec<Arc<Batch<P>>>,
-        fx: &mut Effects<Self>,
-    ) {
-        self.asking = false;
-        // Without the first condition the two would go on about something that is never taken.
-        if self.take(config, batches, fx) && self.lacks(config, holds) {
-            self.ask(from, fx);
-        }
-    }
-
-    /// The batches missing at a peer that has received `holds`, round-robin by sender, up to the size of one message.
-    /// Sender by sender could stall: the peer may have no room for the first sender's messages until it has another's.
-    fn supply(&self, config: &Config, holds: &Clock) -> Vec<Arc<Batch<P>>> {
-        let senders = self.ledger.received().iter();
-        let mut streams: Vec<_> = senders
-            .map(|(sender, _)| self.ledger.kept_after(sender, holds.get(sender)))
-            .collect();
-        let mut batches = Vec::new();
-        let (mut messages, mut bytes) = (0_usize, 0_usize);
-        loop {
-            let before = batches.len();
-            for stream in &mut streams {
-                if let Some(batch) = stream.next() {
-                    messages = messages.saturating_add(batch.payloads.len());
-                    bytes = bytes.saturating_add(batch.size_bytes());
-                    batches.push(batch.clone());
+        for batch in &record.batches {
+            raise(received, batch.sender, batch.last().unwrap_or(0));
+            if batch.sender == config.id {
+                let causes = batch.after.iter();
+                for (sender, number) in causes.filter(|(sender, _)| config.slot(*sender).is_some())
+                {
+                    raise(received, sender, number);
                 }
             }
-            if batches.len() == before
-                || messages >= config.batch_messages
-                || bytes >= config.batch_bytes
-            {
-                return batches;
-            }
+            let key = (batch.sender, batch.first);
+            self.batches.entry(key).or_insert_with(|| batch.clone());
         }
     }
 
-    /// Offers what there is to whoever, by its last word, lacks some of it.
-    pub(crate) fn on_repair(&mut self, config: &Config, fx: &mut Effects<Self>) {
-        self.asking = false;
-        self.give_up_lost(config, fx);
-        if self.unrecorded {
-            self.record(Vec::new(), fx);
-        }
-        let rows = config.members.iter().zip(&self.rows);
-        for (member, row) in rows.filter(|(member, _)| **member != config.id) {
-            let holds = self.ledger.received();
-            if !matches!(holds.compare(row), Causality::Before | Causality::Equal) {
-                let holds = holds.clone();
-                fx.send(*member, Message::Offer { holds });
-            }
-        }
-        fx.arm(Timer::Repair, config.repair_ticks..=config.repair_ticks);
+    fn after(&self, sender: NodeId, number: u64) -> impl Iterator<Item = &Arc<Batch<P>>> {
+        let range = (sender, number.saturating_add(1))..=(sender, u64::MAX);
+        self.batches.range(range).map(|(_, batch)| batch)
     }
 
-    /// Lets nothing wait for messages that are lost: only former members had them.
-    ///
-    /// A former member broadcasts nothing any more, so none of the members holds more of its messages than one of them did when they became
-    /// the members. That one says so with its first message. Once all have been heard, it is known what nobody has.
-    fn give_up_lost(&mut self, config: &Config, fx: &mut Effects<Self>) {
-        let rows = || {
-            let rows = config.members.iter().zip(&self.rows);
-            rows.filter(|(member, _)| **member != config.id)
+    fn senders(&self) -> BTreeSet<NodeId> {
+        self.batches.keys().map(|(sender, _)| *sender).collect()
+    }
+
+    /// Reconstructs the ledger that the member had, with the same positions. Tries to fill the gap with the messages of
+    /// each sender in turn, and returns `None` unless the outline confirms one of the results.
+    fn replay(&self, config: &Config, pieces: &[Piece<Record<P>>]) -> Option<Ledger<P>> {
+        let is_gap = |piece: &Piece<_>| matches!(piece, Piece::Gap);
+        let first = pieces.iter().position(is_gap).unwrap_or(pieces.len());
+        let mut prefix = Ledger::default();
+        records(&pieces[..first]).for_each(|record| Broadcast::apply(&mut prefix, record));
+        let Some(last) = pieces.iter().rposition(is_gap) else {
+            return Some(prefix);
         };
-        if !config.has_former || rows().any(|(_, row)| row.is_empty()) {
-            return;
+        let is_truncated = records(&pieces[..first])
+            .next()
+            .is_some_and(|record| !begins_log(record));
+        if is_truncated || records(&pieces[first..last]).any(|record| !record.batches.is_empty()) {
+            return None;
         }
-        let mut lost = Clock::new();
-        for (sender, number) in self.ledger.awaited() {
-            let held = self.ledger.received().get(sender);
-            let last = rows().map(|(_, row)| row.get(sender)).fold(held, u64::max);
-            if config.slot(sender).is_none() && number > last {
-                lost.set(sender, last.saturating_add(1));
-            }
-        }
-        if lost.is_empty() {
-            return;
-        }
-        let position = self.ledger.position();
-        self.ledger.lose(&lost);
-        fx.persist(Record {
-            lost: lost.clone(),
-            ..Record::about(self.ledger.stable(), self.ledger.consumed())
-        });
-        for (sender, first) in lost.iter() {
-            fx.output(Output::Lost { sender, first });
-        }
-        self.tell_deliveries(position, fx);
+        let (at, expected) = pieces
+            .iter()
+            .enumerate()
+            .skip(last)
+            .find_map(|(at, piece)| match piece {
+                Piece::Outline(outline) => Some((at, *outline)),
+                _ => None,
+            })?;
+        let (between, rest) = (&pieces[last..at], &pieces[at..]);
+        let batches = || records(between).flat_map(|record| &record.batches);
+        let mut received = prefix.received().clone();
+        batches().for_each(|batch| raise(&mut received, batch.sender, batch.last().unwrap_or(0)));
+        let surplus = expected[0].saturating_sub(total(&received));
+        self.senders()
+            .into_iter()
+            .chain([config.id])
+            .find_map(|sender| {
+                let had = prefix.received().get(sender);
+                let next = batches().find(|batch| batch.sender == sender && batch.first > had);
+                let end = next.map_or(had.saturating_add(surplus), |next| next.first - 1);
+                let mut ledger = prefix.clone();
+                for batch in self
+                    .after(sender, had)
+                    .take_while(|batch| batch.first <= end)
+                {
+                    ledger.take(batch.clone());
+                }
+                for record in records(between) {
+                    let mut taken = record.batches.iter();
+                    let fits = taken.all(|batch| {
+                        batch.first <= ledger.received().get(batch.sender)
+                            || ledger.take(batch.clone())
+                    });
+                    // If the record's floor or position is beyond the ledger, applying it would skip messages whose
+                    // delivery order is unknown.
+                    let mut floor = record.floor.iter();
+                    let is_within =
+                        floor.all(|(sender, number)| number <= ledger.received().get(sender));
+                    if !fits || !is_within || record.consumed > ledger.position() {
+                        return None;
+                    }
+                    Broadcast::apply(&mut ledger, record);
+                }
+                (outline(config.id, &ledger) == expected).then(|| {
+                    records(rest).for_each(|record| Broadcast::apply(&mut ledger, record));
+                    ledger
+                })
+            })
     }
+
+    /// Builds a ledger that delivers all available messages at new positions. Also returns descriptions of the required
+    /// messages that have no intact copy.
+    fn rebuild(&self, config: &Config, own: &Evidence) -> (Ledger<P>, Vec<String>) {
+        let mut senders = self.senders();
+        senders.extend(own.received.iter().map(|(sender, _)| sender));
+        senders.extend(&config.members);
+        let (mut start, mut batches, mut losses) = (Clock::new(), Vec::new(), Vec::new());
+        let mut position = own.position;
+        for sender in senders {
+            let (first, run, end) = self.run(sender, own.forgotten.get(sender));
+            let needed = own.received.get(sender);
+            if end < needed {
+                let next = self.after(sender, end).next();
+                let last = next.map_or(needed, |batch| batch.first - 1);
+                losses.push(format!(
+                    "messages {} to {last} of member {} (and so the later ones that depend on them)",
+                    end + 1,
+                    sender.0
+                ));
+            }
+            start.set(sender, first);
+            batches.extend(run);
+            // New positions must be above all old ones. The member had delivered at most one window more of this sender
+            // than the logs show.
+            let delivered = end
+                .max(needed)
+                .saturating_add(config.window_messages as u64);
+            position = position.saturating_add(delivered);
+        }
+        let mut ledger = Ledger::default();
+        ledger.mark_lost(&self.lost);
+        ledger.skip_to(&start, position);
+        for batch in batches {
+            ledger.take(batch.clone());
+        }
+        let mut stable = start;
+        for (sender, number) in self.stable.iter() {
+            raise(
+                &mut stable,
+                sender,
+                number.min(ledger.received().get(sender)),
+            );
+        }
+        ledger.collect(&stable);
+        if losses.is_empty() && ledger.pending(config.id) > 0 {
+            losses.push(
+                "messages of other members on which this member's messages depend".to_owned(),
+            );
+        }
+        (ledger, losses)
+    }
+
+    /// Returns a run of consecutive batches of `sender` after `start`, as the sequence number before the run, the
+    /// batches, and the last sequence number. The run begins after missing messages that are stable and consumed,
+    /// because members discard those.
+    fn run(&self, sender: NodeId, mut start: u64) -> (u64, Vec<&Arc<Batch<P>>>, u64) {
+        let discarded = self.consumed.get(sender).min(self.stable.get(sender));
+        let (mut run, mut end) = (Vec::new(), start);
+        for batch in self.after(sender, start) {
+            if batch.first - 1 != end {
+                if batch.first - 1 > discarded {
+                    break;
+                }
+                (start, run) = (batch.first - 1, Vec::new());
+            }
+            end = batch.last().unwrap_or(end);
+            run.push(batch);
+        }
+        match end < discarded {
+            true => (discarded, Vec::new(), discarded),
+            false => (start, run, end),
+        }
+    }
+}
+
+fn records<R>(pieces: &[Piece<R>]) -> impl Iterator<Item = &R> {
+    pieces.iter().filter_map(|piece| match piece {
+        Piece::Record(record) => Some(record),
+        _ => None,
+    })
 }

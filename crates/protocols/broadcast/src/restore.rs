@@ -1,10 +1,11 @@
 //! Recovery of a member that has lost its disk.
 //!
-//! Whatever it had acknowledged is still held by its sender, or was forgotten because every member had it. So from all
-//! others together it gets everything that somebody may lack; what is forgotten it passes over.
+//! Each message that the member had acknowledged is either still kept by its sender, or was discarded because every
+//! member had it. So the peers together can supply every message that some member may still lack. The restored member
+//! skips the discarded messages.
 //!
-//! Its own messages that reached another member come back to it, and it numbers new ones after them. Nobody has those that
-//! reached nobody: their numbers are free.
+//! The member also gets back those of its own messages that had reached a peer, and continues its sequence numbers
+//! after them. Its messages that had reached no peer are lost, so their numbers can safely be used again.
 
 use crate::{Config, Ledger, Payload, Record};
 
@@ -16,7 +17,7 @@ pub(crate) fn records<P: Payload>(
 ) -> Vec<Record<P>> {
     let mut records = Vec::new();
     let mut known = durable.clone();
-    let forgotten = peer.forgotten();
+    let forgotten = peer.discarded();
     let position = match durable.received().iter().next() {
         None => beyond_all_positions(config, peer),
         Some(_) => 0,
@@ -27,10 +28,10 @@ pub(crate) fn records<P: Payload>(
             .iter()
             .any(|(sender, number)| passed(sender, number))
     {
-        known.begin(&forgotten, position);
+        known.skip_to(&forgotten, position);
         records.push(Record {
             lost: peer.lost().clone(),
-            ..Record::about(&forgotten, position)
+            ..Record::without_batches(&forgotten, position)
         });
     }
     let mut floor = known.stable().clone();
@@ -38,17 +39,18 @@ pub(crate) fn records<P: Payload>(
         let lacking = peer.kept_after(sender, known.received().get(sender));
         records.extend(lacking.map(|batch| Record {
             batches: vec![batch.clone()],
-            ..Record::about(&floor, 0)
+            ..Record::without_batches(&floor, 0)
         }));
     }
-    // Now this member holds all that the peer does, and so what the peer knows to be everywhere.
+    // This member now has every message that the peer keeps, so the peer's stable messages are still stable.
     floor.merge(peer.stable());
-    records.push(Record::about(&floor, 0));
+    records.push(Record::without_batches(&floor, 0));
     records
 }
 
-/// A position that the member has not given to any delivery: it had delivered no more of each sender than a window beyond
-/// what any other member holds.
+/// Returns an upper bound for the positions that this member used before it lost its disk. A sender is at most one
+/// window ahead of any member, so this member had delivered at most one window more of each sender than `peer` has
+/// received.
 fn beyond_all_positions<P: Payload>(config: &Config, peer: &Ledger<P>) -> u64 {
     let window = config.window_messages as u64;
     let held = peer.received().iter();

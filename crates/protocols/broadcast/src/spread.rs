@@ -1,11 +1,11 @@
-//! From a command to a batch at every member.
+//! The normal path of a message: the sender puts it into a batch and sends that to all peers, which accept it.
 
 use crate::{Batch, Broadcast, Config, Message, Output, Payload, Refusal, Timer};
 use quorate_machine::{Effects, NodeId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Commands with their payloads, collected for the next batches.
+/// The broadcast commands that wait for the next batches, each with its id and its payloads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Outbox<P> {
     commands: VecDeque<(u64, Vec<P>)>,
@@ -39,9 +39,9 @@ impl<P: Payload> Outbox<P> {
         self.commands.iter().flat_map(|(_, payloads)| payloads)
     }
 
-    /// Takes as many commands as fit into one batch: their payloads, and each id with the place of its
-    /// first payload.
-    fn cut(&mut self, config: &Config) -> (Vec<P>, Vec<(u64, usize)>) {
+    /// Removes as many commands as fit into one batch. Returns their payloads, and for each command its id and the
+    /// index of its first payload.
+    fn pop_batch(&mut self, config: &Config) -> (Vec<P>, Vec<(u64, usize)>) {
         let (mut payloads, mut ids) = (Vec::new(), Vec::new());
         let mut bytes = 0_usize;
         while let Some((_, next)) = self.commands.front() {
@@ -95,25 +95,27 @@ impl<P: Payload> Broadcast<P> {
         let full = waiting.saturating_add(messages) > config.window_messages
             || waiting_bytes.saturating_add(bytes) > config.window_bytes;
         full.then(|| Refusal::Full {
-            waiting_for: self.slowest(config),
+            waiting_for: self.slowest_member(config),
         })
     }
 
-    /// The member that keeps the window from advancing.
-    fn slowest(&self, config: &Config) -> NodeId {
+    /// Returns the member that keeps this member's window full.
+    fn slowest_member(&self, config: &Config) -> NodeId {
         let mine = self.ledger.stable().get(config.id);
         let lacks = |(_, row): &(&NodeId, &crate::Clock)| row.get(config.id) <= mine;
         let others = config.members.iter().zip(&self.rows);
         let mut others = others.filter(|(member, _)| **member != config.id);
-        // If all others have everything, it is the own application that has not consumed.
+        // If all peers have all of this member's messages, the window is full because the local application has not
+        // consumed them.
         let behind = mine < self.ledger.received().get(config.id);
         let slowest = others.find(lacks).filter(|_| behind);
         slowest.map_or(config.id, |(member, _)| *member)
     }
 
-    /// The end of a turn: one batch of what has gathered, one record, one message to each peer.
+    /// Creates one batch from the outbox, persists it, and sends one update to each peer. Without a batch, the update
+    /// is sent only if received batches still have to be acknowledged.
     pub(crate) fn on_flush(&mut self, config: &Config, fx: &mut Effects<Self>) {
-        let news = self.cut_batch(config, fx);
+        let news = self.create_batch(config, fx);
         if news.is_some() || self.untold {
             self.untold = false;
             for peer in config.peers() {
@@ -129,8 +131,8 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    fn cut_batch(&mut self, config: &Config, fx: &mut Effects<Self>) -> Option<Arc<Batch<P>>> {
-        let (payloads, ids) = self.outbox.cut(config);
+    fn create_batch(&mut self, config: &Config, fx: &mut Effects<Self>) -> Option<Arc<Batch<P>>> {
+        let (payloads, ids) = self.outbox.pop_batch(config);
         let first = self.ledger.received().get(config.id).saturating_add(1);
         let batch = Arc::new(Batch {
             sender: config.id,
@@ -140,15 +142,15 @@ impl<P: Payload> Broadcast<P> {
         });
         let position = self.ledger.position();
         if !self.ledger.take(batch.clone()) {
-            return None; // nothing has gathered
+            return None; // The outbox was empty.
         }
         self.record(vec![batch.clone()], fx);
         for (id, at) in ids {
             let first = first.saturating_add(at as u64);
             fx.output(Output::Accepted { id, first });
         }
-        self.tell_deliveries(position, fx);
-        self.collect(config, fx); // whoever is alone is everybody
+        self.output_deliveries(position, fx);
+        self.advance_stable(config, fx); // In a group of one, the batch is stable at once.
         Some(batch)
     }
 
@@ -158,7 +160,7 @@ impl<P: Payload> Broadcast<P> {
         self.unrecorded |= self.ledger.consumed() > before;
     }
 
-    /// A peer's word on what it holds, and perhaps its next batch.
+    /// Handles a peer's update, which may carry its next batch.
     pub(crate) fn on_update(
         &mut self,
         config: &Config,
@@ -167,16 +169,17 @@ impl<P: Payload> Broadcast<P> {
         news: Option<Arc<Batch<P>>>,
         fx: &mut Effects<Self>,
     ) {
-        self.take(config, news, fx);
-        // A gap in the sender's own messages: something was lost. What it holds of others is on its way
-        // from them, probably.
+        self.accept_batches(config, news, fx);
+        // A gap in the peer's own messages means that an update was lost, so request them at once. Missing messages of
+        // other senders are probably still in flight.
         if holds.get(from) > self.ledger.received().get(from) && self.has_room(config, from) {
             self.ask(from, fx);
         }
     }
 
-    /// Takes what is next and fits; says whether there was any.
-    pub(crate) fn take(
+    /// Accepts each batch that is the next one of its sender and fits within the limits. Returns whether any was
+    /// accepted.
+    pub(crate) fn accept_batches(
         &mut self,
         config: &Config,
         batches: impl IntoIterator<Item = Arc<Batch<P>>>,
@@ -185,23 +188,23 @@ impl<P: Payload> Broadcast<P> {
         let position = self.ledger.position();
         let mut taken = Vec::new();
         for batch in batches {
-            if self.fits(config, &batch) && self.ledger.take(batch.clone()) {
+            if self.can_accept(config, &batch) && self.ledger.take(batch.clone()) {
                 taken.push(batch);
             }
         }
         let any = !taken.is_empty();
         if any {
-            self.collect(config, fx); // this member may be the last that lacked them
+            self.advance_stable(config, fx); // The batches are stable if all peers already have them.
             self.record(taken, fx);
-            self.tell_deliveries(position, fx);
+            self.output_deliveries(position, fx);
             self.untold = true;
             fx.arm(Timer::Flush, 0..=0);
         }
         any
     }
 
-    /// Whether a batch is one that a member sends, and there is room for it.
-    fn fits(&self, config: &Config, batch: &Batch<P>) -> bool {
+    /// Whether `batch` is well-formed, comes from another member, and fits within the limit for its sender.
+    fn can_accept(&self, config: &Config, batch: &Batch<P>) -> bool {
         let mut causes = batch.after.iter();
         let well_formed = batch.sender != config.id
             && config.may_have_sent(batch.sender)
@@ -213,10 +216,10 @@ impl<P: Payload> Broadcast<P> {
             && (kept == 0 || (messages <= config.hold_messages() && bytes <= config.hold_bytes()))
     }
 
-    /// Whether a batch of this sender would be taken, were it as long as batches may be.
+    /// Whether there is room for a batch of the maximum size from `sender`.
     ///
-    /// The limit is per sender, or the group could come to a stop: with one limit for all of them, a
-    /// member full of messages that wait for a cause would have no room for the cause.
+    /// The limit is per sender to avoid a deadlock. With one limit for all senders, a member could fill up with pending
+    /// messages, and then have no room for the cause that they wait for.
     pub(crate) fn has_room(&self, config: &Config, sender: NodeId) -> bool {
         let (kept, kept_bytes) = self.ledger.kept(sender);
         let messages = kept.saturating_add(config.batch_messages);

@@ -1,8 +1,8 @@
-//! Causal broadcast's types and their bytes.
+//! The encoding and decoding of messages, records, timers and commands.
 //!
-//! Input from a peer or a disk is parsed here, once: clocks name each member once and have counts within range, a batch
-//! has at least one payload and a number for each, and its payloads are as long together as it says. Payloads are the
-//! application's own encoding, and slices of the message that was received.
+//! Input from a peer or a disk is validated once, here. A vector clock must list each member at most once, with counts
+//! in range. A batch must have at least one payload, sequence numbers in range, and payload sizes that add up to the
+//! length of its data. Payloads use the application's own encoding, and are decoded from slices of the received bytes.
 
 use crate::{Batch, Clock, Command, Message, Record, Timer};
 use bytes::{Bytes, BytesMut};
@@ -23,7 +23,7 @@ fn encode_clock(clock: &Clock) -> format::Clock {
     format::Clock { members, counts }
 }
 
-/// An absent clock counts nothing: that is how protobuf may write an empty one.
+/// An absent clock is decoded as an empty one, because protobuf may omit an empty field.
 fn decode_clock(clock: Option<format::Clock>) -> Result<Clock, Malformed> {
     let format::Clock { members, counts } = clock.unwrap_or_default();
     if members.len() != counts.len() {
@@ -52,7 +52,7 @@ fn encode_payloads<P: Wire>(payloads: &[P]) -> (Vec<u32>, Bytes) {
     for payload in payloads {
         let before = bytes.len();
         payload.encode(&mut bytes);
-        // No payload comes near 4 GiB: what a batch may hold is limited where it is broadcast.
+        // A payload is far below 4 GiB, because the sender limits the size of a batch.
         sizes.push(u32::try_from(bytes.len() - before).unwrap_or(u32::MAX));
     }
     (sizes, bytes.freeze())
@@ -172,7 +172,7 @@ impl<P: Wire> Wire for Record<P> {
     }
 }
 
-/// One byte.
+/// A timer is encoded as one byte.
 impl Wire for Timer {
     fn encode(&self, out: &mut BytesMut) {
         let byte = match self {
@@ -191,8 +191,8 @@ impl Wire for Timer {
     }
 }
 
-/// For event logs only: a number, then how many payloads follow, each with its length. A position is a
-/// command without that count.
+/// Commands are encoded only for event logs. `Broadcast` is its id, the number of payloads, and then each payload after
+/// its length. `Consumed` is only its position, so the decoder recognises it by its length.
 impl<P: Wire> Wire for Command<P> {
     fn encode(&self, out: &mut BytesMut) {
         match self {
@@ -220,7 +220,7 @@ impl<P: Wire> Wire for Command<P> {
             let size = usize::try_from(size)
                 .ok()
                 .filter(|size| *size <= bytes.len());
-            let size = size.ok_or_else(cut_short)?;
+            let size = size.ok_or_else(truncated)?;
             payloads.push(P::decode(bytes.split_to(size))?);
         }
         match bytes.len() {
@@ -233,12 +233,12 @@ impl<P: Wire> Wire for Command<P> {
     }
 }
 
-fn cut_short() -> Malformed {
+fn truncated() -> Malformed {
     Malformed::new("truncated command")
 }
 
 fn number(bytes: &mut Bytes) -> Result<u64, Malformed> {
-    let (number, _) = bytes.split_first_chunk::<8>().ok_or_else(cut_short)?;
+    let (number, _) = bytes.split_first_chunk::<8>().ok_or_else(truncated)?;
     let number = u64::from_le_bytes(*number);
     *bytes = bytes.slice(8..);
     Ok(number)
@@ -290,12 +290,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_come_back(message in messages()) {
+        fn messages_round_trip(message in messages()) {
             prop_assert_eq!(Message::decode(encode(&message)), Ok(message));
         }
 
         #[test]
-        fn records_come_back(
+        fn records_round_trip(
             batches in proptest::collection::vec(batches(), 0..4),
             floor in clocks(),
             consumed: u64,
@@ -307,7 +307,7 @@ mod tests {
         }
 
         #[test]
-        fn commands_come_back(id: u64, payloads in payloads(), position: u64) {
+        fn commands_round_trip(id: u64, payloads in payloads(), position: u64) {
             let broadcast = Command::Broadcast { id, payloads };
             prop_assert_eq!(Command::decode(encode(&broadcast)), Ok(broadcast));
             let consumed = Command::<Bytes>::Consumed { position };
@@ -315,7 +315,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_panic(bytes: Vec<u8>) {
+        fn decoding_arbitrary_bytes_does_not_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
             let _ = Message::<Bytes>::decode(bytes.clone());
             let _ = Record::<Bytes>::decode(bytes.clone());
@@ -323,9 +323,9 @@ mod tests {
             let _ = Timer::decode(bytes);
         }
 
-        /// Bytes that are almost a message: one changed, or the end cut off.
+        /// Decodes a valid message after truncating it, and after changing one of its bytes.
         #[test]
-        fn no_damaged_message_panics(message in messages(), at: prop::sample::Index, byte: u8) {
+        fn decoding_a_damaged_message_does_not_panic(message in messages(), at: prop::sample::Index, byte: u8) {
             let mut bytes = encode(&message).to_vec();
             if !bytes.is_empty() {
                 let at = at.index(bytes.len());
@@ -337,14 +337,14 @@ mod tests {
     }
 
     #[test]
-    fn timers_come_back() {
+    fn timers_round_trip() {
         for timer in [Timer::Flush, Timer::Repair] {
             assert_eq!(Timer::decode(encode(&timer)), Ok(timer));
         }
     }
 
-    /// A batch that is good but for `change`, as a peer may send it.
-    fn refused(change: impl FnOnce(&mut format::Batch)) -> String {
+    /// Applies `change` to a valid encoded batch and decodes it. Returns the error, or a text that begins with "taken".
+    fn decode_with(change: impl FnOnce(&mut format::Batch)) -> String {
         let mut batch = format::Batch {
             sender: 1,
             first: 1,
@@ -361,25 +361,25 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_cannot_be_is_malformed() {
-        assert!(refused(|_| ()).starts_with("taken"));
+    fn invalid_batches_are_rejected() {
+        assert!(decode_with(|_| ()).starts_with("taken"));
         let length = "does not parse: payload sizes do not add up to the length of the data";
-        assert_eq!(refused(|batch| batch.sizes = vec![1, 3]), length);
-        assert_eq!(refused(|batch| batch.sizes = vec![u32::MAX; 4]), length);
+        assert_eq!(decode_with(|batch| batch.sizes = vec![1, 3]), length);
+        assert_eq!(decode_with(|batch| batch.sizes = vec![u32::MAX; 4]), length);
         let numbers = "does not parse: a batch is empty, or its message numbers are out of range";
-        assert_eq!(refused(|batch| batch.first = 0), numbers);
-        assert_eq!(refused(|batch| batch.first = u64::MAX), numbers);
+        assert_eq!(decode_with(|batch| batch.first = 0), numbers);
+        assert_eq!(decode_with(|batch| batch.first = u64::MAX), numbers);
         let none = |batch: &mut format::Batch| {
             batch.sizes.clear();
             batch.payloads.clear();
         };
-        assert_eq!(refused(none), numbers);
+        assert_eq!(decode_with(none), numbers);
         let uneven = |batch: &mut format::Batch| {
             let (members, counts) = (vec![1, 2], vec![1]);
             batch.after = Some(format::Clock { members, counts });
         };
         assert_eq!(
-            refused(uneven),
+            decode_with(uneven),
             "does not parse: a vector clock has different numbers of members and counts"
         );
     }

@@ -5,15 +5,15 @@ use quorate_broadcast::invariants::{Misdelivery, delivery};
 
 /// A violation in the outputs to an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Wrong {
+pub(super) enum Violation {
     Delivery(Misdelivery),
-    /// A message that its sender never broadcast.
+    /// A message was delivered that its sender never broadcast.
     Created,
-    /// Two messages with one number.
+    /// Two messages of one sender have the same sequence number.
     NumberReused,
 }
 
-/// A set of messages, by payload.
+/// A set of messages, as a bit set of their payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Payloads([u64; 4]);
 
@@ -47,7 +47,6 @@ impl Payloads {
         self.without(*of).next().is_none()
     }
 
-    /// How many messages there are.
     pub(super) fn len(&self) -> u32 {
         self.0.iter().map(|part| part.count_ones()).sum()
     }
@@ -62,20 +61,21 @@ impl<'a> FromIterator<&'a u8> for Payloads {
     }
 }
 
-/// One application; crashes of its member do not touch it.
+/// The state of one application, which survives the crashes of its member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Application {
-    /// What it was told, by position: payloads.
+    /// The payloads of the delivered messages, in the order of delivery.
     told: Vec<u8>,
-    /// The same as a set, which properties read after every step.
+    /// The payloads of `told` as a set. It is cached because properties read it after every step.
     told_set: Payloads,
-    /// The position before the first of them, and what existed before: of a member that has lost its disk.
+    /// Set if the member has lost its disk. Holds the position before the first delivery after the loss, once that is
+    /// known, and the messages that existed at the time of the loss.
     renewed: Option<(Option<u64>, Payloads)>,
-    /// What it had been told when it broadcast each of its messages.
+    /// For each message that this application has broadcast, the messages that had been delivered to it before.
     causes: Vec<Payloads>,
-    /// The payload of each of its numbers, as far as anybody was told.
+    /// The payload for each of this member's sequence numbers, if an output to any application has shown it.
     numbers: Vec<Option<u8>>,
-    /// The number up to which it was told that everybody has its messages.
+    /// The highest sequence number that was reported to this application as stable.
     stable: u64,
 }
 
@@ -83,7 +83,7 @@ struct Application {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Applications {
     each: Vec<Application>,
-    wrong: Vec<Wrong>,
+    wrong: Vec<Violation>,
     redelivered: bool,
 }
 
@@ -96,8 +96,8 @@ impl Applications {
         }
     }
 
-    /// How many messages this application has broadcast.
-    pub(super) fn asked(&self, slot: usize) -> u8 {
+    /// The number of messages that the application at `slot` has broadcast.
+    pub(super) fn broadcast_count(&self, slot: usize) -> u8 {
         self.each[slot].causes.len() as u8
     }
 
@@ -106,17 +106,18 @@ impl Applications {
         &self.each[slot].told
     }
 
-    pub(super) fn was_told(&self, slot: usize) -> bool {
+    pub(super) fn has_deliveries(&self, slot: usize) -> bool {
         !self.each[slot].told.is_empty()
     }
 
-    pub(super) fn ask(&mut self, slot: usize, messages: usize) {
+    pub(super) fn record_broadcast(&mut self, slot: usize, messages: usize) {
         let application = &mut self.each[slot];
         let asked = application.causes.len() + messages;
         application.causes.resize(asked, application.told_set);
     }
 
-    /// The member has refused the messages from the `nth` on. They are broadcast later, unless others were since.
+    /// Handles the refusal of `messages` messages, beginning with the application's `nth`. The application will retry
+    /// them, unless it has broadcast later messages in the meantime.
     pub(super) fn refused(&mut self, slot: usize, nth: u8, messages: usize) {
         let causes = &mut self.each[slot].causes;
         if usize::from(nth) + messages == causes.len() {
@@ -129,37 +130,39 @@ impl Applications {
         *stable = sequence.max(*stable);
     }
 
-    /// How many of this application's messages everybody has, as it was told.
-    pub(super) fn told_stable(&self, slot: usize) -> u64 {
+    /// The highest sequence number that was reported as stable to the application at `slot`.
+    pub(super) fn reported_stable(&self, slot: usize) -> u64 {
         self.each[slot].stable
     }
 
-    /// The highest number of this application's messages that anybody was told of.
-    pub(super) fn numbered(&self, slot: usize) -> u64 {
+    /// The highest sequence number of the member at `slot` that has appeared in an output to any application.
+    pub(super) fn highest_number(&self, slot: usize) -> u64 {
         self.each[slot].numbers.len() as u64
     }
 
-    /// The member of this application has lost its disk, and of its own messages nobody has more than `heard`.
-    pub(super) fn disk_lost(&mut self, slot: usize, heard: u64) {
+    /// Records that the member at `slot` has lost its disk. The other disks have only its first `surviving` messages,
+    /// so later sequence numbers may be used again.
+    pub(super) fn disk_lost(&mut self, slot: usize, surviving: u64) {
         let named = self.each.iter().flat_map(|one| &one.numbers);
         let told = self.each.iter().flat_map(|one| &one.told);
         let existing: Payloads = named.flatten().chain(told).collect();
-        // Some have neither number nor listener any more: earlier lost disks had them.
+        // Include the messages that existed at earlier losses of a disk, which may have removed them from `numbers` and
+        // `told`.
         let earlier = self.each.iter().filter_map(|one| one.renewed.as_ref());
         let existed = earlier.fold(existing, |all, (_, existed)| all.union(existed));
         let application = &mut self.each[slot];
-        application.numbers.truncate(heard as usize);
+        application.numbers.truncate(surviving as usize);
         application.told.clear();
         application.told_set = Payloads::default();
         application.renewed = Some((None, existed));
     }
 
-    /// Whether the member of this application has lost its disk before.
-    pub(super) fn is_renewed(&self, slot: usize) -> bool {
+    /// Whether the member at `slot` has ever lost its disk.
+    pub(super) fn has_lost_disk(&self, slot: usize) -> bool {
         self.each[slot].renewed.is_some()
     }
 
-    /// The position of the last message that this application was told of.
+    /// The position of the last message that was delivered to the application at `slot`.
     pub(super) fn position(&self, slot: usize) -> u64 {
         let application = &self.each[slot];
         let before = application.renewed.and_then(|(before, _)| before);
@@ -167,19 +170,20 @@ impl Applications {
     }
 
     pub(super) fn accepted(&mut self, slot: usize, number: u64, payload: u8) {
-        self.number(slot, number, payload);
+        self.record_number(slot, number, payload);
     }
 
-    fn number(&mut self, sender: usize, number: u64, payload: u8) {
+    fn record_number(&mut self, sender: usize, number: u64, payload: u8) {
         let numbers = &mut self.each[sender].numbers;
         let at = number as usize - 1;
         numbers.resize(numbers.len().max(at + 1), None);
         if *numbers[at].get_or_insert(payload) != payload {
-            self.is_wrong(Wrong::NumberReused);
+            self.record_violation(Violation::NumberReused);
         }
     }
 
-    /// `slot` is told of a message, whose payload is the so-and-so-many-eth of `owner`.
+    /// Checks and records the delivery of `message` to the application at `slot`. `owner` is the slot of the
+    /// application that the payload belongs to, and the payload's index among that application's messages.
     pub(super) fn delivered(
         &mut self,
         slot: usize,
@@ -188,11 +192,11 @@ impl Applications {
     ) {
         let (payload, sender) = (*message.payload, message.sender.0 as usize - 1);
         let Some((_, nth)) =
-            owner.filter(|(owner, nth)| *owner == sender && *nth < self.asked(sender))
+            owner.filter(|(owner, nth)| *owner == sender && *nth < self.broadcast_count(sender))
         else {
-            return self.is_wrong(Wrong::Created);
+            return self.record_violation(Violation::Created);
         };
-        self.number(sender, message.sequence, payload);
+        self.record_number(sender, message.sequence, payload);
         let mut before = 0;
         let mut excused = Payloads::default();
         if let Some((first, existed)) = &mut self.each[slot].renewed {
@@ -200,33 +204,33 @@ impl Applications {
             excused = *existed;
         }
         let causes = self.each[sender].causes[usize::from(nth)].without(excused);
-        // Payloads of one sender grow.
-        let later = payload..payload - nth + self.asked(sender);
+        // A sender's payloads are consecutive numbers, so its later messages have higher payloads.
+        let later = payload..payload - nth + self.broadcast_count(sender);
         let told = &mut self.each[slot].told;
         let at = (message.position - 1 - before) as usize;
         self.redelivered |= told.get(at) == Some(&payload);
         for violation in delivery(told, at, payload, causes, |other| later.contains(other)) {
-            self.is_wrong(Wrong::Delivery(violation));
+            self.record_violation(Violation::Delivery(violation));
         }
         self.each[slot].told_set = self.each[slot].told.iter().collect();
     }
 
-    fn is_wrong(&mut self, wrong: Wrong) {
+    fn record_violation(&mut self, wrong: Violation) {
         if !self.wrong.contains(&wrong) {
             self.wrong.push(wrong);
         }
     }
 
-    pub(super) fn never(&self, wrong: Wrong) -> bool {
+    pub(super) fn is_free_of(&self, wrong: Violation) -> bool {
         !self.wrong.contains(&wrong)
     }
 
-    /// Whether something was delivered again.
+    /// Whether any message was delivered again at the same position.
     pub(super) fn redelivered(&self) -> bool {
         self.redelivered
     }
 
-    /// Whether two applications were told of two messages in different orders.
+    /// Whether two applications received two messages in different orders.
     pub(super) fn orders_differ(&self) -> bool {
         let mut all = self.each.iter();
         all.clone().any(|one| {
@@ -238,7 +242,7 @@ impl Applications {
         })
     }
 
-    /// Whether a message was caused by another of another sender.
+    /// Whether any message has a cause from another sender.
     pub(super) fn has_answer(&self) -> bool {
         let answers = |application: &Application| {
             let own = application.numbers.iter().flatten().collect();
@@ -248,20 +252,20 @@ impl Applications {
         self.each.iter().any(answers)
     }
 
-    /// Whether every application was told everything that is known to be broadcast, but for those whose members have
-    /// lost their disks: what all others have forgotten by then does not come back.
-    pub(super) fn all_told(&self) -> bool {
+    /// Whether every message that was accepted or delivered anywhere has been delivered to every application. Members
+    /// that have lost their disks are exempt, because they cannot fetch messages that all peers have discarded.
+    pub(super) fn all_delivered(&self) -> bool {
         let numbers = self
             .each
             .iter()
             .flat_map(|application| &application.numbers);
         let known: Payloads = numbers.flatten().collect();
-        let mut sets = self.sets().enumerate();
-        sets.all(|(slot, told)| self.is_renewed(slot) || known.is_subset(&told))
+        let mut sets = self.delivered_sets().enumerate();
+        sets.all(|(slot, told)| self.has_lost_disk(slot) || known.is_subset(&told))
     }
 
-    /// What each application was told, as sets.
-    pub(super) fn sets(&self) -> impl Iterator<Item = Payloads> {
+    /// For each application, the set of messages that were delivered to it.
+    pub(super) fn delivered_sets(&self) -> impl Iterator<Item = Payloads> {
         self.each.iter().map(|application| application.told_set)
     }
 }

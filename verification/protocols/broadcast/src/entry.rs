@@ -1,4 +1,5 @@
-//! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
+//! The protocol's entry in the table of protocols. This module instantiates the generic checking engines, so unit tests
+//! leave it out.
 
 use crate::{liveness, simulation};
 use quorate_broadcast::Ledger;

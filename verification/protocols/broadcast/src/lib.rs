@@ -1,14 +1,14 @@
-//! Causal broadcast, checked.
+//! The model of causal broadcast, for the model checker and the simulator.
 //!
-//! The members run [`quorate_broadcast::Broadcast`] as it runs in production. Each has an application that broadcasts a
-//! few messages at any moment, remembers delivered messages across crashes of its member, and consumes them, sooner or
-//! later or never.
+//! The members run the production machine, [`quorate_broadcast::Broadcast`]. Each member has an application that
+//! broadcasts a few messages at arbitrary times, and remembers its deliveries when the member crashes. The application
+//! may consume a message at any later time, or never.
 //!
-//! Causality is derived from the applications alone: a message depends on every message delivered to its application
-//! before the broadcast request. The implementation's clocks are not trusted.
+//! The properties do not trust the machine's vector clocks. They derive causality from the applications alone: the
+//! causes of a message are all messages that were delivered to its sender's application before the broadcast request.
 //!
-//! Members that follow the protocol never reach the limit on the messages that are held for one sender. So a test of the
-//! protocol's crate floods a member to check that limit.
+//! Correct members never reach the limit on the messages that are kept for one sender, so this model cannot check that
+//! limit. A test in `quorate-broadcast` checks it with a sender that ignores its window.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
@@ -38,7 +38,7 @@ use quorate_machine::NodeId;
 use quorate_model::{Bound, Bounds, Field, Liveness, Node, Property, Protocol, Request, State};
 use std::ops::{Range, RangeInclusive};
 
-/// A model of causal broadcast: members, what their applications do, bounds.
+/// A model of causal broadcast, with its members, their applications and the bounds of the search.
 pub struct BroadcastModel {
     name: String,
     nodes: Vec<NodeId>,
@@ -74,22 +74,23 @@ impl BroadcastModel {
         self
     }
 
-    /// The same, and what must happen in it in the end.
-    pub(crate) fn promising(self, liveness: Liveness<BroadcastModel>) -> Self {
+    /// Returns this model with the given liveness properties and fairness assumptions.
+    pub(crate) fn with_liveness(self, liveness: Liveness<BroadcastModel>) -> Self {
         BroadcastModel { liveness, ..self }
     }
 
-    /// The messages that `slot`'s application may broadcast next, by payload.
+    /// The payloads that the application at `slot` may broadcast next. Each application has its own range of payloads.
     fn next_payloads(&self, slot: usize, applications: &Applications) -> Range<u8> {
-        let asked = applications.asked(slot);
+        let asked = applications.broadcast_count(slot);
         let before: u8 = self.limits.broadcasts[..slot].iter().sum();
-        let answers = slot == 0 || !self.limits.replies || applications.was_told(slot);
+        let answers = slot == 0 || !self.limits.replies || applications.has_deliveries(slot);
         let left = self.limits.broadcasts[slot].saturating_sub(asked);
         let count = if answers { left } else { 0 };
         before + asked..before + asked + count.min(self.limits.together)
     }
 
-    /// Whose message a payload is, and which of his.
+    /// Returns the slot of the application that broadcasts `payload`, and the payload's index among that application's
+    /// messages.
     fn owner(&self, payload: u8) -> Option<(usize, u8)> {
         let mut rest = payload;
         for (slot, count) in self.limits.broadcasts.iter().enumerate() {
@@ -128,9 +129,9 @@ impl Protocol for BroadcastModel {
 
     fn disk_lost(&self, state: &State<Self>, node: NodeId) -> Option<Applications> {
         let others = disks(state).filter(|(id, _)| *id != node);
-        let heard = others.map(|(_, disk)| disk.received().get(node)).max();
+        let surviving = others.map(|(_, disk)| disk.received().get(node)).max();
         let mut applications = state.clients().clone();
-        applications.disk_lost(node.0 as usize - 1, heard.unwrap_or(0));
+        applications.disk_lost(node.0 as usize - 1, surviving.unwrap_or(0));
         Some(applications)
     }
 
@@ -165,7 +166,7 @@ impl Protocol for BroadcastModel {
 
     fn requested(&self, applications: &mut Applications, request: &Request<Broadcast<u8>>) {
         if let Command::Broadcast { payloads, .. } = &request.command {
-            applications.ask(usize::from(request.client), payloads.len());
+            applications.record_broadcast(usize::from(request.client), payloads.len());
         }
     }
 
@@ -184,7 +185,7 @@ impl Protocol for BroadcastModel {
                 }
             }
             Output::Stable { sequence } => applications.stable(slot, *sequence),
-            // There are no former members here.
+            // This model has no former members, so the machine never reports a lost message.
             Output::Lost { .. } => {}
             Output::Delivered(delivery) => {
                 for message in delivery.messages() {
@@ -248,7 +249,7 @@ impl Protocol for BroadcastModel {
             "waiting promises per member" => Bound::assign(&mut limits.waiting, limit),
             _ => false,
         };
-        // A budget of faults is useless if no member may fail.
+        // A budget for crashes or lost disks has no effect unless some member is allowed to fail.
         if is_set && limits.crashing.is_empty() {
             limits.crashing = self.nodes.iter().map(|node| node.0).collect();
         }
@@ -349,7 +350,7 @@ impl Protocol for BroadcastModel {
 
     fn exhausted(&self, state: &State<Self>) -> Vec<&'static str> {
         let mut counts = self.limits.broadcasts.iter().enumerate();
-        let are_sent = counts.all(|(slot, count)| state.clients().asked(slot) >= *count);
+        let are_sent = counts.all(|(slot, count)| state.clients().broadcast_count(slot) >= *count);
         Vec::from_iter(are_sent.then_some("broadcasts"))
     }
 
@@ -360,7 +361,7 @@ impl Protocol for BroadcastModel {
 
     fn display_clients(&self, applications: &Applications) -> String {
         let each = self.nodes.iter().enumerate().map(|(slot, node)| {
-            let (asked, told) = (applications.asked(slot), applications.told(slot));
+            let (asked, told) = (applications.broadcast_count(slot), applications.told(slot));
             format!("{node}: {asked} sent, delivered {told:?}")
         });
         each.collect::<Vec<_>>().join(" · ")
@@ -379,19 +380,20 @@ impl Protocol for BroadcastModel {
     }
 }
 
-/// Names a request by its payloads: the first, and above it how many follow.
+/// Encodes the consecutive payloads of a request as its id. The lowest byte is the first payload, and the higher bytes
+/// count the payloads after it.
 fn identifier(payloads: &[u8]) -> u64 {
     let first = payloads.first().copied().unwrap_or_default();
     u64::from(first) + 256 * (payloads.len() as u64 - 1)
 }
 
-/// The payloads of a request.
+/// Decodes the payloads of a request from its id.
 fn payloads(identifier: u64) -> RangeInclusive<u8> {
     let (first, more) = ((identifier % 256) as u8, (identifier / 256) as u8);
     first..=first + more
 }
 
-/// Every disk that is not lost, with whose it is.
+/// All disks that are not lost, each with the id of its member.
 fn disks(
     state: &State<BroadcastModel>,
 ) -> impl Iterator<Item = (NodeId, &Ledger<u8>)> + Clone + use<'_> {

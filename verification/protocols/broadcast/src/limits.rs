@@ -5,9 +5,10 @@ use quorate_model::Bounds;
 /// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Messages that each member's application broadcasts; there are as many members as numbers.
+    /// For each member, the number of messages that its application broadcasts. The length of the list is the size of
+    /// the group.
     pub broadcasts: Vec<u8>,
-    /// Messages that an application broadcasts at once, at most.
+    /// The maximum number of messages in one broadcast command.
     pub together: u8,
     /// The members whose applications consume delivered messages.
     pub consumers: Vec<u32>,
@@ -17,29 +18,29 @@ pub struct Limits {
     pub window: usize,
     /// Whether applications, except the first member's, broadcast only after a message was delivered to them.
     pub replies: bool,
-    /// The members whose repair timers fire, provided that their disks are idle and none of their repair messages is in
-    /// flight.
+    /// The members whose repair timers fire. A timer fires only while its member has no unsynced writes, and no offer,
+    /// request or supply of that member is in flight.
     pub repairers: Vec<u32>,
-    /// Whether repair timers also fire while the disk is busy or repair messages are in flight.
+    /// Whether repair timers also fire while writes are unsynced, or while offers, requests or supplies are in flight.
     pub repair_freely: bool,
-    /// Crashes of all members together.
+    /// The maximum number of crashes, for all members together.
     pub crashes: u8,
-    /// Disks that are lost.
+    /// The maximum number of lost disks.
     pub lost_disks: u8,
     /// The members that may crash or lose their disks.
     pub crashing: Vec<u32>,
-    /// Messages that arrive twice.
+    /// The maximum number of messages that the network duplicates.
     pub duplications: u8,
-    /// Messages in flight.
+    /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// Steps whose records are not durable yet, per member.
+    /// The maximum number of steps of one member whose records are not durable yet.
     pub unsynced: usize,
-    /// Promises that wait for a member's disk.
+    /// The maximum number of messages and outputs of one member that wait for its disk.
     pub waiting: usize,
 }
 
 impl Default for Limits {
-    /// Three members; the first asks, the second answers; a network and disks without faults.
+    /// Three members, without crashes or duplicates. The first broadcasts a message, and the second replies to it.
     fn default() -> Self {
         Limits {
             broadcasts: vec![1, 1, 0],
@@ -61,7 +62,7 @@ impl Default for Limits {
     }
 }
 
-/// The bounds as reports print them.
+/// Converts the limits to the checker's bounds, with the names that reports print.
 pub(super) fn bounds(limits: &Limits) -> Bounds {
     let broadcasts = limits.broadcasts.iter().map(|count| u64::from(*count));
     Bounds {

@@ -2,39 +2,41 @@
 //!
 //! # Guarantees
 //!
-//! Once a broadcast was accepted, or delivered by anybody, it is eventually delivered to every application. A crash of
-//! its sender makes no difference, nor does it if the sender never restarts.
+//! Once a message has been accepted, or delivered by any member, it is eventually delivered to every application. This
+//! also holds if its sender crashes. If the sender never restarts, the message must have reached another member.
 //!
 //! # Assumptions
 //!
-//! - **Members restart**, except the sender: weak fairness of recoveries. A member that stays down delivers nothing.
-//! - **Links are fair**: strong fairness of the deliveries of each kind on each link. Messages are lost without
-//!   limit, but not always: what is sent again and again arrives in the end (Cachin, Guerraoui and Rodrigues 2011,
+//! - **Members restart**, except the sender: recoveries are weakly fair. A member that stays down delivers nothing.
+//! - **Links are fair**: the deliveries of each kind of message on each link are strongly fair. Any number of messages
+//!   may be lost, but a message that is sent infinitely often eventually arrives (Cachin, Guerraoui and Rodrigues 2011,
 //!   section 2.4.2).
-//! - **Repair timers fire**: weak fairness. They make up for losses and crashes.
-//! - **Disks work**: weak fairness of syncs. A message that is not on disk is neither delivered nor acknowledged.
+//! - **Repair timers fire**: they are weakly fair. They start the retransmissions after lost messages and crashes.
+//! - **Disks work**: syncs are weakly fair. A message that is not on disk is neither delivered nor acknowledged.
 //!
-//! No order of arrivals is assumed, and no timing: unlike consensus, broadcast needs none. Each assumption above is
-//! dropped in turn, and the property is then refuted by a lasso.
+//! Unlike consensus, broadcast needs no assumption about timing or the order of arrivals. To show that each assumption
+//! above is necessary, the checker drops it, and must then find a lasso: an infinite run that violates the property.
 
 use super::{BroadcastModel, Limits};
 use quorate_machine::NodeId;
 use quorate_model::{Fairness, Liveness, Pattern, Scope};
 
-/// In so many states a lasso must be found where something is missing.
-const ENOUGH: usize = 60_000;
+/// The number of states within which the search must find a counterexample in a configuration that is expected to fail.
+const LASSO_SEARCH_STATES: usize = 60_000;
 
 /// The name of the liveness property.
 pub const DELIVERED: &str = "every member delivers every message";
 
-/// What is promised of any number of messages.
-pub(crate) fn promise() -> Liveness<BroadcastModel> {
-    // The configuration says which members repair, so that rule is an assumption and not a bound.
+/// The liveness property, which the simulation also uses: whenever some message is not delivered everywhere, a state
+/// follows in which all messages are.
+pub(crate) fn eventual_delivery() -> Liveness<BroadcastModel> {
+    // The configuration chooses the members whose repair timers fire. Declare that as an assumption, so that the
+    // checker does not treat the other members' timers as cut off by a bound.
     let repairs = Liveness::default().assume_held_back(Pattern::timers_of("Repair"));
     repairs.leads_to(
         DELIVERED,
-        |state, _: &BroadcastModel| !state.clients().all_told(),
-        |state, _| state.clients().all_told(),
+        |state, _: &BroadcastModel| !state.clients().all_delivered(),
+        |state, _| state.clients().all_delivered(),
     )
 }
 
@@ -60,13 +62,13 @@ pub fn scope(scope: Scope) -> Vec<BroadcastModel> {
     };
     let models = configurations.into_iter();
     models
-        .map(|(name, limits, liveness)| BroadcastModel::new(name, limits).promising(liveness))
+        .map(|(name, limits, liveness)| BroadcastModel::new(name, limits).with_liveness(liveness))
         .collect()
 }
 
 type Named = (&'static str, Limits, Liveness<BroadcastModel>);
 
-fn two(crashing: u32) -> Limits {
+fn two_members(crashing: u32) -> Limits {
     Limits {
         broadcasts: vec![1, 0],
         repairers: vec![1, 2],
@@ -81,8 +83,8 @@ fn quick() -> Vec<Named> {
     vec![
         (
             "two members, losses without limit, a receiver that crashes",
-            two(2),
-            promise()
+            two_members(2),
+            eventual_delivery()
                 .lossy(Pattern::deliveries())
                 .without(
                     "repair timers that fire",
@@ -106,19 +108,19 @@ fn quick() -> Vec<Named> {
                 repairers: Vec::new(),
                 crashes: 0,
                 crashing: Vec::new(),
-                ..two(1)
+                ..two_members(1)
             },
-            promise()
+            eventual_delivery()
                 .without("disks that sync", DELIVERED, Pattern::syncs(), none)
                 .without("batches that arrive", DELIVERED, arrive("Update"), none),
         ),
         (
             "every retransmission may be lost",
-            two(1),
-            promise()
+            two_members(1),
+            eventual_delivery()
                 .lossy(Pattern::deliveries())
                 .fair(Pattern::deliveries(), Fairness::Weak)
-                .must_fail(ENOUGH),
+                .must_fail(LASSO_SEARCH_STATES),
         ),
     ]
 }
@@ -132,7 +134,7 @@ fn ci() -> Vec<Named> {
     vec![(
         "the sender crashes permanently, and one member misses its messages",
         base(),
-        promise()
+        eventual_delivery()
             .lossy(to_third)
             .fair(sender, Fairness::None)
             .without("repair timers that fire", DELIVERED, timers, Fairness::None),
@@ -143,11 +145,11 @@ fn deep() -> Vec<Named> {
     let limits = Limits {
         broadcasts: vec![1, 1],
         crashing: vec![1, 2],
-        ..two(1)
+        ..two_members(1)
     };
     vec![(
         "two members, a question and its answer, losses without limit, one that crashes",
         limits,
-        promise().lossy(Pattern::deliveries()),
+        eventual_delivery().lossy(Pattern::deliveries()),
     )]
 }

@@ -4,7 +4,7 @@ use crate::{BroadcastModel, Limits};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
-/// Three members that broadcast two messages each at any moment, with room for crashes and retransmissions.
+/// Three members that broadcast two messages each at arbitrary times. The bounds allow crashes and retransmissions.
 pub fn playground() -> Box<dyn Configuration> {
     let limits = Limits {
         broadcasts: vec![2, 2, 2],

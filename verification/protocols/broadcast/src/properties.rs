@@ -1,21 +1,21 @@
 //! The invariants and reachability properties of causal broadcast.
 
-use super::clients::{Payloads, Wrong};
+use super::clients::{Payloads, Violation};
 use super::{BroadcastModel, Limits, disks};
 use quorate_broadcast::invariants::Misdelivery;
 use quorate_broadcast::{Broadcast, Clock, Ledger, invariants};
 use quorate_machine::NodeId;
 use quorate_model::{Node, Property, Protocol, State, ensure};
 
-type Found = State<BroadcastModel>;
+type ModelState = State<BroadcastModel>;
 
-/// The properties of Cachin, Guerraoui and Rodrigues (2011), modules 3.9 and 3.3, as applications see
-/// them; and what garbage collection and acknowledgements promise, of the disks.
+/// The safety properties. Those about deliveries to applications are from Cachin, Guerraoui and Rodrigues (2011),
+/// modules 3.3 and 3.9. The others check that the disks have what acknowledgements and garbage collection assume.
 pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
     let never = |name, wrong| {
-        Property::always_because(name, move |state: &Found, model| {
+        Property::always_because(name, move |state: &ModelState, model| {
             let applications = state.clients();
-            ensure(applications.never(wrong), || {
+            ensure(applications.is_free_of(wrong), || {
                 let members = model.nodes().iter().enumerate();
                 let members = members
                     .map(|(slot, id)| format!("{id} delivered {:?}", applications.told(slot)));
@@ -29,27 +29,27 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
     vec![
         never(
             "a message is delivered after its causes",
-            Wrong::Delivery(Misdelivery::CauseMissing),
+            Violation::Delivery(Misdelivery::CauseMissing),
         ),
         never(
             "messages of a sender are delivered in order",
-            Wrong::Delivery(Misdelivery::OutOfOrder),
+            Violation::Delivery(Misdelivery::OutOfOrder),
         ),
         never(
             "no message is delivered twice",
-            Wrong::Delivery(Misdelivery::Twice),
+            Violation::Delivery(Misdelivery::Twice),
         ),
-        never("only broadcast messages are delivered", Wrong::Created),
-        never("a message number is used once", Wrong::NumberReused),
+        never("only broadcast messages are delivered", Violation::Created),
+        never("a message number is used once", Violation::NumberReused),
         never(
             "redelivery keeps the order",
-            Wrong::Delivery(Misdelivery::OrderChanged),
+            Violation::Delivery(Misdelivery::OrderChanged),
         ),
         Property::always_because(
             "a received message is on its sender's disk",
-            |state: &Found, _| {
+            |state: &ModelState, _| {
                 disks(state).try_for_each(|(sender, disk)| {
-                    let number = state.clients().numbered(sender.0 as usize - 1);
+                    let number = state.clients().highest_number(sender.0 as usize - 1);
                     let durable = disk.received().get(sender);
                     ensure(durable >= number, || {
                         format!("message {number} of {sender} was received, its disk has {durable}")
@@ -59,10 +59,10 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         ),
         Property::always_because(
             "a message reported stable is on every member's disk",
-            |state: &Found, _| {
+            |state: &ModelState, _| {
                 let disks = Vec::from_iter(disks(state));
                 disks.iter().try_for_each(|&(sender, _)| {
-                    let stable = state.clients().told_stable(sender.0 as usize - 1);
+                    let stable = state.clients().reported_stable(sender.0 as usize - 1);
                     invariants::member_without(sender, stable, disks.iter().copied()).map_or(Ok(()), |id| {
                         Err(format!(
                             "message {stable} of {sender} is reported stable, and the disk of {id} lacks it"
@@ -73,7 +73,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         ),
         Property::always_because(
             "a dropped message is on every member's disk",
-            |state: &Found, model| {
+            |state: &ModelState, model| {
                 let running = model.nodes().iter().zip(state.nodes());
                 let running =
                     running.filter_map(|(id, node)| Some((*id, node.machine()?.ledger())));
@@ -90,7 +90,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         ),
         Property::always_because(
             "a member keeps a message until every member has it",
-            |state: &Found, _| {
+            |state: &ModelState, _| {
                 let disks = Vec::from_iter(disks(state));
                 disks.iter().try_for_each(|(id, disk)| {
                     let keeps = disks.iter().all(|(_, other)| {
@@ -104,34 +104,38 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                 })
             },
         ),
-        Property::always_because("members hold the same messages", |state: &Found, model| {
-            let disks = Vec::from_iter(disks(state));
-            model.nodes().iter().try_for_each(|sender| {
-                // Only stored batches can differ, and the comparison is symmetric.
-                let mut holders = disks.clone();
-                holders.retain(|(_, disk)| disk.kept_after(*sender, 0).next().is_some());
-                let mut pairs = holders
-                    .iter()
-                    .enumerate()
-                    .flat_map(|(at, one)| holders[at + 1..].iter().map(move |other| (one, other)));
-                pairs.try_for_each(|((one, a), (other, b))| {
-                    ensure(invariants::same_messages(*sender, a, b), || {
-                        let [a, b] = [a, b].map(|disk| Vec::from_iter(disk.kept_after(*sender, 0)));
-                        format!("of {sender}, {one} has {a:?}, and {other} has {b:?}")
+        Property::always_because(
+            "members hold the same messages",
+            |state: &ModelState, model| {
+                let disks = Vec::from_iter(disks(state));
+                model.nodes().iter().try_for_each(|sender| {
+                    // Only stored batches can be compared. The comparison is symmetric, so each pair of disks is checked
+                    // once.
+                    let mut holders = disks.clone();
+                    holders.retain(|(_, disk)| disk.kept_after(*sender, 0).next().is_some());
+                    let mut pairs = holders.iter().enumerate().flat_map(|(at, one)| {
+                        holders[at + 1..].iter().map(move |other| (one, other))
+                    });
+                    pairs.try_for_each(|((one, a), (other, b))| {
+                        ensure(invariants::same_messages(*sender, a, b), || {
+                            let [a, b] =
+                                [a, b].map(|disk| Vec::from_iter(disk.kept_after(*sender, 0)));
+                            format!("of {sender}, {one} has {a:?}, and {other} has {b:?}")
+                        })
                     })
                 })
-            })
-        }),
+            },
+        ),
         Property::always_because(
             "memory and disk agree once synced",
-            |state: &Found, model| {
+            |state: &ModelState, model| {
                 let mut nodes = model.nodes().iter().zip(state.nodes());
                 nodes.try_for_each(|(id, node)| {
                     let Some(up) = node.up().filter(|up| up.unsynced.is_empty()) else {
                         return Ok(());
                     };
                     let (memory, disk) = (up.machine.ledger(), &*up.durable);
-                    ensure(remembers(memory, disk), || {
+                    ensure(matches_disk(memory, disk), || {
                         let [memory, disk] = [memory, disk].map(|ledger| {
                             let (received, delivered) = (ledger.received(), ledger.delivered());
                             format!("received {received:?} and delivered {delivered:?}")
@@ -143,7 +147,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         ),
         Property::always_because(
             "members that received the same messages delivered the same",
-            |state: &Found, model| {
+            |state: &ModelState, model| {
                 ensure(agreement(state), || {
                     let machines = model.nodes().iter().zip(state.nodes()).enumerate();
                     let machines = machines.filter_map(|(slot, (id, node))| {
@@ -160,15 +164,16 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
     ]
 }
 
-/// Which messages are on which disk.
-fn received(state: &Found) -> String {
+/// Describes the messages that each disk has received, for the report of a violation.
+fn received(state: &ModelState) -> String {
     let disks =
         disks(state).map(|(id, disk)| format!("the disk of {id} has {:?}", disk.received()));
     Vec::from_iter(disks).join(", ")
 }
 
-/// Whether a restart would find what is believed; the disk may be behind in what is let go.
-fn remembers(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
+/// Whether the disk has the same received and delivered messages as the memory. The disk may lag in the counts of
+/// stable and consumed messages, because those are persisted later.
+fn matches_disk(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
     let positions = (memory.position(), memory.received(), memory.delivered());
     let let_go = disk
         .stable()
@@ -179,13 +184,13 @@ fn remembers(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
         && disk.consumed() <= memory.consumed()
 }
 
-/// Members that are up, whose disks are not busy, and that hold the same messages, have told their
-/// applications the same; and if that is all members, there is nothing left that waits.
-fn agreement(state: &Found) -> bool {
-    let told = state.clients().sets().enumerate();
+/// Checks the running members that have no unsynced writes. Two of them that have received the same messages must have
+/// delivered the same set. If all members have received the same messages, none may be pending.
+fn agreement(state: &ModelState) -> bool {
+    let told = state.clients().delivered_sets().enumerate();
     let settled = state.nodes().zip(told).filter_map(|(node, (slot, told))| {
-        // One that has lost its disk is not told again what all others have forgotten.
-        let up = node.up().filter(|_| !state.clients().is_renewed(slot))?;
+        // Skip a member that has lost its disk, because it cannot deliver messages again that all peers have discarded.
+        let up = node.up().filter(|_| !state.clients().has_lost_disk(slot))?;
         let ledger = up.machine.ledger();
         let idle = up.unsynced.is_empty() && up.gate().waiting().len() == 0;
         idle.then_some((ledger.received(), ledger.delivered(), told))
@@ -203,30 +208,30 @@ fn agreement(state: &Found) -> bool {
                 .all(|(holds, delivered, _)| holds == delivered))
 }
 
-fn machines(state: &Found) -> impl Iterator<Item = &Broadcast<u8>> {
+fn machines(state: &ModelState) -> impl Iterator<Item = &Broadcast<u8>> {
     state.machines()
 }
 
-/// Evidence that the model reaches what it is there to explore.
+/// Reachability properties, which show that a configuration reaches the situations that it is meant to explore.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<BroadcastModel>> {
     let senders = limits.broadcasts.iter().filter(|count| **count > 0).count();
     let mut all = vec![Property::sometimes(
         "every application receives every message",
-        |s: &Found, model: &BroadcastModel| {
+        |s: &ModelState, model: &BroadcastModel| {
             let total: u8 = model.limits.broadcasts.iter().sum();
-            let mut sets = s.clients().sets();
+            let mut sets = s.clients().delivered_sets();
             sets.all(|set| set.len() == u32::from(total))
         },
     )];
     if senders > 1 {
         all.push(Property::sometimes(
             "a message answers another",
-            |s: &Found, _| s.clients().has_answer(),
+            |s: &ModelState, _| s.clients().has_answer(),
         ));
         if limits.broadcasts.len() > 2 {
             all.push(Property::sometimes(
                 "a message waits for its cause",
-                |s: &Found, model: &BroadcastModel| {
+                |s: &ModelState, model: &BroadcastModel| {
                     let waits = |m: &Broadcast<u8>| {
                         model
                             .nodes
@@ -240,14 +245,14 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<BroadcastModel>> {
         if !limits.replies {
             all.push(Property::sometimes(
                 "concurrent messages are delivered in different orders",
-                |s: &Found, _| s.clients().orders_differ(),
+                |s: &ModelState, _| s.clients().orders_differ(),
             ));
         }
     }
     if limits.batch > 1 {
         all.push(Property::sometimes(
             "a batch has two messages",
-            |s: &Found, model| {
+            |s: &ModelState, model| {
                 let any = |(_, disk): (NodeId, &Ledger<u8>)| {
                     let mut senders = model.nodes.iter();
                     senders.any(|sender| {
@@ -262,7 +267,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<BroadcastModel>> {
     if limits.consumers.len() == limits.broadcasts.len() {
         all.push(Property::sometimes(
             "a member drops a message that every member has",
-            |s: &Found, _| {
+            |s: &ModelState, _| {
                 disks(s).any(|(_, disk)| {
                     let mut held = disk.received().iter();
                     held.any(|(sender, number)| (disk.kept(sender).0 as u64) < number)
@@ -273,19 +278,19 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<BroadcastModel>> {
     if limits.crashes > 0 {
         all.push(Property::sometimes(
             "a message is redelivered",
-            |s: &Found, _| s.clients().redelivered(),
+            |s: &ModelState, _| s.clients().redelivered(),
         ));
         if !limits.repairers.is_empty() && limits.broadcasts.len() > 2 {
             all.push(Property::sometimes(
                 "a message is supplied by another member while its sender is down",
-                |s: &Found, model: &BroadcastModel| relayed(s, model),
+                |s: &ModelState, model: &BroadcastModel| relayed(s, model),
             ));
         }
     }
     if usize::from(limits.broadcasts.iter().copied().max().unwrap_or_default()) > limits.window {
         all.push(Property::sometimes(
             "a window is full",
-            |s: &Found, model| {
+            |s: &ModelState, model| {
                 let members = model.nodes().iter().zip(s.nodes());
                 members.into_iter().any(|(id, node)| {
                     let kept = node
@@ -299,8 +304,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<BroadcastModel>> {
     all
 }
 
-/// Whether a supply of a message is on its way to somebody who lacks it, while its sender is down.
-fn relayed(state: &Found, model: &BroadcastModel) -> bool {
+/// Whether a member is relaying a batch to a peer that lacks it, while the batch's sender is down.
+fn relayed(state: &ModelState, model: &BroadcastModel) -> bool {
     let up = |id: NodeId| state.nodes().nth(id.0 as usize - 1).and_then(Node::machine);
     state.network().any(|envelope| {
         let lacks = |sender: NodeId, first: u64| {
@@ -316,7 +321,8 @@ fn relayed(state: &Found, model: &BroadcastModel) -> bool {
     })
 }
 
-/// The reasons for which `quorate_broadcast::invariants` refuses a step. A test compares them with its source.
+/// The errors that `quorate_broadcast::invariants` can return for a step. A test compares this list with the source
+/// code.
 pub(crate) const OF_STEPS: &[&str] = &[
     "the count of received messages never decreases",
     "the count of delivered messages never decreases",

@@ -1,10 +1,12 @@
-//! Causal broadcast in Rust, compared with `MCBroadcast.tla`.
+//! Compares the state graph of the Rust machine with that of `MCBroadcast.tla`.
 //!
-//! The specification has the step size of the machine, so the abstraction forgets little: timers, which follow from the
-//! rest of a member's state; what a pending batch waits for, which follows from its causes; and all outputs to the
-//! application except deliveries. A clock of the specification is total, one of Rust leaves zeros out.
+//! One step of the machine is one step of the specification, so the abstraction omits only three things: the timers,
+//! which follow from the rest of a member's state; the missing cause of a pending batch, which follows from its causes;
+//! and all outputs except deliveries. A vector clock has an entry for every member in the specification, but omits
+//! zeros in Rust.
 //!
-//! The ghost variables `told` and `asked` are history: the outputs released to applications, gathered beside the run.
+//! The specification's history variables `told` and `asked` record the deliveries to applications. Here they are
+//! computed from the outputs, and kept in [`History`].
 
 use quorate_broadcast::{
     Batch, Broadcast, Clock, Command, Config, Delivery, Ledger, Message, Output, Record, Timer,
@@ -43,11 +45,11 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// The bounds in the text of a `.cfg`.
+    /// Parses the bounds from the text of a TLC configuration (`.cfg`).
     ///
     /// # Errors
     ///
-    /// If a bound is missing, or the text replaces definitions.
+    /// Fails if a bound is missing, or if the configuration overrides a definition.
     pub fn parse(text: &str) -> Result<Self, BoundsError> {
         let (constants, replaced) = constants(text)?;
         if let Some((name, by)) = replaced.into_iter().next() {
@@ -83,7 +85,7 @@ fn members(read: &Constants, name: &'static str) -> Result<Vec<u32>, BoundsError
         .collect()
 }
 
-/// The members, and nothing else: what may happen is decided by [`BroadcastSubject`].
+/// A model with members, but without requests or properties. [`BroadcastSubject`] chooses the enabled actions.
 pub struct Members {
     nodes: Vec<NodeId>,
     configs: Vec<Config>,
@@ -103,7 +105,8 @@ impl Members {
             nodes,
             bounds: quorate_model::Bounds {
                 crashes: bounds.max_crashes,
-                // Every delivery is one; no path comes near.
+                // The specification never removes a message from the network, so every receipt counts as a duplication.
+                // No path comes near this limit.
                 duplications: u8::MAX,
                 in_flight: usize::MAX,
                 unsynced: bounds.max_unsynced,
@@ -151,26 +154,26 @@ impl Protocol for Members {
     }
 }
 
-/// A message that an application was told: position, sender, number, payload.
+/// A message that was delivered to an application, as its position, sender, sequence number and payload.
 type Told = (u64, NodeId, u64, u8);
 
 /// The specification's history (ghost) variables, for each member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     told: Vec<BTreeSet<Told>>,
-    /// For each of its broadcasts, the messages that it had been told, by sender and payload.
+    /// For each broadcast of each member, the messages that had been delivered to it before, as sender and payload.
     asked: Vec<Vec<BTreeSet<(NodeId, u8)>>>,
     repairs: u8,
 }
 
-/// Causal broadcast, to be compared with `MCBroadcast.tla`.
+/// The Rust side of the comparison with `MCBroadcast.tla`.
 pub struct BroadcastSubject {
     bounds: Bounds,
     system: System<Members>,
 }
 
 impl BroadcastSubject {
-    /// Causal broadcast within these bounds.
+    /// Creates the Rust side of the comparison for these bounds.
     pub fn new(bounds: Bounds) -> Self {
         BroadcastSubject {
             system: System::new(Arc::new(Members::new(&bounds))),
@@ -178,7 +181,8 @@ impl BroadcastSubject {
         }
     }
 
-    /// The specification's name of what happens; `None` if it is out of bounds.
+    /// Returns the specification's name for `action`, or `None` if the specification or its bounds do not allow the
+    /// action.
     fn name(&self, history: &History, action: &Action<Broadcast<u8>>) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => {
@@ -187,7 +191,7 @@ impl BroadcastSubject {
                 let lost = self.bounds.lossy.contains(&envelope.to.0) && update && news;
                 (!lost).then(|| receives(&envelope.message))
             }
-            // The same without the message afterwards.
+            // These actions remove the message from the network, which the specification never does.
             Action::Deliver(_) | Action::Lose(_) => None,
             Action::Timeout(_, Timer::Flush) => Some("Flushes"),
             Action::Timeout(_, Timer::Repair) => {
@@ -196,7 +200,7 @@ impl BroadcastSubject {
             Action::Sync(_) => Some("Syncs"),
             Action::Crash(_) => Some("Crashes"),
             Action::Recover(_) => Some("Recovers"),
-            // Disks are not lost in the specification.
+            // The specification does not model lost disks.
             Action::LoseDisk(_) | Action::Readmit { .. } | Action::Restore { .. } => None,
             Action::Request(request) => Some(match request.command {
                 Command::Broadcast { .. } => "Submits",
@@ -205,7 +209,7 @@ impl BroadcastSubject {
         }
     }
 
-    /// What the application of a member may ask.
+    /// The commands that the application at `slot` may submit in this state.
     fn commands(
         &self,
         slot: usize,
@@ -332,7 +336,7 @@ impl BroadcastSubject {
         ])
     }
 
-    /// The gate's promises, grouped by how many batches they wait for.
+    /// The messages and deliveries that wait for the disk, grouped by the number of unsynced writes that they wait for.
     fn promised(&self, node: NodeId, up: &Up<Broadcast<u8>>) -> Value {
         let mut promises: BTreeMap<u64, (BTreeSet<Value>, BTreeSet<Value>)> = BTreeMap::new();
         let batches = up.unsynced.iter().map(Vec::len);
@@ -449,8 +453,8 @@ impl Subject for BroadcastSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Promises for the same step leave together, into a network that is a set: their order and number
-            // make no difference. What is told is in the history once it is released.
+            // Messages that wait for the same write are released together, into a network that is a set. So their order
+            // and their duplicates must not affect the hash. Released deliveries are hashed as part of the history.
             self.promised(*id, up).hash(hasher);
         }
         let network = state.network();

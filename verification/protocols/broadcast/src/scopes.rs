@@ -5,8 +5,8 @@ use quorate_model::Scope;
 
 /// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs.
 ///
-/// Messages are reordered and lost in all of them; crash, repair and duplication are on where the name
-/// says so.
+/// All configurations reorder and lose messages. Crashes, retransmission ("repair") and duplication are enabled only in
+/// the configurations that target them.
 pub fn scope(scope: Scope) -> Vec<BroadcastModel> {
     let configurations = match scope {
         Scope::Quick => quick(),

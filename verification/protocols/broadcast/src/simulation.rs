@@ -1,7 +1,7 @@
-//! Causal broadcast, simulated: the model's applications and properties, with many messages.
+//! The simulation of causal broadcast, which runs the model's applications and properties with many messages.
 //!
-//! Applications broadcast several messages at once now and then, and consume delivered messages after a while, so that
-//! windows fill and members deliver again.
+//! Applications sometimes broadcast several messages at once, and consume messages after a delay. So windows fill up,
+//! and restarted members deliver messages again.
 
 use crate::{BroadcastModel, Limits, liveness};
 use quorate_broadcast::{Broadcast, Output};
@@ -28,15 +28,16 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
     };
     let model = BroadcastModel::new("many messages", limits)
         .configured(|config| config.repair_ticks = repair_ticks)
-        .promising(liveness::promise());
-    // A window takes some repairs, each a few ticks and round trips; there are some forty messages a member.
+        .with_liveness(liveness::eventual_delivery());
+    // Each member sends up to 40 messages, and each window of them may need several repair intervals and round trips.
+    // So the timeout grows with the repair interval.
     let repair_time = Time::millis(4_000 * u64::from(repair_ticks));
     SimulatedModel::new(model)
         .think(Time::millis(random.within(5..=100)))
         .liveness_timeout(Time::seconds(60) + repair_time)
         .count("messages broadcast", |state, model| {
             let slots = 0..model.nodes.len();
-            slots.map(|slot| state.clients().numbered(slot)).sum()
+            slots.map(|slot| state.clients().highest_number(slot)).sum()
         })
         .count_events("messages delivered", deliveries(false))
         .count_events("delivered again", deliveries(true))
@@ -55,7 +56,7 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
         })
 }
 
-/// Counts the messages that applications receive for the first time, or again.
+/// Counts repeated deliveries of messages if `again` is set, and first deliveries otherwise.
 fn deliveries(
     again: bool,
 ) -> impl Fn(&State<BroadcastModel>, &BroadcastModel, &RunEvent<'_, Broadcast<u8>>) -> u64 {

@@ -1,10 +1,11 @@
-//! Causal broadcast's messages and durable records. A payload is opaque here: the application's own encoding.
+//! The protobuf (proto3) schema of the messages and durable records. Payloads are opaque bytes in the application's own
+//! encoding.
 //!
-//! The bytes are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
+//! For compatibility, a tag never changes its meaning, and a new field gets a new tag.
 
 use bytes::Bytes;
 
-/// How many messages of each member: two lists of equal length. A member that is absent counts as zero.
+/// A vector clock as two lists of equal length. The count of a member that is not listed is zero.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Clock {
     #[prost(uint32, repeated, tag = "1")]
@@ -22,8 +23,8 @@ pub(crate) struct Batch {
     pub(crate) first: u64,
     #[prost(message, optional, tag = "3")]
     pub(crate) after: Option<Clock>,
-    /// The payloads one after the other, and how long each is: a batch of small payloads is read without
-    /// a look at their bytes, and without an allocation for each.
+    /// The length of each payload in bytes. `payloads` is their concatenation, so that a batch can be decoded without
+    /// parsing the payloads, and without an allocation for each.
     #[prost(uint32, repeated, tag = "4")]
     pub(crate) sizes: Vec<u32>,
     #[prost(bytes = "bytes", tag = "5")]
@@ -54,7 +55,7 @@ pub(crate) mod message {
 pub(crate) struct Update {
     #[prost(message, optional, tag = "1")]
     pub(crate) holds: Option<Clock>,
-    /// Absent if there is nothing new.
+    /// The sender's new batch. This field is absent if the update is only an acknowledgement.
     #[prost(message, optional, tag = "2")]
     pub(crate) news: Option<Batch>,
 }
@@ -75,7 +76,8 @@ pub(crate) struct Record {
     pub(crate) floor: Option<Clock>,
     #[prost(uint64, tag = "3")]
     pub(crate) consumed: u64,
-    /// An earlier version passes over them, and tells messages to be concurrent that are not.
+    /// A release without this field ignores it. Its vector timestamps then show some causally related messages as
+    /// concurrent.
     #[prost(message, repeated, tag = "4")]
     pub(crate) causes: Vec<Causes>,
     #[prost(message, optional, tag = "5")]

@@ -1,23 +1,24 @@
-//! A member that does not keep to the protocol.
+//! Tests the limit on stored messages against a sender that ignores its window.
 
 use proptest::prelude::*;
 use quorate_broadcast::{Batch, Broadcast, Clock, Command, Config, Ledger, Message};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use std::sync::Arc;
 
-const FLOODS: NodeId = NodeId(1);
+const SENDER: NodeId = NodeId(1);
 const ME: NodeId = NodeId(2);
-/// A third member, that has nothing: so nothing can be let go.
+/// A third member that acknowledges nothing, so that no message becomes stable and is discarded.
 const ABSENT: NodeId = NodeId(3);
 
 const WINDOW: usize = 6;
 
-/// A sender may have two windows of messages under way. One that sends more is not taken at its word.
-fn flooded(batches: &[usize], consumes: bool) -> usize {
+/// Sends batches of the given sizes to a member, and returns the number of messages that it keeps. Asserts that it
+/// never keeps more than two windows.
+fn kept_after_flood(batches: &[usize], consumes: bool) -> usize {
     let config = Config {
         batch_messages: 3,
         window_messages: WINDOW,
-        ..Config::new(ME, [FLOODS, ME, ABSENT])
+        ..Config::new(ME, [SENDER, ME, ABSENT])
     };
     let mut fx = Effects::new();
     let mut member = Broadcast::<u64>::start(&config, &Ledger::default(), &mut fx);
@@ -25,20 +26,20 @@ fn flooded(batches: &[usize], consumes: bool) -> usize {
     for messages in batches {
         let payloads = vec![7; *messages];
         let batch = Batch {
-            sender: FLOODS,
+            sender: SENDER,
             first,
             after: Clock::new(),
             payloads: payloads.into(),
         };
         let mut holds = Clock::new();
-        holds.set(FLOODS, first + *messages as u64 - 1);
+        holds.set(SENDER, first + *messages as u64 - 1);
         let message = Message::Update {
             holds,
             news: Some(Arc::new(batch)),
         };
-        let from = FLOODS;
+        let from = SENDER;
         member.step(&config, Event::Receive { from, message }, &mut fx);
-        let held = member.ledger().received().get(FLOODS);
+        let held = member.ledger().received().get(SENDER);
         if held >= first {
             first = held + 1;
         }
@@ -50,9 +51,9 @@ fn flooded(batches: &[usize], consumes: bool) -> usize {
                 &mut fx,
             );
         }
-        assert!(member.ledger().kept(FLOODS).0 <= 2 * WINDOW);
+        assert!(member.ledger().kept(SENDER).0 <= 2 * WINDOW);
     }
-    member.ledger().kept(FLOODS).0
+    member.ledger().kept(SENDER).0
 }
 
 proptest! {
@@ -61,7 +62,7 @@ proptest! {
         batches in proptest::collection::vec(1_usize..=3, 12..64),
         consumes: bool,
     ) {
-        // Whatever fits is taken: what is left is less than a batch.
-        prop_assert!(flooded(&batches, consumes) > 2 * WINDOW - 3);
+        // The member accepts every batch that fits, so the remaining room is smaller than a full batch.
+        prop_assert!(kept_after_flood(&batches, consumes) > 2 * WINDOW - 3);
     }
 }

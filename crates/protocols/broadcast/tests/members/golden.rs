@@ -5,10 +5,10 @@
 quorate_scripts::scripts! {
     crate::group::Applications:
     an_answer_waits_for_its_question
-    a_message_outlives_its_sender
-    a_batch_for_a_turn
-    a_crash_before_the_disk_has_it
-    a_full_window_refuses
-    a_lost_batch_is_asked_for
-    delivered_again_until_consumed
+    a_peer_relays_the_message_of_a_crashed_sender
+    broadcasts_of_one_turn_share_a_batch
+    a_crash_loses_an_unsynced_batch
+    a_full_window_refuses_broadcasts
+    a_lost_batch_is_requested_again
+    unconsumed_messages_are_redelivered
 }

@@ -1,11 +1,11 @@
-//! The applications of a scripted group, which check what is delivered to them.
+//! The applications of a scripted group, which check the messages that are delivered to them.
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 3 batch=4 window=8` | starts a group with these limits |
-//! | `broadcast n1 10 11` | the application broadcasts these messages together |
-//! | `consume n1 2` | the application has consumed the messages up to this position |
-//! | `expect n3 seen=n1#1,n2#1 kept=0` | the messages delivered to the application, in order; the number on the disk |
+//! | `nodes 3 batch=4 window=8` | Starts a group with these limits. |
+//! | `broadcast n1 10 11` | Broadcasts these messages in one command. |
+//! | `consume n1 2` | Reports the messages up to this position as consumed. |
+//! | `expect n3 seen=n1#1,n2#1 kept=0` | Checks the delivered messages in order, and the number of messages that the disk keeps. |
 
 use quorate_broadcast::{Broadcast, Command, Config, Output, invariants};
 use quorate_clocks::VectorClock;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub(crate) type Member = Broadcast<u64>;
 pub(crate) type Group = Cluster<Applications>;
 
-/// A message by sender and number.
+/// Identifies a message by its sender and its sequence number.
 pub(crate) type Name = (NodeId, u64);
 
 /// The history of the applications, which survives the crashes of their nodes.
@@ -27,7 +27,7 @@ pub(crate) struct Applications {
     pub(crate) commands: u64,
     /// The messages that were delivered to each application, in order.
     pub(crate) seen: BTreeMap<NodeId, Vec<Name>>,
-    /// For each payload, the messages that its application had seen when it broadcast it.
+    /// For each payload, the messages that had been delivered to its sender's application before the broadcast.
     causes: BTreeMap<u64, Vec<Name>>,
     payloads: BTreeMap<Name, u64>,
     pub(crate) clocks: BTreeMap<Name, VectorClock<NodeId>>,
@@ -74,7 +74,7 @@ pub(crate) fn broadcast(group: &mut Group, member: NodeId, payloads: Vec<u64>) -
     group.command(member, Command::Broadcast { id, payloads })
 }
 
-/// Consumes the messages up to `position`, or all that were delivered if those are fewer.
+/// Consumes the messages up to `position`, but not beyond the last delivered one.
 pub(crate) fn consume(group: &mut Group, member: NodeId, position: usize) -> Result {
     let seen = group.protocol.seen.get(&member).map_or(0, Vec::len);
     let position = position.min(seen) as u64;

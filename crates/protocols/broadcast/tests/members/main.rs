@@ -1,4 +1,4 @@
-//! Groups of three members: random executions, scenarios as scripts, and a member that sends too much.
+//! Tests of groups of three members: random executions, golden scripts, and a sender that ignores its window.
 
 mod flood;
 mod golden;

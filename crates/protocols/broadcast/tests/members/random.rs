@@ -1,5 +1,8 @@
-//! Random executions: messages are lost, repeated and reordered, members crash with unsynced writes, and applications
-//! are slow to consume. Deliveries are compared with what each application had seen when it broadcast, without clocks.
+//! Random executions, in which messages are lost, duplicated and reordered, members crash with unsynced writes, and
+//! applications consume slowly.
+//!
+//! The expected causes of a message are the messages that its sender's application had received before the broadcast.
+//! So the check does not rely on the protocol's vector clocks.
 
 use crate::group::{Applications, Group, Member, Name, broadcast, consume, kept};
 use proptest::prelude::*;
@@ -68,7 +71,8 @@ fn heal(group: &mut Group) -> Result {
     Ok(())
 }
 
-/// The records of a compaction must give the member's state, with the earlier records and without them.
+/// Checks that the records of a compaction reproduce the member's ledger, whether they are applied to an empty ledger
+/// or after the existing log.
 fn check_compacted(node: &Node<Member>) {
     let Some(member) = node.machine() else {
         return;
@@ -85,7 +89,7 @@ fn check_compacted(node: &Node<Member>) {
     }
 }
 
-/// Whether `first` was delivered to the sender of `second` before that one.
+/// Whether the sender of `second` delivered `first` before `second`.
 fn happened_before(applications: &Applications, first: &Name, second: &Name) -> bool {
     let seen = &applications.seen[&second.0];
     let place = |name| seen.iter().position(|other| other == name);
@@ -105,7 +109,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(scaled(24, 96)))]
 
     #[test]
-    fn causes_come_first_and_everything_comes_everywhere(
+    fn every_member_delivers_every_message_in_causal_order(
         choices in proptest::collection::vec(any::<u32>(), 0..600),
         window in 4_usize..12,
     ) {
@@ -121,9 +125,9 @@ proptest! {
         }
     }
 
-    /// Compares the vector times of all messages with the definition of happens-before.
+    /// Compares the vector timestamps of all pairs of messages with the definition of happens-before.
     #[test]
-    fn clocks_are_ordered_exactly_as_messages_happened(
+    fn vector_timestamps_match_happens_before(
         choices in proptest::collection::vec(any::<u32>(), 0..300),
     ) {
         let applications = run(64, &choices)?.protocol;

@@ -34,7 +34,8 @@ fn publish_in_turn(run: &mut Group, messages: &[(NodeId, u64)]) {
     }
 }
 
-/// The payloads that each member has delivered. A number, and a position of one member, must name one payload.
+/// Returns the payloads that each member has delivered. Asserts that no sequence number, and no position of one member,
+/// is used for two payloads.
 fn delivered(run: &Group) -> BTreeMap<NodeId, BTreeSet<u64>> {
     let (mut numbers, mut positions) = (BTreeMap::new(), BTreeMap::new());
     let mut delivered = BTreeMap::<_, BTreeSet<_>>::new();

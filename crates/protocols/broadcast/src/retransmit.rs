@@ -1,0 +1,220 @@
+//! Acknowledgements and retransmission: a member finds the messages that a peer lacks, and supplies them.
+//!
+//! A batch is retransmitted only on request. A member reports its messages in a [`Message::Offer`], the peer replies
+//! with [`Message::Ask`], and the member sends a [`Message::Supply`] of limited size. The last two steps repeat until
+//! the peer has caught up. So a lost batch is sent again by one member, not by every member that has it, and a member
+//! that was down for a long time catches up as fast as it can receive.
+
+use crate::{Batch, Broadcast, Clock, Config, Message, Output, Payload, Record, Timer};
+use quorate_clocks::Causality;
+use quorate_machine::{Effects, NodeId};
+use std::sync::Arc;
+
+impl<P: Payload> Broadcast<P> {
+    /// Whether `from` is a member, and a correct member could have sent the acknowledgement `holds`.
+    pub(crate) fn is_valid_acknowledgement(
+        &self,
+        config: &Config,
+        from: NodeId,
+        holds: &Clock,
+    ) -> bool {
+        let mut members = holds.iter();
+        // A peer cannot have more of this member's messages than this member has, because they are persisted before
+        // they are sent.
+        config.slot(from).is_some()
+            && holds.get(config.id) <= self.ledger.received().get(config.id)
+            && members.all(|(member, _)| config.may_have_sent(member))
+    }
+
+    /// Merges the acknowledgement `holds` into the row of `from` in the matrix clock.
+    pub(crate) fn update_matrix_clock(
+        &mut self,
+        config: &Config,
+        from: NodeId,
+        holds: &Clock,
+        fx: &mut Effects<Self>,
+    ) {
+        let slot = config.slot(from);
+        if let Some(row) = slot.and_then(|slot| self.rows.get_mut(slot)) {
+            if matches!(holds.compare(row), Causality::Before | Causality::Equal) {
+                return; // The row already covers this acknowledgement.
+            }
+            row.merge(holds);
+            self.advance_stable(config, fx);
+        }
+    }
+
+    /// Marks the messages that every member has as stable, and discards those that are also consumed.
+    pub(crate) fn advance_stable(&mut self, config: &Config, fx: &mut Effects<Self>) {
+        let mut floor = Clock::new();
+        for (sender, held) in self.ledger.received().iter() {
+            let rows = config.members.iter().zip(&self.rows);
+            let others = rows.filter(|(member, _)| **member != config.id);
+            // `held` may count messages that are not durable here yet. That is safe, because the peers keep a message
+            // until this member acknowledges it, and the acknowledgement waits for the disk.
+            let least = others.map(|(_, row)| row.get(sender)).fold(held, u64::min);
+            floor.set(sender, least);
+        }
+        let before = self.ledger.stable();
+        let stable = floor.get(config.id);
+        if stable > before.get(config.id) {
+            fx.output(Output::Stable { sequence: stable });
+        }
+        if floor
+            .iter()
+            .any(|(sender, number)| number > before.get(sender))
+        {
+            self.ledger.collect(&floor);
+            self.unrecorded = true;
+        }
+    }
+
+    /// Whether a peer that has received `holds` has a message that this member lacks and has room for.
+    fn needs_messages(&self, config: &Config, holds: &Clock) -> bool {
+        let mut theirs = holds.iter();
+        theirs.any(|(sender, number)| {
+            number > self.ledger.received().get(sender) && self.has_room(config, sender)
+        })
+    }
+
+    /// Requests the missing batches from `peer`, unless a request is outstanding. Otherwise, every update after a gap
+    /// would request the same batches again.
+    pub(crate) fn ask(&mut self, peer: NodeId, fx: &mut Effects<Self>) {
+        if !self.asking {
+            self.asking = true;
+            let holds = self.ledger.received().clone();
+            fx.send(peer, Message::Ask { holds });
+        }
+    }
+
+    pub(crate) fn on_offer(
+        &mut self,
+        config: &Config,
+        from: NodeId,
+        holds: &Clock,
+        fx: &mut Effects<Self>,
+    ) {
+        if self.needs_messages(config, holds) {
+            return self.ask(from, fx);
+        }
+        // This member needs nothing that it has room for. The peer has probably missed an acknowledgement, so send one
+        // again.
+        let holds = self.ledger.received().clone();
+        fx.send(from, Message::Update { holds, news: None });
+    }
+
+    pub(crate) fn on_ask(
+        &mut self,
+        config: &Config,
+        from: NodeId,
+        holds: &Clock,
+        fx: &mut Effects<Self>,
+    ) {
+        let batches = self.supply(config, holds);
+        if !batches.is_empty() {
+            let holds = self.ledger.received().clone();
+            fx.send(from, Message::Supply { holds, batches });
+        }
+    }
+
+    pub(crate) fn on_supply(
+        &mut self,
+        config: &Config,
+        from: NodeId,
+        holds: &Clock,
+        batches: Vec<Arc<Batch<P>>>,
+        fx: &mut Effects<Self>,
+    ) {
+        self.asking = false;
+        // Ask again only after progress, or a batch that is never accepted would be requested forever.
+        if self.accept_batches(config, batches, fx) && self.needs_messages(config, holds) {
+            self.ask(from, fx);
+        }
+    }
+
+    /// Returns batches that are missing at a peer that has received `holds`, until their total size reaches the limit
+    /// for one batch.
+    ///
+    /// The senders are served round-robin. Serving one sender completely before the next could stall, because the peer
+    /// may have no room for more messages of the first sender until it receives their causes from another.
+    fn supply(&self, config: &Config, holds: &Clock) -> Vec<Arc<Batch<P>>> {
+        let senders = self.ledger.received().iter();
+        let mut streams: Vec<_> = senders
+            .map(|(sender, _)| self.ledger.kept_after(sender, holds.get(sender)))
+            .collect();
+        let mut batches = Vec::new();
+        let (mut messages, mut bytes) = (0_usize, 0_usize);
+        loop {
+            let before = batches.len();
+            for stream in &mut streams {
+                if let Some(batch) = stream.next() {
+                    messages = messages.saturating_add(batch.payloads.len());
+                    bytes = bytes.saturating_add(batch.size_bytes());
+                    batches.push(batch.clone());
+                }
+            }
+            if batches.len() == before
+                || messages >= config.batch_messages
+                || bytes >= config.batch_bytes
+            {
+                return batches;
+            }
+        }
+    }
+
+    /// Sends an offer to each peer that has not acknowledged all messages that this member has. Also persists new
+    /// counts of stable and consumed messages, and treats an unanswered request as lost.
+    pub(crate) fn on_repair(&mut self, config: &Config, fx: &mut Effects<Self>) {
+        self.asking = false;
+        self.detect_lost_messages(config, fx);
+        if self.unrecorded {
+            self.record(Vec::new(), fx);
+        }
+        let rows = config.members.iter().zip(&self.rows);
+        for (member, row) in rows.filter(|(member, _)| **member != config.id) {
+            let holds = self.ledger.received();
+            if !matches!(holds.compare(row), Causality::Before | Causality::Equal) {
+                let holds = holds.clone();
+                fx.send(*member, Message::Offer { holds });
+            }
+        }
+        fx.arm(Timer::Repair, config.repair_ticks..=config.repair_ticks);
+    }
+
+    /// Finds the missing causes that only former members had, and marks them as lost, so that pending batches stop
+    /// waiting.
+    ///
+    /// A former member no longer broadcasts. So the highest count of its messages among the current members cannot
+    /// grow, and every acknowledgement of the member with that count reports it. Once all peers have sent an
+    /// acknowledgement, the messages above the highest count are known to be lost.
+    fn detect_lost_messages(&mut self, config: &Config, fx: &mut Effects<Self>) {
+        let rows = || {
+            let rows = config.members.iter().zip(&self.rows);
+            rows.filter(|(member, _)| **member != config.id)
+        };
+        if !config.has_former || rows().any(|(_, row)| row.is_empty()) {
+            return;
+        }
+        let mut lost = Clock::new();
+        for (sender, number) in self.ledger.missing_causes() {
+            let held = self.ledger.received().get(sender);
+            let last = rows().map(|(_, row)| row.get(sender)).fold(held, u64::max);
+            if config.slot(sender).is_none() && number > last {
+                lost.set(sender, last.saturating_add(1));
+            }
+        }
+        if lost.is_empty() {
+            return;
+        }
+        let position = self.ledger.position();
+        self.ledger.mark_lost(&lost);
+        fx.persist(Record {
+            lost: lost.clone(),
+            ..Record::without_batches(self.ledger.stable(), self.ledger.consumed())
+        });
+        for (sender, first) in lost.iter() {
+            fx.output(Output::Lost { sender, first });
+        }
+        self.output_deliveries(position, fx);
+    }
+}
