@@ -69,6 +69,7 @@ mod liveness;
 mod markdown;
 mod matrix;
 mod pace;
+mod panics;
 mod plain;
 mod plan;
 mod replay;

@@ -3,6 +3,7 @@
 //! An engine reports what it has found. Whether that amounts to a pass is decided here: every planned property needs a
 //! finding, and no finding counts as good if the work that it depends on ended early.
 
+use crate::panics::panic_text;
 use crate::{CheckError, Engine, Evidence, Finding, Run, Settings, Task};
 use quorate_model::{Bound, Declared, Stop, Verdict};
 use std::collections::HashSet;
@@ -40,11 +41,8 @@ impl Plan {
         if settings.is_interrupted() {
             return Ok(self.not_run());
         }
-        let run = catch_unwind(AssertUnwindSafe(|| task.run(settings))).map_err(|payload| {
-            let text = payload.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-            CheckError::Worker(text.unwrap_or("without a message").to_owned())
-        });
+        let run = catch_unwind(AssertUnwindSafe(|| task.run(settings)))
+            .map_err(|payload| CheckError::Worker(panic_text(&*payload).to_owned()));
         Ok(self.conclude(run??).with_excluded_faults())
     }
 

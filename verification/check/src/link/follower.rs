@@ -1,6 +1,7 @@
 //! The monitor that follows a machine with a mapping.
 
 use super::{AXIOMS_HOLD, FOLLOWS_RULES, Link, Mapping};
+use crate::panics::panic_text;
 use quorate_machine::{Machine, NodeId};
 use quorate_model::monitor::{Monitor, Observed, Place};
 use quorate_proof::Rules;
@@ -95,9 +96,7 @@ impl<M: Machine> Monitor<M> for Follower<M> {
 /// Turns a panic of the user's functions into a departure, so that it has a trace.
 fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Departure> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|payload| {
-        let text = payload.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-        let text = text.unwrap_or("without a message");
+        let text = panic_text(&*payload);
         Departure::Step(format!("the mapping panicked: {text}"))
     })
 }
