@@ -180,7 +180,8 @@ fn the_guide_quotes_the_current_programs() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |path: &str| std::fs::read_to_string(package.join(path)).unwrap();
     let words = |text: &str| text.split_whitespace().collect::<String>();
-    let page = read("../../docs/library/protocols.md");
+    let page =
+        read("../../docs/library/transactions.md") + &read("../../docs/library/protocols.md");
     let blocks = page.split("```rust\n").skip(1);
     let blocks = Vec::from_iter(blocks.filter_map(|block| block.split("```").next()));
     let programs = [

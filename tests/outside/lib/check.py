@@ -82,7 +82,7 @@ def main(binary, reuse):
         crates.cargo("my-protocol", "run", "--", "check", "--list")
 
         documents.write_files(MANUAL / "library/embedding.md", directory / "inventory")
-        documents.write_files(MANUAL / "library/server.md", directory / "inventory", "Without the server")
+        documents.write_files(MANUAL / "library/bare-node.md", directory / "inventory")
         documents.declare_modules(directory / "inventory")
         crates.add("inventory")
         crates.cargo("inventory", "test")

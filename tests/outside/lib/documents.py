@@ -8,14 +8,10 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NAMED = re.compile(r"`(Cargo\.toml|(?:src|tests)/[\w/-]+\.rs)`[^`]*:\n\n\Z")
 
 
-def write_files(document: Path, directory: Path, heading: str | None = None) -> None:
-    """Writes the files that `document` quotes, and rejects code without a file name, because nothing would compile it.
-
-    With `heading`, the page is read from that section on.
-    """
+def write_files(document: Path, directory: Path) -> None:
+    """Writes the files that `document` quotes, and rejects code without a file name, because nothing would compile it."""
     text = document.read_text()
-    start = text.index(f"\n## {heading}\n") if heading else 0
-    for block in BLOCK.finditer(text, start):
+    for block in BLOCK.finditer(text):
         language, content = block.groups()
         named = NAMED.search(text, 0, block.start())
         line = text.count("\n", 0, block.start()) + 1
@@ -29,7 +25,7 @@ def write_files(document: Path, directory: Path, heading: str | None = None) -> 
 
 
 def declare_modules(directory):
-    """Declares the crate's other source files in `src/lib.rs`, as the guide to the server tells its reader to."""
+    """Declares the crate's other source files in `src/lib.rs`, as the guide to a bare node tells its reader to."""
     sources = directory / "src"
     modules = sorted(file.stem for file in sources.glob("*.rs") if file.stem not in ("lib", "main"))
     with (sources / "lib.rs").open("a") as library:

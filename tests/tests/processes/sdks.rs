@@ -226,7 +226,7 @@ async fn python_over_grpc_and_http() {
 #[tokio::test]
 #[ignore = "needs PyPI"]
 async fn the_rules_of_the_manual_mask_secrets_from_python_and_nothing_else() {
-    let manual = include_str!("../../../docs/collector/start.md");
+    let manual = include_str!("../../../docs/collector/masking.md");
     let rules = manual
         .split("```toml\n")
         .find(|it| it.starts_with("[mask]"));

@@ -3,6 +3,14 @@
 //! Members, the collector and the commands all use this crate, so that they read the same limits, accept the same files
 //! and durations, and answer monitoring in the same way.
 //!
+//! | modules | contents |
+//! |---|---|
+//! | `memory`, `disk`, `descriptors` | the limits on these resources, and the atomic replacement of files |
+//! | `task`, `log` | named tasks, and the queue for standard error |
+//! | `listen`, `signals`, `systemd` | listening ports, signals, and notifications to systemd |
+//! | `metrics`, `exposition` | the endpoint `/metrics` |
+//! | `text`, `duration` | reading files that people edit, and durations |
+//!
 //! Code for a single operating system belongs here, which `cargo xtask tidy` checks. Each such function says what it does on
 //! the other systems. The features need Unix. Without them the crate also compiles for Windows, as the checker requires.
 

@@ -11,6 +11,15 @@
 //! The names on this page are enough for a first service: implement [`StateMachine`], open a [`Node`], and start a
 //! [`Replica`]. `docs/library/embedding.md` builds one. The crate `quorate-server` adds a configuration file, TLS, metrics,
 //! health checks and backups.
+//!
+//! # Source files
+//!
+//! | path | contents |
+//! |---|---|
+//! | `replica/` | a state machine that any [`Consensus`] protocol replicates, sorted into `requests`, `members`, `leadership`, `groups`, `integrity`, `snapshots`, `versions`, `stored` and `observer` |
+//! | `timers.rs` | replicated timers |
+//! | `node/recovery/` | scrubbing, the repair of a group, and the restore of a member |
+//! | `node/findings.rs` | the list of findings behind every health answer |
 
 #![warn(missing_docs)]
 

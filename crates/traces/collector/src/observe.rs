@@ -1,4 +1,9 @@
 //! Statistics from sealed spans: latencies, rates and errors of operations, and the service graph.
+//!
+//! A trace with more than 1000 spans or 1 MiB is not read again for every late span. The service graph can therefore lack calls
+//! whose two spans were sealed in different revisions. When a late parent arrives, the calls to its children are counted if the
+//! trace has at most 4 MiB. Beyond that, only a late root is joined to its children, and only to those in a cut of 4 MiB. Spans
+//! that sampling dropped are never joined.
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ use rand::{Rng, SeedableRng};
 
 /// The rules of the manual, and those for mail addresses and telephone numbers.
 fn rules() -> Rules {
-    let manual = include_str!("../../../../../docs/collector/start.md");
+    let manual = include_str!("../../../../../docs/collector/masking.md");
     let section = manual
         .split("```toml\n")
         .find(|it| it.starts_with("[mask]"));

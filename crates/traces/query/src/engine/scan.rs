@@ -1,4 +1,11 @@
 //! Visits to the stored traces of one node, within the limits on time and memory.
+//!
+//! A trace above the limit for one trace is handled in one of three ways:
+//!
+//! - A query that filters single spans reads it in pieces. It can then count a span twice that was exported twice.
+//! - Structural operators, `&&` between span sets, `by` and aggregates in a search, `childCount` and the nested set see the cut
+//!   trace, with a warning that names it. The cut keeps a sealed span only with all its sealed ancestors.
+//! - The trace is skipped without a warning if the query requires a filter that none of its spans meets.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
