@@ -2,7 +2,7 @@
 
 use quorate_machine::GroupId;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
 
@@ -31,7 +31,7 @@ pub enum OpenError {
         problem: String,
     },
     /// The data on disk differs from what was written: starting would lose acknowledged records.
-    #[error("the record log is damaged at byte {offset} of {}: {problem}. Nothing was changed", file.display())]
+    #[error("{}. Nothing was changed", describe_damage(file, *.offset, problem))]
     Damaged {
         /// The damaged file.
         file: PathBuf,
@@ -52,6 +52,11 @@ pub enum OpenError {
     },
 }
 
+fn describe_damage(file: &Path, offset: u64, problem: &str) -> String {
+    let file = file.display();
+    format!("the record log is damaged at byte {offset} of {file}: {problem}")
+}
+
 fn holder(pid: Option<u32>) -> String {
     match pid {
         Some(pid) => format!("process {pid}"),
@@ -59,22 +64,61 @@ fn holder(pid: Option<u32>) -> String {
     }
 }
 
-/// Released programs match this cause as [`OpenError::Identity`], so it cannot get a variant or a field of its own. Its
-/// constructor and its predicate share this text instead.
-const LACKS_ENTRIES: &str = "lacks entries that its member has acknowledged; move the directory away and recover the member's \
-                             data from the other members: quorate member restore";
+// Released programs match the next two causes as `OpenError::Identity`, so they cannot get a variant or a field of their own.
+// Their constructors and predicates share these texts instead, and no other file looks into the message.
+const LACKS_ENTRIES: &str = "lacks entries that its member has acknowledged";
+const LACKS_ENTRIES_ADVICE: &str = "; move the directory away and recover the member's data from the other members: \
+                                    quorate member restore";
+const OLDER_COPY_ADVICE: &str = ": start it with that, or move this one away and recover the member's data from the \
+                                 other members: quorate member restore";
 
 impl OpenError {
     /// Whether the directory was refused because it is known to lack entries that its member has acknowledged.
     pub fn lacks_entries(&self) -> bool {
-        matches!(self, OpenError::Identity { problem, .. } if problem == LACKS_ENTRIES)
+        matches!(self, OpenError::Identity { problem, .. } if problem.strip_suffix(LACKS_ENTRIES_ADVICE) == Some(LACKS_ENTRIES))
     }
 
     /// The error for which [`OpenError::lacks_entries`] is true.
     #[doc(hidden)]
     pub fn lacking_entries(dir: PathBuf) -> Self {
-        let problem = LACKS_ENTRIES.to_owned();
+        let problem = format!("{LACKS_ENTRIES}{LACKS_ENTRIES_ADVICE}");
         OpenError::Identity { dir, problem }
+    }
+
+    /// Whether the directory was refused because its member has run with a later copy.
+    #[doc(hidden)]
+    pub fn is_older_copy(&self) -> bool {
+        matches!(self, OpenError::Identity { problem, .. } if problem.ends_with(OLDER_COPY_ADVICE))
+    }
+
+    /// The error for which [`OpenError::is_older_copy`] is true.
+    #[doc(hidden)]
+    pub fn older_copy(dir: PathBuf, member: u32) -> Self {
+        let problem = format!(
+            "is an older copy, and member {member} has taken part with a later one{OLDER_COPY_ADVICE}"
+        );
+        OpenError::Identity { dir, problem }
+    }
+
+    /// The message for a program that handles the error itself, or has its own advice. It omits the advice for lost entries
+    /// and for an older copy, and the remark that a damaged log was left unchanged.
+    #[doc(hidden)]
+    pub fn without_advice(&self) -> String {
+        match self {
+            OpenError::Damaged {
+                file,
+                offset,
+                problem,
+            } => describe_damage(file, *offset, problem),
+            OpenError::Identity { dir, problem } => {
+                let short = problem
+                    .strip_suffix(LACKS_ENTRIES_ADVICE)
+                    .or(problem.strip_suffix(OLDER_COPY_ADVICE));
+                let (dir, problem) = (dir.clone(), short.unwrap_or(problem).to_owned());
+                OpenError::Identity { dir, problem }.to_string()
+            }
+            other => other.to_string(),
+        }
     }
 
     /// For `map_err`: says what was tried and where.

@@ -7,10 +7,20 @@
 //!   addition to [`Options::spare_bytes`](crate::Options::spare_bytes). The estimates are added, because groups share files, and a
 //!   file may be deleted only after all of them have written their copies.
 //! - A [`Claim`] is the permission to write one copy. It is granted only if the copy fits beside those that are being written.
+//!
+//! For a replica, these rules have the following effect. A snapshot that does not fit is not written, and is attempted again after
+//! the next deletion of data.
+//!
+//! | volume | effect |
+//! |---|---|
+//! | below twice the data plus 150 MiB | Writes are refused. On a volume below 2 GiB the margin is less than 150 MiB, and at most a fifth of its size. |
+//! | up to four times the data | Snapshots begin early. Near the lower limit, a burst of writes can be refused until a snapshot has ended. |
+//! | above that | A snapshot is written whenever the log reaches the size of the data. |
 
 use crate::space::Space;
 use crate::{GroupId, RecordLog, Shortage};
 use parking_lot::Mutex;
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
@@ -149,6 +159,24 @@ pub struct Claim {
 }
 
 impl Claim {
+    /// Checks that `bytes` fit on the disk of `dir`, and leave `margin_bytes` free for the log. This is for a writer that cannot
+    /// make a claim, so other copies that are being written do not count. The check passes if the free space is unknown.
+    ///
+    /// # Errors
+    ///
+    /// If the bytes do not fit.
+    pub fn check_fits(dir: &Path, bytes: u64, margin_bytes: u64) -> Result<(), Shortage> {
+        let free_bytes = quorate_process::disk::space(dir).map_or(u64::MAX, |disk| disk.free_bytes);
+        let needed_bytes = bytes.saturating_add(margin_bytes);
+        match needed_bytes <= free_bytes {
+            true => Ok(()),
+            false => Err(Shortage {
+                free_bytes,
+                needed_bytes,
+            }),
+        }
+    }
+
     fn new(space: &Arc<Space>, bytes: u64) -> Result<Claim, Shortage> {
         let free_bytes = space.ask_free_bytes().unwrap_or(u64::MAX);
         // The log continues during the copy. A short copy needs only a short margin, so it is still possible on a fuller disk.

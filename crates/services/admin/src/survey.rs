@@ -46,6 +46,8 @@ pub struct MemberStatus {
     pub id: Option<u32>,
     /// The member's answer, or the reason why there is none.
     pub answer: Result<StatusResponse, String>,
+    /// Whether there is no answer because the address could not be resolved in time.
+    is_lookup_slow: bool,
     details: StatusDetails,
     /// How far the member's clock is ahead of this machine's.
     clock_offset_ms: Option<i64>,
@@ -82,14 +84,16 @@ fn ask(
         let (address, _) = member.all().remove(0);
         let answer = async { member.each(max_wait, ask).await.remove(0).1 };
         let answer = lookups::naming_slow_lookup(&address, max_wait, answer).await;
+        let is_lookup_slow = answer.as_ref().is_err_and(|it| it.is_lookup_slow);
         let (answer, details, clock_offset_ms) = match answer {
             Ok((status, details, offset_ms)) => (Ok(status), details, offset_ms),
-            Err(why) => (Err(why), StatusDetails::default(), None),
+            Err(failure) => (Err(failure.why), StatusDetails::default(), None),
         };
         MemberStatus {
             address,
             id: answer.as_ref().ok().map(|status| status.id),
             answer,
+            is_lookup_slow,
             details,
             clock_offset_ms,
         }
@@ -381,6 +385,16 @@ impl Survey {
     /// Whether a majority follows one leader that takes writes, no member is misconfigured, and the members' copies
     /// are complete, intact and equal; if not, the reason.
     pub fn verdict(&self) -> Result<String, String> {
+        self.verdict_with(self.stalled())
+    }
+
+    /// Whether [stalled](Survey::stalled) work is the only reason why the verdict is an error.
+    #[doc(hidden)]
+    pub fn is_only_stalled(&self) -> bool {
+        self.stalled().is_some() && self.verdict_with(None).is_ok()
+    }
+
+    fn verdict_with(&self, stalled: Option<String>) -> Result<String, String> {
         if let Some(missing) = self.not_founded() {
             return Err(missing);
         }
@@ -399,9 +413,7 @@ impl Survey {
             (Some(too_few), _) => Err(too_few),
             (None, Some(leader)) => match self.refuses_writes(leader) {
                 Some(why) => Err(format!("member {leader} leads, and refuses writes: {why}")),
-                None if let Some(why) = self.stalled() => {
-                    Err(format!("member {leader} leads, but {why}"))
-                }
+                None if let Some(why) = stalled => Err(format!("member {leader} leads, but {why}")),
                 None => Ok(format!(
                     "works: member {leader} leads, {answering} of {total} members answer{}",
                     self.astray(leader)
@@ -430,6 +442,7 @@ mod tests {
             address: format!("{id}:1"),
         };
         let answer = |&(id, term, leader)| MemberStatus {
+            is_lookup_slow: false,
             address: format!("{id}:1"),
             id: Some(id),
             details: StatusDetails::default(),
@@ -447,6 +460,18 @@ mod tests {
             members: answers.iter().map(answer).collect(),
             ..Survey::default()
         }
+    }
+
+    #[test]
+    fn stalled_work_is_the_only_fault_only_if_the_cluster_works_otherwise() {
+        let stalled = |mut survey: Survey| {
+            survey.members[0].details.stalled = vec!["sagas wait".to_owned()];
+            survey.is_only_stalled()
+        };
+        let working = || survey(&[(1, 1, 1), (2, 1, 1), (3, 1, 1)]);
+        assert!(!working().is_only_stalled());
+        assert!(stalled(working()));
+        assert!(!stalled(survey(&[(1, 1, 1)])));
     }
 
     #[test]

@@ -79,11 +79,8 @@ pub(super) fn open(options: &NodeOptions) -> Result<Identity, OpenError> {
             return open(options);
         }
     };
-    if let Some(problem) = foreign(&identity, options) {
-        return Err(OpenError::Identity {
-            dir: dir.clone(),
-            problem,
-        });
+    if let Some(error) = foreign(&identity, options) {
+        return Err(error);
     }
     let log = log_id(dir).map_err(|error| failed("reading", error))?;
     match parted(&identity, beside.log, log) {
@@ -249,43 +246,43 @@ fn parse(dir: &Path, bytes: &[u8]) -> Result<(Identity, Beside), OpenError> {
 }
 
 /// Why the directory cannot be opened with `options`.
-fn foreign(identity: &Identity, options: &NodeOptions) -> Option<String> {
+fn foreign(identity: &Identity, options: &NodeOptions) -> Option<OpenError> {
+    let refused = |problem| OpenError::Identity {
+        dir: options.data.clone(),
+        problem,
+    };
     let Identity {
         cluster, member, ..
     } = identity;
     if (cluster, *member) != (&options.cluster, options.id) {
-        return Some(format!(
+        return Some(refused(format!(
             "belongs to member {} of cluster {cluster}, not to member {} of cluster {}",
             member.0, options.id.0, options.cluster
-        ));
+        )));
     }
     let roster = identity.stage.roster()?;
     let is_refused = roster.has(*member)
         && roster.incarnation(*member) != Some(identity.incarnation)
         && !options.data.join(ACCEPT_FILE).exists();
     if is_refused && roster.seats.len() == 1 {
-        return Some(format!(
+        return Some(refused(format!(
             "belongs to a second cluster, which member {} has founded without its data directory: move this one away, and mount its volume or \
              recover the member's data from the other members: quorate member restore",
             member.0
-        ));
+        )));
     }
     if is_refused {
-        return Some(format!(
-            "is an older copy, and member {} has taken part with a later one: start it with that, or move this one away \
-             and recover the member's data from the other members: quorate member restore",
-            member.0
-        ));
+        return Some(OpenError::older_copy(options.data.clone(), member.0));
     }
     // Later the configuration only says where the others are: members come and go by a command.
     let founds = !matches!(identity.stage, Stage::Founded(_));
     (founds && !roster.seats.keys().eq(options.members.keys())).then(|| {
-        format!(
+        refused(format!(
             "belongs to a cluster that is being founded with {}, but the configuration lists {}: found it first, and then add \
              or remove members by a command, quorate member",
             ids(roster.seats.keys()),
             ids(options.members.keys())
-        )
+        ))
     })
 }
 

@@ -94,6 +94,37 @@ fn only_its_own_refusal_lacks_entries() {
 }
 
 #[test]
+fn a_message_without_advice_keeps_the_whole_problem() {
+    // The path contains words with which advice begins.
+    let dir = || "a; move b".into();
+    let older = OpenError::older_copy(dir(), 2);
+    let lacking = OpenError::lacking_entries(dir());
+    assert!(older.is_older_copy() && !lacking.is_older_copy());
+    let damaged = OpenError::Damaged {
+        file: dir(),
+        offset: 7,
+        problem: "wrong checksum".to_owned(),
+    };
+    for (error, expected) in [
+        (
+            older,
+            "the data directory a; move b is an older copy, and member 2 has taken part with a later one",
+        ),
+        (
+            lacking,
+            "the data directory a; move b lacks entries that its member has acknowledged",
+        ),
+        (
+            damaged,
+            "the record log is damaged at byte 7 of a; move b: wrong checksum",
+        ),
+    ] {
+        assert_eq!(error.without_advice(), expected);
+        assert!(error.to_string().len() > expected.len(), "{error}");
+    }
+}
+
+#[test]
 fn a_file_is_not_a_data_directory() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let error = reopen(file.path()).unwrap_err();

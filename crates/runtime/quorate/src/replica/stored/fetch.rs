@@ -12,8 +12,9 @@ use super::progress::{Import, Task};
 use super::readers::Exclusion;
 use crate::replica::versions::from_field;
 use crate::{Index, NodeId};
-use quorate_process::{disk, task};
+use quorate_process::task;
 use quorate_replicated::versions::check_program;
+use quorate_storage::Claim;
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -59,11 +60,10 @@ async fn on_disk<T: Send + 'static>(
 
 /// Refuses to download `bytes` that would fill the disk of `dir`.
 fn check_fits(dir: &Path, bytes: u64) -> Result<(), Failure> {
-    let needed = bytes.saturating_add(bytes.min(SPARE_BYTES));
-    let Some(disk) = disk::space(dir).filter(|disk| disk.free_bytes < needed) else {
+    let Err(short) = Claim::check_fits(dir, bytes, bytes.min(SPARE_BYTES)) else {
         return Ok(());
     };
-    let (needed, free) = (needed.div_ceil(1 << 20), disk.free_bytes >> 20);
+    let (needed, free) = (short.needed_bytes.div_ceil(1 << 20), short.free_bytes >> 20);
     let why = format!("the image needs {needed} MiB more, and {free} MiB are free");
     Err(Failure::Disk(io::Error::other(why)))
 }
