@@ -236,9 +236,7 @@ impl LocalCluster {
                     "runs, but does not show its status without a token (--auth-token-file): {why}"
                 )),
                 // An operator can only fix stalled work in a cluster that runs.
-                Some(_) if survey.stalled().is_some_and(|it| why.ends_with(&it)) => {
-                    Ok(format!("runs: {why}"))
-                }
+                Some(_) if survey.is_only_stalled() => Ok(format!("runs: {why}")),
                 _ => Err(why),
             });
             // Another cluster on the same ports answers too, so these processes must have reported that they serve.

@@ -26,7 +26,7 @@ pub fn open_store(dir: &Path) -> Result<EmbeddedStore, StoreError> {
     match EmbeddedStore::open(&path) {
         Err(error @ StoreError::Damaged { .. }) if belongs_to_node(dir) => {
             tracing::error!(
-                problem = without_advice(&error),
+                problem = error.without_advice(),
                 "the store cannot be opened"
             );
             inventory::distrust_store(dir)?;
@@ -47,7 +47,8 @@ pub fn open_log(dir: &Path, options: &Options) -> Result<RecordLog, OpenError> {
     let open = || RecordLog::open(&path, options.clone(), Disk::real());
     match open_twice(open) {
         Err(error) if is_damage(&error) && belongs_to_node(dir) => {
-            let moved = inventory::distrust_log(dir).and_then(|()| set_aside(dir, "log", &error));
+            let moved = inventory::distrust_log(dir)
+                .and_then(|()| set_aside(dir, "log", &error.without_advice()));
             moved.map_err(|source| OpenError::Io {
                 action: "setting aside",
                 path: path.clone(),
@@ -84,14 +85,6 @@ fn belongs_to_node(dir: &Path) -> bool {
     crate::is_member(dir) || dir.join(MEMBER).exists()
 }
 
-/// The advice in the messages of the storage is meant for an operator, who need not act here.
-fn without_advice(error: &dyn std::error::Error) -> String {
-    let text = error.to_string();
-    let advice = ["; restore ", "; move ", ". Nothing was changed"];
-    let end = advice.iter().filter_map(|it| text.find(it)).min();
-    text[..end.unwrap_or(text.len())].to_owned()
-}
-
 /// Calls `open`, which opens the record log of a queue in this `folder` of the data directory. If that log is damaged on a
 /// [member](crate::is_member), it is set aside and `open` is called again: no other node has its items, but the node's traces and
 /// its vote are worth more. Blocks.
@@ -118,15 +111,17 @@ pub fn set_queue_aside(dir: &Path, folder: &str) -> bool {
     };
     let open = || RecordLog::open(&path, options.clone(), Disk::real());
     let is_moved = path.exists()
-        && open_twice(open).is_err_and(|it| is_damage(&it) && set_aside(dir, folder, &it).is_ok());
+        && open_twice(open).is_err_and(|it| {
+            is_damage(&it) && set_aside(dir, folder, &it.without_advice()).is_ok()
+        });
     if is_moved {
         tracing::error!("the spans that waited in `{folder}` are not delivered");
     }
     is_moved
 }
 
-/// Moves the contents of a damaged `folder` of the data directory away; blocks.
-pub(crate) fn set_aside(dir: &Path, folder: &str, error: &dyn std::error::Error) -> io::Result<()> {
+/// Moves the contents of a damaged `folder` of the data directory away, and logs the `problem`. Blocks.
+pub(crate) fn set_aside(dir: &Path, folder: &str, problem: &str) -> io::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let name = format!(
         "{}-{}",
@@ -143,7 +138,7 @@ pub(crate) fn set_aside(dir: &Path, folder: &str, error: &dyn std::error::Error)
     }
     sync_dir(&to)?;
     sync_dir(&from)?;
-    let (problem, to) = (without_advice(error), to.display());
+    let to = to.display();
     tracing::error!(
         problem,
         "the folder `{folder}` is damaged; its files have moved to {to}"

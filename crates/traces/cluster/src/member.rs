@@ -9,7 +9,7 @@ use crate::directory::{Identity, MEMBER, has_member_files};
 use crate::peers::peer_tls;
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, announce, aside, inventory, seeds};
-use quorate::node::RepairError;
+use quorate::node::{RepairError, RestoreError};
 use quorate::transport::FetchError;
 use quorate::{GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning};
 use quorate_ownership::Table;
@@ -61,7 +61,7 @@ pub(crate) async fn start(
     if identity.is_restoring || !is_lost || !are_others_intact(options, identity).await {
         return Err(StartError::directory(advice(&error)));
     }
-    let node = replace(options, identity, collector, &error).await?;
+    let node = replace(options, identity, collector, &error.to_string()).await?;
     start_group(options, &node, collector, start_table).await
 }
 
@@ -134,9 +134,13 @@ async fn open(
             let noted = inventory::distrust_store(dir).and_then(|()| inventory::distrust_log(dir));
             noted.map_err(StartError::io("recording that the disk has lost writes"))?;
         }
-        _ => return Err(StartError::directory(for_collectors(&error))),
+        _ if error.is_older_copy() => {
+            let problem = error.without_advice();
+            return Err(StartError::directory(format!("{problem}; {REMEDY}")));
+        }
+        _ => return Err(StartError::directory(error)),
     }
-    replace(options, identity, collector, &error).await
+    replace(options, identity, collector, &error.without_advice()).await
 }
 
 /// Sets the folder aside, and restores it from the other nodes.
@@ -144,10 +148,10 @@ async fn replace(
     options: &Options,
     identity: &mut Identity,
     collector: &dyn Collector,
-    error: &(dyn std::error::Error + Sync),
+    problem: &str,
 ) -> Result<Node, StartError> {
     identity.set_restoring(&options.dir, true)?;
-    let moved = aside::set_aside(&options.dir, MEMBER, error);
+    let moved = aside::set_aside(&options.dir, MEMBER, problem);
     moved.map_err(StartError::io(format!(
         "setting the folder `{MEMBER}` aside"
     )))?;
@@ -180,16 +184,6 @@ pub(crate) async fn running_members(
         }
     }
     running
-}
-
-/// The text of an error, with [`REMEDY`] in place of the library's advice to restore a member.
-pub(crate) fn for_collectors(error: &dyn Display) -> String {
-    let text = error.to_string();
-    let advice = [": start it with that", ". Move the directory away"];
-    match advice.iter().find_map(|it| text.split_once(it)) {
-        Some((problem, _)) => format!("{problem}; {REMEDY}"),
-        None => text,
-    }
 }
 
 fn advice(reason: &dyn Display) -> String {
@@ -252,10 +246,14 @@ async fn restore(
                     return Ok(node);
                 }
                 // A node that waits to join gives the same answer as an earlier release.
-                Err(error) => error.to_string().replace(
-                    &FetchError::Earlier.to_string(),
-                    "it has an empty disk, or runs an earlier release",
+                Err(RestoreError::NoAnswer {
+                    member,
+                    reason: FetchError::Earlier,
+                }) => format!(
+                    "all other members have to answer, and member {} does not: it has an empty disk, or runs an earlier release",
+                    member.0
                 ),
+                Err(error) => error.to_string(),
             },
         };
         let problem = advice(&reason);

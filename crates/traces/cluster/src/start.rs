@@ -204,7 +204,12 @@ impl Cluster {
             biased;
             loss = node.data_loss() => match loss {
                 DataLoss::FallenBack { .. } => Ending::Damaged,
-                loss => Ending::Failed(member::for_collectors(&loss)),
+                DataLoss::Forgotten { group, peer } => Ending::Failed(format!(
+                    "member {} has messages of group {} that this member has sent and no longer has: the data directory is an \
+                     older copy, or the disk has lost writes; {remedy}",
+                    peer.0, group.0
+                )),
+                loss => Ending::Failed(loss.to_string()),
             },
             () = removed => shared.ending_after_removal(),
             () = superseded => Ending::Superseded,

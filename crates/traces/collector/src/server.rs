@@ -526,9 +526,9 @@ fn unusable_log(dir: &Path, error: &quorate_storage::OpenError) -> StartError {
 
 /// A collector that runs alone has no other copy, so the operator chooses between a backup and a rebuild.
 fn unusable_store(dir: &Path, error: &StoreError) -> StartError {
-    let (request, text) = (dir.join("store").join("rebuild"), error.to_string());
+    let request = dir.join("store").join("rebuild");
     // The store's own advice lacks the rebuild, which loses less than an empty store.
-    let problem = text.split("; restore ").next().unwrap_or_default();
+    let problem = error.without_advice();
     StartError::Data(match error {
         StoreError::Damaged { .. } => format!(
             "the store of traces: {problem}. To keep the traces that are intact, create the file {} and start again. Or \

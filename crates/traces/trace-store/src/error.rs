@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use quorate_storage::lsm;
 
-const REMEDY: &str = "move the directory away to begin with an empty store";
+/// The advice that ends a report of damage. [`StoreError::Damaged`] is released with one field, so the advice cannot have its own.
+const ADVICE: &str = "; restore its files, or move the directory away to begin with an empty store";
 
 /// A fault of the store or of the disk under it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -67,9 +68,18 @@ impl StoreError {
             }
             other => return other,
         };
-        StoreError::damaged(format!(
-            "{problem}, in {dir}; restore its files, or {REMEDY}"
-        ))
+        StoreError::damaged(format!("{problem}, in {dir}{ADVICE}"))
+    }
+
+    /// The message without the store's advice, for a program that handles the damage itself or has its own advice.
+    #[doc(hidden)]
+    pub fn without_advice(&self) -> String {
+        match self {
+            StoreError::Damaged { problem } => {
+                StoreError::damaged(problem.trim_end_matches(ADVICE)).to_string()
+            }
+            other => other.to_string(),
+        }
     }
 
     pub(crate) fn is_damage(&self) -> bool {

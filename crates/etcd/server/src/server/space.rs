@@ -32,13 +32,14 @@ impl Server {
 
     /// Claims `bytes` of disk space for `purpose`.
     fn claim(&self, purpose: &str, bytes: u64) -> Reply<Claim> {
-        let free = self.free_bytes();
         let claim = match self.role.voter() {
             Some(replica) => replica.node().claim_space(bytes).ok(),
-            None => (bytes + bytes.min(SPARE_BYTES) <= free).then(Claim::default),
+            None => Claim::check_fits(&self.config.data, bytes, bytes.min(SPARE_BYTES))
+                .ok()
+                .map(|()| Claim::default()),
         };
         claim.ok_or_else(|| {
-            let (bytes, free) = (bytes.div_ceil(1 << 20), free >> 20);
+            let (bytes, free) = (bytes.div_ceil(1 << 20), self.free_bytes() >> 20);
             Status::resource_exhausted(format!(
                 "No space for {purpose} of {bytes} MiB: the disk has {free} MiB free, which other work may need too. Delete keys \
                  and compact, or free space"
@@ -91,8 +92,7 @@ pub(crate) struct SnapshotFile {
 
 impl Write for SnapshotFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let needed = bytes.len() as u64 + self.spare_bytes;
-        if disk::space(&self.dir).is_some_and(|disk| disk.free_bytes < needed) {
+        if Claim::check_fits(&self.dir, bytes.len() as u64, self.spare_bytes).is_err() {
             return Err(io::Error::other("No space for the rest of the snapshot"));
         }
         let written = self.file.write(bytes)?;
