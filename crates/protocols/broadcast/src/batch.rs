@@ -31,8 +31,8 @@ impl Payload for Arc<[u8]> {
     }
 }
 
-/// Messages that one member broadcast together. They have the same causes, are stored atomically, and are delivered
-/// consecutively.
+/// Messages that one member broadcast together. They have the same causes among other members' messages. They are
+/// stored atomically, and delivered consecutively.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Batch<P> {
     /// The member that broadcast the batch.

@@ -1,8 +1,8 @@
 //! Log compaction: a short list of records that produces the same ledger as the whole log.
 //!
 //! The order of the records determines the order of delivery, so a compaction is written in one step, with no other
-//! record in between. That step is usually small, because stable and consumed messages are discarded. While a member
-//! has to keep many messages, its log is not much larger than those messages.
+//! record in between. That step is usually small, because stable and consumed messages are discarded. If a member has
+//! to keep many messages, a compaction gains little, because they make up most of its log.
 
 use crate::{Batch, Clock, Ledger, Payload, Record};
 use quorate_machine::NodeId;

@@ -64,8 +64,8 @@ impl Config {
         self.members.binary_search(&node).ok()
     }
 
-    /// Whether `node` can be the sender of a message. Former members are not listed, so any node can be if the group
-    /// has some.
+    /// Whether `node` can be the sender of a message. Former members are not listed, so this is true of every node if
+    /// the group may have former members.
     pub(crate) fn may_have_sent(&self, node: NodeId) -> bool {
         self.has_former || self.slot(node).is_some()
     }

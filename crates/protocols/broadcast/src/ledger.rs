@@ -228,8 +228,8 @@ impl<P: Payload> Ledger<P> {
     /// Skips the messages up to `floor` that this ledger has not received, and raises the last position to `position`.
     ///
     /// A member that has lost its disk needs this, because it cannot fetch messages that all peers have discarded. It
-    /// passes a position above all that it has used before. The first record of a compacted log skips the discarded
-    /// messages in the same way.
+    /// passes a position that is higher than any that it has used before. The first record of a compacted log skips the
+    /// discarded messages in the same way.
     pub(crate) fn skip_to(&mut self, floor: &Clock, position: u64) {
         self.position = self.position.max(position);
         for (sender, number) in floor.iter() {
@@ -264,8 +264,8 @@ impl<P: Payload> Ledger<P> {
         &self.lost
     }
 
-    /// Marks the messages in `lost`, and all later ones of the same senders, as lost. Pending batches stop waiting for
-    /// them.
+    /// Marks the messages of each sender as lost, from its sequence number in `lost` on. Pending batches stop waiting
+    /// for them.
     pub(crate) fn mark_lost(&mut self, lost: &Clock) {
         if lost.is_empty() {
             return;
@@ -339,7 +339,7 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// Unblocks the streams whose missing cause was a message of the stream `at` that is now delivered. `deliver_ready`
+    /// Unblocks the streams that waited for a message which the stream at index `at` has now delivered. `deliver_ready`
     /// then checks them again.
     fn unblock_waiting(&mut self, at: usize) {
         let sender = self.streams[at].sender;

@@ -9,6 +9,10 @@
 //! The guarantees are those of Cachin, Guerraoui and Rodrigues, *Introduction to Reliable and Secure Distributed
 //! Programming* (2011), section 3.9, for processes that crash and recover with their disks.
 //!
+//! [`Broadcast`] does no I/O and reads no clock. In each *step*, it handles one event, and returns records to persist,
+//! messages to send and timers to arm. The code that performs these effects is the *driver*. It works in *turns*, each
+//! of which handles all events that have arrived. A member's *log* is the sequence of its records on disk.
+//!
 //! # The protocol
 //!
 //! Each member `p` has a vector clock `VT(p)`, which counts the delivered messages of each member
@@ -20,18 +24,19 @@
 //! VT(m)[k] ≤ VT(p)[k]   for all k ≠ i     p has delivered all other causes of m
 //! ```
 //!
-//! Here, `VT(m)[i]` is the sequence number [`Batch::first`], and the other entries are [`Batch::after`].
-//! [`Ledger::take`] applies both conditions. The table names the actions and operators of
-//! `specs/broadcast/Broadcast.tla`, and the properties that the model checker verifies with [`invariants`].
+//! In this crate, messages travel in a [`Batch`]. `VT(m)[i]` is the sequence number [`Batch::first`], and the other
+//! entries are [`Batch::after`]. [`Ledger::take`] applies both conditions. In the tables below, the TLA+ column names
+//! the action and its operators in `specs/broadcast/Broadcast.tla`. The last column names the properties that guard the
+//! rule. The crate `quorate-verify-broadcast` checks them, with the help of [`invariants`].
 //!
 //! | rule | function | TLA+ | property |
 //! |---|---|---|---|
-//! | The sender timestamps a message with its vector clock. | `create_batch` in `spread.rs`, after [`Command::Broadcast`] | `Submit`, `Flush` | a message number is used once; a message is delivered after its causes |
-//! | The sender delivers its own message without delay, and sends it to all peers. | `on_flush` in `spread.rs`, as [`Message::Update`] | `Flush` | own messages are delivered at once |
+//! | The sender timestamps a message with its vector clock. | [`create_batch`](Broadcast::create_batch), after [`Command::Broadcast`] | `Submit`, `Flush` | a message number is used once; a message is delivered after its causes |
+//! | The sender delivers its own message without delay, and sends it to all peers. | [`on_flush`](Broadcast::on_flush), as [`Message::Update`] | `Flush` | own messages are delivered at once |
 //! | A message must be the next one of its sender. | [`Ledger::take`] | `Receive`, with `Take` | messages of a sender are delivered in order; no message is delivered twice |
-//! | A message stays pending until its other causes are delivered. | `missing_cause` in `ledger.rs` | `Receive`, with `Deliverable` | a message is delivered after its causes |
-//! | A delivery advances the vector clock, which may unblock pending messages. | `deliver_ready` in `ledger.rs`, for [`Output::Delivered`] | `Receive`, with `Deliver` and `Settle` | a message is delivered as soon as its causes are |
-//! | A member keeps a message until it is *stable*, which means that every member has it. | `advance_stable` in `retransmit.rs`, and [`Ledger::collect`] | `Receive`, with `Learn` and `Collect` | a member keeps a message until every member has it |
+//! | A message stays pending until its other causes are delivered. | [`missing_cause`](Ledger::missing_cause) | `Receive`, with `Deliverable` | a message is delivered after its causes |
+//! | A delivery advances the vector clock, which may unblock pending messages. | [`deliver_ready`](Ledger::deliver_ready), for [`Output::Delivered`] | `Receive`, with `Deliver` and `Settle` | a message is delivered as soon as its causes are |
+//! | A member keeps a message until it is *stable*, which means that every member has it. | [`advance_stable`](Broadcast::advance_stable) and [`Ledger::collect`] | `Receive`, with `Learn` and `Collect` | a member keeps a message until every member has it |
 //!
 //! # Differences from the paper
 //!
@@ -41,11 +46,11 @@
 //! | rule | reason | function | TLA+ | property |
 //! |---|---|---|---|---|
 //! | A member persists a message before it sends, acknowledges or delivers it. | After a restart, the member must not reuse a sequence number, or lack a message that it has acknowledged. | [`Effects::send`] and [`Effects::output`] wait for the [`Record`] | `Sync`, `Crash` | a received message is on its sender's disk; a released message is backed by its sender's disk |
-//! | A member drops a message that arrives before an earlier one of the same sender, and requests both. | The stored messages of a sender then have no gaps, so one count acknowledges them all. | `on_update` in `spread.rs`, with [`Message::Ask`] | `Receive`, with `OnUpdate` | a sender's messages are held without gaps |
-//! | Any member retransmits the messages that a peer lacks. | A message that one member has delivered must reach the others, even if its sender never recovers. | `on_repair` and `on_ask` in `retransmit.rs`, after [`Timer::Repair`] | `Repair`; `Receive`, with `OnAsk` | every member delivers every message |
+//! | A member drops a message that arrives before an earlier one of the same sender, and requests both. | The stored messages of a sender then have no gaps, so one count acknowledges them all. | [`on_update`](Broadcast::on_update), with [`Message::Ask`] | `Receive`, with `OnUpdate` | a sender's messages are held without gaps |
+//! | Any member retransmits the messages that a peer lacks. | A message that one member has delivered must reach the others, even if its sender never recovers. | [`on_repair`](Broadcast::on_repair), after [`Timer::Repair`]; [`on_ask`](Broadcast::on_ask) | `Repair`; `Receive`, with `OnAsk` | every member delivers every message |
 //! | A restarted member delivers its unconsumed messages again. | The application may have crashed before it processed them. | [`Machine::start`] | `Recover`, `Consumes` | redelivery keeps the order |
 //!
-//! To save writes and bytes, the unit of the protocol is a [`Batch`] of messages with one timestamp. The timestamp has
+//! To save writes and bytes, the unit of the protocol is a [`Batch`] of messages with one timestamp. That timestamp has
 //! only the entries that have changed since the sender's previous batch. Messages are queued until [`Timer::Flush`]
 //! fires, at the end of the driver's turn. They then become one batch, one record, and one update for each peer.
 //!
@@ -63,9 +68,9 @@
 //! [stable](Output::Stable) message is on every disk.
 //!
 //! **Acknowledgements** (`retransmit.rs`). Every [`Message`] reports how many messages of each member its sender has on
-//! disk. A member keeps these reports as the rows of a [matrix clock](Broadcast::matrix_clock). This is the time table
-//! of Wuu and Bernstein (1984), except that members do not forward each other's rows. A member periodically sends an
-//! [offer](Message::Offer) to each peer whose row shows that it lacks messages.
+//! disk. A member keeps the reports of each peer as one row of a [matrix clock](Broadcast::matrix_clock). This is the
+//! time table of Wuu and Bernstein (1984), except that members do not forward each other's rows. A member periodically
+//! sends an [offer](Message::Offer) to each peer whose row shows that it lacks messages.
 //!
 //! **Flow control.** A member keeps a message until it is both stable and consumed. It refuses further broadcasts while
 //! its own kept messages fill its [window](Config::window_messages). It also [limits](Config::hold_messages) the messages
@@ -74,15 +79,20 @@
 //! [`Refusal::Full`] names that member. An application that never consumes its messages eventually stops the group too.
 //!
 //! **Membership changes.** The crate `quorate-views` adds and removes members. Any member that has messages of a former
-//! member relays them to the peers that lack them. If no member has such a message, it is reported as
-//! [lost](Output::Lost), and other messages stop waiting for it.
+//! member relays them to the peers that lack them. If a pending message waits for one that no member has, the missing
+//! message is reported as [lost](Output::Lost), and other messages stop waiting for it.
 //!
 //! **A lost disk** ([`Machine::restore`], in `restore.rs`). The member copies the messages that its peers keep, and
-//! delivers them at new positions, above all that it has used before. So its application may receive a message twice.
-//! The member's own messages that had reached no peer are lost.
+//! delivers them at new positions, which are higher than any that it has used before. So its application may receive a
+//! message twice. The member's own messages that had reached no peer are lost.
 //!
 //! **A damaged log** ([`Machine::repair`], in `repair.rs`). The member keeps its intact messages, and copies the others
 //! from any log that has them.
+
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "the introduction links private functions, so that rustdoc checks their names"
+)]
 
 mod batch;
 mod compact;
@@ -113,7 +123,7 @@ pub struct Broadcast<P> {
     /// The messages that this member has received or broadcast, including those that are not durable yet.
     ledger: Ledger<P>,
     /// The matrix clock: the messages that each member is known to have on its disk, in the order of
-    /// [`Config::members`]. This member's own entry is not used.
+    /// [`Config::members`]. This member's own row stays empty.
     rows: Vec<Clock>,
     /// The messages that the next [`Timer::Flush`] broadcasts.
     outbox: spread::Outbox<P>,
@@ -275,8 +285,8 @@ impl<P: Payload> Machine for Broadcast<P> {
         self.compact(config, last)
     }
 
-    /// A peer repeats its request at each repair interval. The replies begin with the same batch of each sender, but
-    /// later replies may be longer. So only those first batches identify a retransmission.
+    /// A peer repeats its request at each repair interval. All replies begin with the same batch of each sender, but a
+    /// later reply may add further batches. So only the first batch of each sender identifies a retransmission.
     fn hash_retransmitted(message: &Message<P>, hasher: &mut impl Hasher) -> bool {
         let Message::Supply { batches, .. } = message else {
             return false;

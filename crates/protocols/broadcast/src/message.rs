@@ -23,8 +23,8 @@ pub enum Command<P> {
     /// messages are consumed.
     ///
     /// The position is persisted by the next [`Timer::Repair`] at the latest. Once it is durable, a restart does not
-    /// deliver these messages again. If the application never consumes, the node fills up, and then refuses its own
-    /// broadcasts and the batches of its peers.
+    /// deliver these messages again. If the application never consumes, the node reaches its limits on kept messages,
+    /// and then refuses its own broadcasts and the batches of its peers.
     Consumed {
         /// The position of the last consumed message in this member's delivery order.
         position: u64,
@@ -37,7 +37,7 @@ pub enum Refusal {
     /// The window is full: too many of this node's messages are not yet both stable and consumed.
     Full {
         /// The member that has acknowledged the fewest of this node's messages, probably because it is down or slow. If
-        /// all members have all messages, this is the node itself, whose application has not consumed them.
+        /// every member has acknowledged all of them, this is the node itself, whose application has not consumed them.
         waiting_for: NodeId,
     },
     /// The messages do not fit into one batch.

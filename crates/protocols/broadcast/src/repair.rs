@@ -1,7 +1,8 @@
 //! Repair of a member's damaged log from the logs of its peers, which may be damaged too.
 //!
-//! A *gap* is a place in a log where records are lost. The [outline](Machine::outline) is a summary of the ledger that the
-//! runtime stores apart from the records.
+//! A *gap* is a place in a log where records are lost. The [outline](Machine::outline) is a summary of the ledger that
+//! the runtime stores apart from the records. It describes the log up to some record, so a gap is either before or
+//! after the outline.
 //!
 //! A batch is the same on every member, so any intact copy can replace a lost one. But each member has its own order of
 //! delivery, which no other log records. If there is one gap, and it held batches of only one sender, the order follows
@@ -29,7 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// See [`Machine::outline`]. The numbers are the total of received messages, a hash of their counts by sender, the last
-/// position, and the count of messages of `own`. The fifth number stays zero, because `quorate-views` uses it.
+/// position, and the count of messages of `own`. The fifth number is left at zero, because it is reserved for
+/// `quorate-views`.
 pub(crate) fn outline<P: Payload>(own: NodeId, ledger: &Ledger<P>) -> Outline {
     let received = ledger.received();
     let (position, own) = (ledger.position(), received.get(own));
@@ -354,8 +356,8 @@ impl<P: Payload> Pool<P> {
     }
 
     /// Returns a run of consecutive batches of `sender` after `start`, as the sequence number before the run, the
-    /// batches, and the last sequence number. The run begins after missing messages that are stable and consumed,
-    /// because members discard those.
+    /// batches, and the last sequence number. If missing messages are stable and consumed, the run begins after them,
+    /// because members discard such messages.
     fn run(&self, sender: NodeId, mut start: u64) -> (u64, Vec<&Arc<Batch<P>>>, u64) {
         let discarded = self.consumed.get(sender).min(self.stable.get(sender));
         let (mut run, mut end) = (Vec::new(), start);

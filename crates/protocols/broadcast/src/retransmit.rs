@@ -184,9 +184,9 @@ impl<P: Payload> Broadcast<P> {
     /// Finds the missing causes that only former members had, and marks them as lost, so that pending batches stop
     /// waiting.
     ///
-    /// A former member no longer broadcasts. So the highest count of its messages among the current members cannot
-    /// grow, and every acknowledgement of the member with that count reports it. Once all peers have sent an
-    /// acknowledgement, the messages above the highest count are known to be lost.
+    /// A former member no longer broadcasts. So the current members can get its messages only from each other, and the
+    /// highest count among them cannot grow. Once all peers have sent an acknowledgement, this member knows that count,
+    /// and all later messages are lost.
     fn detect_lost_messages(&mut self, config: &Config, fx: &mut Effects<Self>) {
         let rows = || {
             let rows = config.members.iter().zip(&self.rows);

@@ -68,8 +68,8 @@ struct Application {
     told: Vec<u8>,
     /// The payloads of `told` as a set. It is cached because properties read it after every step.
     told_set: Payloads,
-    /// Set if the member has lost its disk. Holds the position before the first delivery after the loss, once that is
-    /// known, and the messages that existed at the time of the loss.
+    /// Set if the member has lost its disk. The first value is the position after which deliveries have resumed, once
+    /// they have. The second is the set of messages that existed at the time of the loss.
     renewed: Option<(Option<u64>, Payloads)>,
     /// For each message that this application has broadcast, the messages that had been delivered to it before.
     causes: Vec<Payloads>,

@@ -1,5 +1,5 @@
 //! The protocol's entry in the table of protocols. This module instantiates the generic checking engines, so unit tests
-//! leave it out.
+//! leave it out to save build time.
 
 use crate::{liveness, simulation};
 use quorate_broadcast::Ledger;

@@ -2,7 +2,8 @@
 //!
 //! The members run the production machine, [`quorate_broadcast::Broadcast`]. Each member has an application that
 //! broadcasts a few messages at arbitrary times, and remembers its deliveries when the member crashes. The application
-//! may consume a message at any later time, or never.
+//! may consume a message at any later time, or never. The *slot* of a member and of its application is their index in
+//! the group, counted from 0.
 //!
 //! The properties do not trust the machine's vector clocks. They derive causality from the applications alone: the
 //! causes of a message are all messages that were delivered to its sender's application before the broadcast request.

@@ -8,7 +8,7 @@
 //! # Assumptions
 //!
 //! - **Members restart**, except the sender: recoveries are weakly fair. A member that stays down delivers nothing.
-//! - **Links are fair**: the deliveries of each kind of message on each link are strongly fair. Any number of messages
+//! - **Links are fair**: the arrivals of each kind of message on each link are strongly fair. Any number of messages
 //!   may be lost, but a message that is sent infinitely often eventually arrives (Cachin, Guerraoui and Rodrigues 2011,
 //!   section 2.4.2).
 //! - **Repair timers fire**: they are weakly fair. They start the retransmissions after lost messages and crashes.

@@ -189,7 +189,7 @@ fn matches_disk(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
 fn agreement(state: &ModelState) -> bool {
     let told = state.clients().delivered_sets().enumerate();
     let settled = state.nodes().zip(told).filter_map(|(node, (slot, told))| {
-        // Skip a member that has lost its disk, because it cannot deliver messages again that all peers have discarded.
+        // Skip a member that has lost its disk, because it cannot fetch the messages that all peers have discarded.
         let up = node.up().filter(|_| !state.clients().has_lost_disk(slot))?;
         let ledger = up.machine.ledger();
         let idle = up.unsynced.is_empty() && up.gate().waiting().len() == 0;

@@ -76,8 +76,8 @@ pub(crate) struct Record {
     pub(crate) floor: Option<Clock>,
     #[prost(uint64, tag = "3")]
     pub(crate) consumed: u64,
-    /// A release without this field ignores it. Its vector timestamps then show some causally related messages as
-    /// concurrent.
+    /// An earlier release that does not know this field ignores it. Its vector timestamps then show some causally
+    /// related messages as concurrent.
     #[prost(message, repeated, tag = "4")]
     pub(crate) causes: Vec<Causes>,
     #[prost(message, optional, tag = "5")]
