@@ -71,7 +71,7 @@ jobs:
       - uses: actions/checkout@v4
       # Installs the version in rust-toolchain.toml.
       - run: rustup toolchain install
-      - run: cargo run --locked --release -p four-protocols
+      - run: cargo run --locked -p four-protocols -- tour
       - run: cargo test --locked --workspace --no-fail-fast
   # Only the checker supports Windows.
   windows:
@@ -81,6 +81,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
-      - run: cargo run --locked --release -p four-protocols
+      - run: cargo run --locked -p four-protocols -- tour
       - run: cargo run --locked -p quorate-checker -- new ../my-protocol --quorate .
       - run: cargo test --manifest-path ../my-protocol/Cargo.toml

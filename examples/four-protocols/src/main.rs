@@ -1,8 +1,10 @@
-//! Checks causal broadcast, two-phase commit, Paxos and Raft. `check unsaved-vote` shows the counterexample to a bug.
+//! Checks causal broadcast, two-phase commit, Paxos and Raft. `tour` does so in seconds, and `check unsaved-vote` shows
+//! the counterexample to a bug.
 //!
-//! The commands are those of `quorate-checker`, which has all built-in protocols and takes longer to build. That program also
+//! The other commands are those of `quorate-checker`, which has all built-in protocols and takes longer to build. That program also
 //! has the mutants and the proofs, and compares Paxos and Raft with their proved rules.
 
+mod tour;
 mod unsaved_vote;
 
 use quorate_check::{Checks, Entry};
@@ -28,7 +30,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::from(2);
     }
-    let status = quorate_commands::command_line(protocols);
+    let status = quorate_commands::command_line_with(protocols, "tour", tour::ABOUT, tour::run);
     if std::env::args_os().len() == 1 && status == ExitCode::SUCCESS {
         // The reader may have closed the output.
         let _ = writeln!(

@@ -11,12 +11,13 @@ use std::collections::BTreeSet;
 /// The protocol's name on the command line.
 pub(crate) const NAME: &str = "unsaved-vote";
 
-const ONE_LEADER: &str = "a term has at most one leader";
+/// The invariant that the bug violates.
+pub(crate) const ONE_LEADER: &str = "a term has at most one leader";
 
 const MISTAKE: &str = "Raft's election among three nodes. The mistake: a node saves its term, but not its vote. Look at the \
      node that crashes after it has voted, and then votes for the other candidate.";
 
-struct Setup {
+pub(crate) struct Setup {
     me: NodeId,
     nodes: Vec<NodeId>,
 }
@@ -29,7 +30,7 @@ enum Role {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Voter {
+pub(crate) struct Voter {
     role: Role,
     term: u64,
     voted_for: Option<NodeId>,
@@ -37,19 +38,19 @@ struct Voter {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Saved {
+pub(crate) struct Saved {
     term: u64,
     voted_for: Option<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Message {
+pub(crate) enum Message {
     RequestVote { term: u64 },
     Vote { term: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Election;
+pub(crate) struct Election;
 
 impl Voter {
     fn vote(&mut self, candidate: NodeId, fx: &mut Effects<Self>) {
@@ -129,7 +130,8 @@ impl Machine for Voter {
     }
 }
 
-fn scenario() -> Scenario<Voter> {
+/// Three nodes, one term and one crash.
+pub(crate) fn scenario() -> Scenario<Voter> {
     let setup = |me, nodes: &[NodeId]| Setup {
         me,
         nodes: nodes.to_vec(),

@@ -3,8 +3,8 @@
 use crate::matrix::{counted, rows};
 use crate::table::{Steps, failures};
 use crate::{Engine, Run};
-use quorate_model::NARROWED;
 use quorate_model::note::Note;
+use quorate_model::{NARROWED, Verdict};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
@@ -80,11 +80,21 @@ pub(crate) fn verdict(runs: &[Run]) -> String {
     let noun = if all == 1 { "property" } else { "properties" };
     match (failed, undecided) {
         (0, 0) if !crate::passed(runs) => "undecided: nothing was checked".to_owned(),
+        (0, 0) if runs.iter().all(is_refuted_design) => {
+            let refuted = rows.iter().filter(|row| row.is_refuted()).count();
+            format!("passed: {all} {noun}, {refuted} refuted as expected")
+        }
         (0, 0) => format!("passed: {all} {noun}"),
         (0, undecided) => format!("undecided: {undecided} of {all} {noun}"),
         (failed, 0) => format!("FAILED: {failed} of {all} {noun}"),
         _ => format!("FAILED: {failed} of {all} {noun}, {undecided} undecided"),
     }
+}
+
+/// Whether `run` has found the violation in a design that is known to be wrong.
+fn is_refuted_design(run: &Run) -> bool {
+    let mut verdicts = run.findings.iter().map(|finding| finding.verdict);
+    run.engine == Engine::Safety && verdicts.any(|verdict| verdict == Verdict::Refuted)
 }
 
 /// How much was looked at, and how long it took.

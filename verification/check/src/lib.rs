@@ -100,6 +100,8 @@ pub use entry::Entry;
 pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;
 pub use markdown::Markdown;
+#[doc(hidden)]
+pub use matrix::grouped;
 pub use quorate_model::CheckError;
 pub use replay::replay;
 #[doc(hidden)]

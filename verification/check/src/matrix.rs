@@ -101,6 +101,11 @@ impl Row<'_> {
         verdicts.all(|(_, verdict)| *verdict == Verdict::Found)
     }
 
+    /// Whether some configuration had to violate the property, and does.
+    pub(crate) fn is_refuted(&self) -> bool {
+        self.at(Verdict::Refuted).next().is_some()
+    }
+
     fn at(&self, wanted: Verdict) -> impl Iterator<Item = &str> {
         let all = self.verdicts.iter();
         all.filter(move |(_, verdict)| *verdict == wanted)
@@ -121,7 +126,7 @@ pub(crate) fn counted(number: u64, unit: &str) -> String {
 }
 
 /// Digits in groups of three.
-pub(crate) fn grouped(number: u64) -> String {
+pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);
     for (position, digit) in digits.chars().enumerate() {

@@ -10,7 +10,7 @@ mod checkpoint;
 mod designs;
 mod gaps;
 mod inputs;
-mod progress;
+pub(crate) mod progress;
 mod replay;
 mod results;
 #[cfg(test)]

@@ -77,6 +77,8 @@ mod prove;
 mod simulate;
 
 pub use check::CheckArgs;
+#[doc(hidden)]
+pub use check::progress::Display as ProgressDisplay;
 pub use explore::ExploreArgs;
 #[doc(hidden)]
 pub use invocation::quoted;
@@ -85,7 +87,7 @@ pub use prove::ProveArgs;
 pub use quorate_process::outcome::{Failure, Outcome};
 pub use simulate::SimulateArgs;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use quorate_check::Checks;
 use quorate_model::Scope;
 use std::process::ExitCode;
@@ -100,6 +102,22 @@ pub fn command_line<T: Into<Vec<Checks>>>(protocols: impl Fn(Scope) -> T) -> Exi
         None => Command::check().verbose(verbose).run(protocols),
         Some(AnyCommand::Checker(command)) => command.verbose(verbose).run(protocols),
         Some(AnyCommand::Prove(prove)) => exit_code(prove.verbose(verbose).try_run(protocols)),
+    }
+}
+
+/// [`command_line`] with one more command, which has no options of its own. The argument of `run` is the option `--verbose`.
+#[doc(hidden)]
+pub fn command_line_with(
+    protocols: fn(Scope) -> Vec<Checks>,
+    name: &'static str,
+    about: &'static str,
+    run: fn(bool) -> Result<Outcome, Failure>,
+) -> ExitCode {
+    let command = clap::Command::new(name).about(about);
+    let matches = Line::command().subcommand(command).get_matches();
+    match matches.subcommand_name() == Some(name) {
+        true => exit_code(run(matches.get_flag("verbose"))),
+        false => command_line(protocols),
     }
 }
 

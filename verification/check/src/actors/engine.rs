@@ -103,6 +103,16 @@ impl Checks {
         }
         Ok((self, counts))
     }
+
+    /// Makes every task search the actor model on the unordered network, whatever its size. All tasks must be searches.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_actor_model(mut self) -> Self {
+        for task in std::mem::take(self.tasks_mut()) {
+            self = self.task(ActorTask::new(task, ActorNetwork::Unordered));
+        }
+        self
+    }
 }
 
 /// The configurations of `engine` that are small enough; at least one, unless all are far above the limit.

@@ -1,4 +1,4 @@
-//! How the tasks go, while they go.
+//! The progress of running tasks.
 
 use std::io::{self, IsTerminal};
 use std::sync::{Mutex, PoisonError};
@@ -15,7 +15,7 @@ const UNOPTIMISED: &str =
     "this build is not optimised: with --release the search is some ten times as fast";
 
 /// Shows the progress of one task after another on standard error.
-pub(super) struct Display {
+pub struct Display {
     tasks: usize,
     /// The line of a terminal; gone when all is over.
     bar: Option<ProgressBar>,
@@ -34,7 +34,7 @@ struct State {
 
 impl Display {
     /// A display of so many tasks.
-    pub(super) fn new(tasks: usize) -> Self {
+    pub fn new(tasks: usize) -> Self {
         let style = ProgressStyle::default_spinner();
         let terminal = io::stderr().is_terminal();
         Display {
@@ -45,14 +45,14 @@ impl Display {
     }
 
     /// The next task begins.
-    pub(super) fn begin(&self, name: &str) {
+    pub fn begin(&self, name: &str) {
         let mut state = self.state();
         state.task = (state.task.0 + 1, name.to_owned());
         state.due = LINE_INTERVAL;
     }
 
     /// The task that runs has made progress.
-    pub(super) fn show(&self, progress: &Progress) {
+    pub fn show(&self, progress: &Progress) {
         let mut state = self.state();
         if cfg!(debug_assertions) && progress.elapsed >= LINE_INTERVAL && !state.is_advised {
             state.is_advised = true;
@@ -85,7 +85,7 @@ impl Display {
     }
 
     /// Calls `print`, whose lines stay above the line of progress.
-    pub(super) fn above(&self, print: impl FnOnce()) {
+    pub fn above(&self, print: impl FnOnce()) {
         match &self.bar {
             Some(bar) => bar.suspend(print),
             None => print(),

@@ -23,6 +23,8 @@ mod properties;
 pub mod refinement;
 mod scopes;
 pub mod simulation;
+#[doc(hidden)]
+pub mod tour;
 
 pub use clients::Applications;
 #[cfg(all(feature = "entry", not(test)))]

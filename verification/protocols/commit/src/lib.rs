@@ -28,6 +28,8 @@ pub mod refinement;
 pub mod replacement;
 mod scopes;
 pub mod simulation;
+#[doc(hidden)]
+pub mod tour;
 
 pub use clients::{Answers, Caller, Resource, Surroundings};
 #[cfg(all(feature = "entry", not(test)))]

@@ -1,0 +1,95 @@
+//! The tour fits on a screen, and fails unless every property has its expected verdict.
+
+use super::protocols::{ALL, BROADCAST, Protocol, Searches, broadcast_liveness, broadcast_safety};
+use super::{Checks, Failure, Outcome, tour, unsaved_vote};
+use quorate_model::{Bounds, KnownBadDesign, boxed, liveness_checks};
+
+fn run(protocols: &[Protocol], bug: Checks) -> (Result<Outcome, Failure>, String) {
+    let mut out = Vec::new();
+    let outcome = tour(protocols, bug, false, &mut out);
+    (outcome, String::from_utf8(out).unwrap())
+}
+
+/// A protocol that passes quickly.
+const SMALL: Protocol = Protocol {
+    own: BROADCAST.actors,
+    ..BROADCAST
+};
+
+/// Asserts that the tour reports `violation`, whichever of the two models has the searches `wrong`.
+fn assert_fails(wrong: Searches, violation: &str) {
+    let (mut in_own, mut in_actors) = (SMALL, SMALL);
+    (in_own.own, in_actors.actors) = (wrong, wrong);
+    for protocol in [in_own, in_actors] {
+        let (outcome, text) = run(&[protocol], unsaved_vote::checks());
+        assert_eq!(outcome.unwrap(), Outcome::Refuted, "{text}");
+        assert!(text.contains(&format!("violated: {violation}")), "{text}");
+        assert!(!text.contains("  ok  "), "{text}");
+        assert!(text.lines().last().unwrap().starts_with("FAILED"), "{text}");
+    }
+}
+
+#[test]
+fn the_tour_passes_and_fits_on_one_screen() {
+    let (outcome, text) = run(&ALL, unsaved_vote::checks());
+    assert_eq!(outcome.unwrap(), Outcome::Holds, "{text}");
+    assert!(text.lines().count() <= 36, "{text}");
+    let is_narrow = |line: &str| line.chars().count() <= 100;
+    assert!(text.lines().all(is_narrow), "{text}");
+    let with_crash = |line: &&str| line.contains("ok  safety") && line.contains("3 nodes, 1 crash");
+    assert_eq!(text.lines().filter(with_crash).count(), 4, "{text}");
+    assert_eq!(text.matches("ok  liveness").count(), 4, "{text}");
+    assert!(text.contains("   8. "), "{text}");
+    assert!(text.contains("n3  voted_for: n1 → None"), "{text}");
+    assert_eq!(text.matches("Candidate → Leader").count(), 2, "{text}");
+}
+
+#[test]
+fn a_violated_invariant_fails_the_tour() {
+    // The table does not name this invariant, and the main properties hold.
+    let wrong = Searches {
+        safety: |_| {
+            let mut all = boxed(vec![broadcast_safety(1)]);
+            all.extend(boxed(vec![unsaved_vote::scenario()]));
+            all
+        },
+        ..SMALL.own
+    };
+    assert_fails(wrong, unsaved_vote::ONE_LEADER);
+}
+
+#[test]
+fn a_violated_liveness_property_fails_the_tour() {
+    // No member repairs in this configuration, so a message that is lost in a crash never arrives.
+    let wrong = Searches {
+        liveness: |_| liveness_checks(vec![broadcast_liveness(1)]),
+        ..SMALL.own
+    };
+    assert_fails(wrong, BROADCAST.liveness.name);
+}
+
+#[test]
+fn a_main_property_that_no_search_decides_fails_the_tour() {
+    let mut protocol = SMALL;
+    protocol.safety.name = "a property that the model lacks";
+    let (outcome, text) = run(&[protocol], unsaved_vote::checks());
+    let error = outcome.unwrap_err().to_string();
+    assert!(error.contains(protocol.safety.name), "{error}");
+    assert!(!text.contains("  ok  "), "{text}");
+}
+
+#[test]
+fn a_bug_that_is_not_found_fails_the_tour() {
+    let without_crash = unsaved_vote::scenario().bounds(Bounds {
+        crashes: 0,
+        in_flight: 1,
+        ..Bounds::default()
+    });
+    let bug = Checks::new(unsaved_vote::NAME).safety(KnownBadDesign {
+        protocol: without_crash,
+        breaks: unsaved_vote::ONE_LEADER,
+    });
+    let (outcome, text) = run(&[SMALL], bug);
+    assert_eq!(outcome.unwrap(), Outcome::Refuted, "{text}");
+    assert!(text.contains("not refuted: "), "{text}");
+}
