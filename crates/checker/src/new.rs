@@ -30,6 +30,9 @@ const FILES: [(&str, &str); 6] = [
     ),
 ];
 
+/// The end of the manifest. With these profiles, an edit is compiled and checked in seconds.
+const PROFILES: &str = include_str!("../template/profiles.toml");
+
 /// Names that a package can have, but no crate that is used by its name, or no program that Cargo builds.
 const RESERVED: &[&str] = &[
     "Self",
@@ -153,8 +156,8 @@ impl NewArgs {
 {shown} has a small protocol to start from. Next:
 
   cd {directory}
-  cargo run --release                check it; the first build takes a few minutes
-  cargo run --release -- explore     choose each step yourself, in a browser
+  cargo run                check it; the first build takes a few minutes, later ones seconds
+  cargo run -- explore     choose each step yourself, in a browser
 
 The protocol and its properties are in src/lib.rs.
 {place}",
@@ -229,6 +232,7 @@ publish = false
 # For `wire_by_cbor!`, which gives messages and records an encoding.
 serde = {{ version = \"1\", features = [\"derive\"] }}
 {dependencies}
-"
+
+{PROFILES}"
     )
 }

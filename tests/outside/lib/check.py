@@ -88,11 +88,13 @@ def main(binary, reuse):
         crates.cargo("inventory", "test")
         crates.cargo("inventory", "build")
 
-        documents.write_files(MANUAL / "checker/tutorial.md", directory / "primary-backup")
-        crates.add("primary-backup")
-        found = crates.cargo("primary-backup", "run", "--", "check", status=1, stdout=subprocess.PIPE)
-        if "violated: a later primary has every acknowledged write" not in found:
-            raise SystemExit(f"failed: the tutorial's counterexample was not found:\n{found}")
+        # The tutorial begins with `quorate-lite`, and replaces its dependencies and its `main` for the real nodes.
+        for until in ("Reproducing the bug on real nodes", None):
+            documents.write_files(MANUAL / "checker/tutorial.md", directory / "primary-backup", until=until)
+            crates.add("primary-backup")
+            found = crates.cargo("primary-backup", "run", "--", "check", status=1, stdout=subprocess.PIPE)
+            if "violated: a later primary has every acknowledged write" not in found:
+                raise SystemExit(f"failed: the tutorial's counterexample was not found:\n{found}")
         # The others take a minute without optimisation, and are tested in the workspace.
         crates.cargo("primary-backup", "run", "--", "--fixed", "check", "--engine", "liveness")
 

@@ -8,10 +8,16 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NAMED = re.compile(r"`(Cargo\.toml|(?:src|tests)/[\w/-]+\.rs)`[^`]*:\n\n\Z")
 
 
-def write_files(document: Path, directory: Path) -> None:
-    """Writes the files that `document` quotes, and rejects code without a file name, because nothing would compile it."""
+def write_files(document: Path, directory: Path, heading: str | None = None, until: str | None = None) -> None:
+    """Writes the files that `document` quotes, and rejects code without a file name, because nothing would compile it.
+
+    With `heading`, the page is read from that section on, and with `until` it ends before that section. A block of TOML that
+    begins with `[dependencies]` replaces that section of the manifest.
+    """
     text = document.read_text()
-    for block in BLOCK.finditer(text):
+    start = text.index(f"\n## {heading}\n") if heading else 0
+    end = text.index(f"\n## {until}\n") if until else len(text)
+    for block in BLOCK.finditer(text, start, end):
         language, content = block.groups()
         named = NAMED.search(text, 0, block.start())
         line = text.count("\n", 0, block.start()) + 1
@@ -21,6 +27,9 @@ def write_files(document: Path, directory: Path) -> None:
         else:
             file = directory / named[1]
             file.parent.mkdir(parents=True, exist_ok=True)
+            if content.startswith("[dependencies]\n"):
+                before, rest = file.read_text().split("[dependencies]\n")
+                content = before + content + "\n" + rest.partition("\n\n")[2]
             file.write_text(content)
 
 

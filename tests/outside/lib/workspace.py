@@ -11,7 +11,9 @@ INDENT = re.compile(r"((?:[│ ]   |[├└]── )*)(.*)")
 def profile(root):
     """The profile of the workspace's tests, as configuration."""
     manifest = (root / "Cargo.toml").read_text()
-    return manifest[manifest.index("[profile.dev]"):manifest.index("[profile.release]")]
+    dev = manifest[manifest.index("[profile.dev]"):manifest.index("[profile.release]")]
+    # The manifests of the starter crate and the tutorial have a higher level than Cargo's default.
+    return dev.replace("[profile.dev]\n", "[profile.dev]\nopt-level = 0\n")
 
 
 def features(root):

@@ -37,6 +37,18 @@ fn real_nodes_are_a_dependency_only_on_request() {
 }
 
 #[test]
+fn the_starter_crate_and_the_tutorial_have_the_same_profiles() {
+    let folder = tempfile::tempdir().unwrap();
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    new(folder.path(), &["fast", "--quorate", "file:///srv/quorate"]);
+    let manifest = fs::read_to_string(folder.path().join("fast/Cargo.toml")).unwrap();
+    let profiles = include_str!("../../template/profiles.toml");
+    assert!(manifest.ends_with(profiles), "{manifest}");
+    let tutorial = fs::read_to_string(checkout.join("docs/checker/tutorial.md")).unwrap();
+    assert!(tutorial.contains(profiles));
+}
+
+#[test]
 fn the_starter_crate_builds_no_networking_or_storage() {
     let tree = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--package", "my-protocol"])
