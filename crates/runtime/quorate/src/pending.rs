@@ -138,8 +138,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
-        let is_full =
-            too_long || (waiting.is_congested && bytes > 0 && !is_urgent) || waiting.requests.len() >= self.limit;
+        let is_full = too_long
+            || (waiting.is_congested && bytes > 0 && !is_urgent)
+            || waiting.requests.len() >= self.limit;
         if reminder.is_some() && !std::mem::replace(&mut waiting.has_reminders, true) {
             self.needs_reminders.notify_one();
         }
@@ -364,8 +365,8 @@ mod tests {
             Pending::new(8, 100),
             std::sync::Arc::new(Wakes(Mutex::new(0))),
         );
-        let _answers =
-            [1, 2].map(|request: u8| pending.enter_with(request, 0, Some(wakes.clone().into()), false));
+        let _answers = [1, 2]
+            .map(|request: u8| pending.enter_with(request, 0, Some(wakes.clone().into()), false));
         assert!(pending.needs_reminders().await);
         pending.remind();
         pending.answer(&1, 'a');

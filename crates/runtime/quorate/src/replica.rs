@@ -216,7 +216,9 @@ fn checked_length<S: StateMachine<Command: Wire>>(
         return Ok(length::<_, S>(command).max(1));
     }
     let encoded = quorate_wire::read_back::encode_command(command)?;
-    Ok(declared_length::<S>(command).unwrap_or(encoded.len()).max(1))
+    Ok(declared_length::<S>(command)
+        .unwrap_or(encoded.len())
+        .max(1))
 }
 
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.

@@ -61,9 +61,8 @@ impl Backlog {
             (self.behind_for, self.estimate) = (Duration::ZERO, Duration::ZERO);
             return Admission::Accept;
         };
-        let count = |from: Index, to: Index| {
-            u32::try_from(to.0.saturating_sub(from.0)).unwrap_or(u32::MAX)
-        };
+        let count =
+            |from: Index, to: Index| u32::try_from(to.0.saturating_sub(from.0)).unwrap_or(u32::MAX);
         let each = duration / count(before, applied).max(1);
         let estimate = each.saturating_mul(count(applied, last));
         let previous = std::mem::replace(&mut self.estimate, estimate);

@@ -13,7 +13,9 @@ use super::requests::sessions::Sessions;
 use super::requests::{announce, anywhere, reminders};
 use super::snapshots::{Growth, Rooms, Snapshots};
 use super::versions::{self, Versions};
-use super::{backlog, ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
+use super::{
+    ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, backlog, length,
+};
 use crate::checksums::Checksums;
 use crate::node::{FINISH_TIMEOUT, RAFT, record_check};
 use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};

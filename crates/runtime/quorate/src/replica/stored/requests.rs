@@ -56,7 +56,10 @@ impl<S: Store> StoredReplica<S> {
                 continue;
             };
             let mut taken = false;
-            match self.commit((session, sequence), &command, None, &mut taken).await? {
+            match self
+                .commit((session, sequence), &command, None, &mut taken)
+                .await?
+            {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
                     return match self.0.copy.response(session, index).await {
                         // Callers of release 0.4 take every other error for a command without effect.
@@ -109,7 +112,9 @@ impl<S: Store> StoredReplica<S> {
         let (needed, command) = (S::required_version(&command), self.encode(&command)?);
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
-        let outcome = self.commit((session, sequence), &command, bytes, &mut false).await?;
+        let outcome = self
+            .commit((session, sequence), &command, bytes, &mut false)
+            .await?;
         with_response(&self.0.copy, session, outcome).await
     }
 
