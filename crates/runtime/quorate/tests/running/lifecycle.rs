@@ -138,7 +138,7 @@ impl Writers {
     where
         F: Future<Output = Result<T, RequestError>> + Send,
     {
-        for pause_ms in 0..8 {
+        for pause_ms in [0, 1, 3, 7, 13, 23, 37, 53] {
             let write = write.clone();
             self.0.spawn_boxed(async move {
                 let mut written = 0;
@@ -151,7 +151,7 @@ impl Writers {
                 }
             });
         }
-        sleep(Duration::from_millis(200)).await;
+        sleep(Duration::from_millis(300)).await;
     }
 
     /// Checks that each caller knows all its outcomes, and returns the number of writes that have succeeded.
@@ -164,8 +164,11 @@ impl Writers {
     }
 }
 
-/// Slow links keep requests in flight at any moment.
-fn delay_links<T: Send + 'static>(cluster: &Cluster<T>) {
+/// Slow links and disks keep requests in flight at any moment, and let new ones arrive during a hand-over.
+fn slow_down<T: Send + 'static>(cluster: &Cluster<T>) {
+    for id in cluster.ids() {
+        cluster.slow_disk(id, Duration::from_millis(8));
+    }
     for [a, b] in [[1, 2], [1, 3], [2, 3]] {
         cluster.delay(NodeId(a), NodeId(b), Duration::from_millis(3));
     }
@@ -187,7 +190,7 @@ fn a_stopping_leader_answers_its_callers() {
     simulate(2, async || {
         for protocol in PROTOCOLS {
             let mut cluster = service::cluster(protocol).await;
-            delay_links(&cluster);
+            slow_down(&cluster);
             let leader = cluster.leader().await.unwrap();
             let (shop, mut writers) = (cluster[leader].clone(), writers_at(&cluster[leader]).await);
             let write_as_leader = move || {
@@ -210,7 +213,7 @@ fn a_stopping_leader_answers_its_callers() {
 fn a_member_that_stops_during_a_change_of_leader_answers_its_callers() {
     simulate(2, async || {
         let mut cluster = service::cluster(RAFT).await;
-        delay_links(&cluster);
+        slow_down(&cluster);
         let leader = cluster.leader().await.unwrap();
         let [follower, successor] = others(&cluster, leader)[..] else {
             panic!("a cluster has three members");
@@ -238,7 +241,7 @@ fn a_stopping_member_answers_the_callers_that_wait_for_its_store() {
         for stops_leader in [true, false] {
             let (mut cluster, controls) =
                 stored::cluster(stored::RAFT, StoreOptions::default()).await;
-            delay_links(&cluster);
+            slow_down(&cluster);
             controls.apply_millis.store(2, Relaxed);
             let (leader, follower) = stored::roles(&cluster).await;
             let (id, other) = match stops_leader {
@@ -263,7 +266,7 @@ fn a_stopping_member_answers_the_callers_that_wait_for_its_store() {
 fn a_stopping_observer_answers_its_callers() {
     simulate(1, async || {
         let cluster = observed_cluster().await;
-        delay_links(&cluster);
+        slow_down(&cluster);
         let (observer, mut writers) = (start_observer(&cluster), Writers::default());
         let shared = observer.clone();
         let write = move || {
