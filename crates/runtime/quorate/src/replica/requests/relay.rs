@@ -463,7 +463,13 @@ where
         let (before, spans) = (self.0.shared.applied(), &self.0.shared.spans);
         let mut span = spans.of_peer(request, context.as_ref());
         span.attempt_here(spans, self.0.shared.leader());
-        let answer = match self.request(command, bytes) {
+        // A follower applies commands only as fast as its leader commits them, so it does not notice the backlog itself.
+        // After this refusal, its caller waits and asks again.
+        let requested = match bytes > 0 && self.0.shared.delays_commands.load(Ordering::Relaxed) {
+            true => Err(SubmitError::NotLeader { leader: None }),
+            false => self.request(command, bytes),
+        };
+        let answer = match requested {
             Ok(answer) => answer,
             Err(error) => {
                 span.answered(Some(&error));
