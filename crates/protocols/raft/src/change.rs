@@ -15,9 +15,10 @@
 //! requests the old voters.
 //!
 //! A leader that is being removed transfers its leadership in the second step, and its successor takes the third. So a
-//! leader is always a voter, and never has to count majorities without itself. Removed members do not receive the third
-//! entry, so their own logs still list them as members. They request votes until they are stopped, but nodes that know
-//! a leader ignore these requests.
+//! leader is always a voter, and never has to count majorities without itself.
+//!
+//! Removed members do not receive the entry of the third step, so their own logs still list them as members. They
+//! request votes until they are stopped, but nodes that know a leader ignore these requests.
 
 use crate::{
     Config, Index, Members, Output, Payload, Raft, Refusal, Request, Role, StateMachine, Timer,
@@ -61,7 +62,8 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let members = self.members();
         if members.settled() == target {
-            // The requested change is complete or in progress. A change in progress is reported when it completes.
+            // An earlier request had the same target. If that change is finished, report the members now. Otherwise
+            // they are reported when it finishes.
             if members.is_settled() {
                 self.report_members(fx);
             }
@@ -126,7 +128,8 @@ impl<S: StateMachine> Raft<S> {
         self.append_members(config, next, fx);
     }
 
-    /// Whether every learner has the latest configuration, and is at most one window of entries behind the leader.
+    /// Whether every learner has stored the latest configuration, and is at most `config.window_entries` entries behind
+    /// the leader.
     fn have_learners_caught_up(&self, config: &Config<S>) -> bool {
         let (at, members) = self.members.latest();
         let last = self.log.last().index;

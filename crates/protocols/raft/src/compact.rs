@@ -1,8 +1,9 @@
 //! Rewriting a short log, so that the disk can delete the records of other groups.
 //!
-//! Several groups can share one disk, which keeps everything after the oldest record that a group still needs. A long
-//! log frees its old records with [snapshots](crate::snapshot), but a log that hardly grows may never reach its next
-//! snapshot. Such a log is therefore written again unchanged, in one step.
+//! Several Raft groups can share one disk. The disk deletes records oldest first, so one old record that a group still
+//! needs prevents the deletion of all later records. A growing log frees its old records with
+//! [snapshots](crate::snapshot), but a log that hardly grows may never reach its next snapshot. A short log is
+//! therefore written again unchanged, in one step, so that its old records are no longer needed.
 
 use crate::{Config, Raft, Record, StateMachine};
 use quorate_replicated::batch::is_small_log;

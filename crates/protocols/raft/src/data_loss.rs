@@ -1,13 +1,14 @@
 //! Detection of a disk that has lost acknowledged entries.
 //!
-//! Raft assumes that this never happens. It does happen when an operator restores an older copy of a member's disk.
-//! That member cannot distinguish the older copy from the result of a crash, but with the help of other members the
-//! loss can sometimes be proved:
+//! Raft assumes that a disk never loses such entries. But a disk does lose them when an operator replaces it with an
+//! older copy. To the member, the older copy looks like the result of a crash. Other members can sometimes prove the
+//! loss:
 //!
 //! - The leader remembers what each follower has [acknowledged](Acknowledged). A follower that has lost some of those
 //!   entries would reject every AppendEntries request until the term ends.
 //! - Each member remembers what is [committed](Committed). If a leader's log contradicts a committed entry, that leader
-//!   was elected with the vote of a member that had lost entries. It would overwrite their last copy.
+//!   was elected with the vote of a member that had lost entries. The leader could overwrite the last copy of those
+//!   entries.
 //!
 //! The functions in this module do not change the machine. The application calls them before it passes a message to the
 //! machine, and stops the node if they prove a loss.
@@ -51,8 +52,8 @@ impl Committed {
 }
 
 impl<S: StateMachine> Raft<S> {
-    /// Returns what `from` has acknowledged to this leader, if `message` is a rejection which suggests that `from` no
-    /// longer has those entries.
+    /// Checks whether `message` is a rejection which suggests that the follower `from` has lost entries. If so, returns
+    /// what that follower has acknowledged to this leader.
     ///
     /// A delayed rejection looks the same, so only the follower can confirm the loss: see [`Raft::has_lost`].
     pub fn disputed(&self, from: NodeId, message: &Message<S::Command>) -> Option<Acknowledged> {
@@ -68,8 +69,8 @@ impl<S: StateMachine> Raft<S> {
         (*term == self.term && hint.index < matched).then_some(Acknowledged::new(*term, entry))
     }
 
-    /// Whether this node lacks an entry that it has acknowledged to its current leader. Only a later leader may replace
-    /// such an entry.
+    /// Whether this node lacks an entry that it has acknowledged to the leader of its current term. Returns false in
+    /// any other term, because a later leader may have replaced the entry.
     pub fn has_lost(&self, acknowledged: Acknowledged) -> bool {
         self.term == acknowledged.term && !self.log.contains(acknowledged.entry)
     }

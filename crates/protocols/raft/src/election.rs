@@ -12,8 +12,8 @@ use quorate_machine::{Effects, NodeId};
 const CANDIDATE_TIMEOUT_FACTOR: u32 = 3;
 
 impl<S: StateMachine> Raft<S> {
-    /// Handles the election timeout, which has two stages. First the node forgets its leader, and so stops protecting
-    /// that leader from other candidates. After a random delay, the timer fires again and the node starts an election.
+    /// Handles the election timeout, which has two stages. First the node forgets its leader, so it no longer ignores
+    /// other nodes' requests for votes. After a random delay, the timer fires again and the node starts an election.
     /// The random delay makes it rare that two nodes become candidates at the same time.
     pub(crate) fn on_election_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.is_leader() {
@@ -23,10 +23,10 @@ impl<S: StateMachine> Raft<S> {
             let (start, end) = (*config.election_ticks.start(), *config.election_ticks.end());
             fx.arm(Timer::Election, 1..=end.saturating_sub(start).max(1));
         } else if !self.members().has_vote(config.id) {
-            // A node that is not a voter starts no election. The AppendEntries request that makes it a voter arms the
-            // timer again.
+            // A node that is not a voter starts no election, and leaves the timer unarmed. If it becomes a voter, the
+            // AppendEntries request with the new configuration arms the timer again.
         } else if self.is_vote_blocked(config.id) {
-            // A node that is bound by a lease promise must not vote for itself either.
+            // A lease promise forbids this node to vote for itself, so wait for another timeout.
             fx.arm(Timer::Election, config.election_ticks.clone());
         } else if config.pre_vote {
             self.ask_for_pre_votes(config, fx);
@@ -52,7 +52,8 @@ impl<S: StateMachine> Raft<S> {
 
     pub(crate) fn become_candidate(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.term.next() == self.term {
-            // The term is at its maximum. A new election would reuse it, and this node could vote twice in it.
+            // The term has reached its maximum and cannot be incremented. Start no election, because this node could
+            // then vote twice in the same term.
             return;
         }
         self.role = Role::Candidate(Vec::new());
@@ -306,16 +307,16 @@ impl<S: StateMachine> Raft<S> {
         if !leader.check_quorum(&self.members.latest().1, config.id) {
             self.become_follower(config, None, fx);
         } else if is_too_slow {
-            // This leader's disk is too slow. Check again at once: no follower is marked active by then, so the leader
-            // steps down.
+            // Step down because this leader's disk is too slow. To do so, repeat the quorum check at once:
+            // `check_quorum` has just marked all followers as inactive, so the repeated check fails.
             fx.arm(Timer::Quorum, 0..=0);
         } else {
             Self::arm_quorum_timer(config, fx);
         }
     }
 
-    /// Schedules the next quorum check after the longest election timeout. A shorter time could be too short for the
-    /// followers, whose replies wait for their disks.
+    /// Schedules the next quorum check after the longest election timeout. With a shorter interval, the check could
+    /// fail only because the followers' replies still wait for their disks.
     fn arm_quorum_timer(config: &Config<S>, fx: &mut Effects<Self>) {
         let timeout = *config.election_ticks.end();
         fx.arm(Timer::Quorum, timeout..=timeout);

@@ -1,14 +1,14 @@
 //! Leadership transfer, called *hand-over* in the code (dissertation, section 3.10).
 //!
 //! A transfer lets a leader stop without making the group wait for an election timeout. The leader chooses an
-//! up-to-date follower as its successor, appends the queued commands, and holds later commands back. Once the successor
-//! has stored the whole log, the leader sends [`Message::HandOver`] to all followers. The successor starts an election
-//! at once. The other followers forget their leader, so they can vote at once. The leader may vote for its successor
-//! too. The transfer takes two syncs and two round trips. The old leader then refuses the commands that it held back,
-//! and names the successor in the refusal.
+//! up-to-date follower as its successor, and appends the queued commands. Commands that arrive later stay in the queue.
+//! Once the successor has stored the whole log, the leader sends [`Message::HandOver`] to all followers. The successor
+//! starts an election at once. The other followers forget their leader, so they can vote at once. The leader may vote
+//! for its successor too. The transfer takes two syncs and two round trips. The old leader then refuses the commands in
+//! its queue, and names the successor in the refusal.
 //!
-//! If no other node takes over within an election timeout ([`Timer::HandOver`]), the leader appends the commands that
-//! it held back. A transfer ends when the leader steps down, and does not resume if the same node is elected again.
+//! If no other node takes over within an election timeout ([`Timer::HandOver`]), the leader appends the commands in its
+//! queue. A transfer ends when the leader steps down, and does not resume if the same node is elected again.
 
 use crate::{
     Config, Flow, Message, Output, Progress, Promise, Raft, Refusal, Request, Role, StateMachine,
@@ -31,15 +31,16 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Chooses the successor among the other voters whose logs are known to match. Prefers an active follower, and then
-    /// the highest matchIndex. If `to` is given, only that node is considered.
+    /// Chooses the successor among the other voters whose logs are known to match the leader's. Prefers followers that
+    /// have replied since the last quorum check, and among those the one with the highest matchIndex. If `to` is given,
+    /// only that node is considered.
     pub(crate) fn successor(&self, config: &Config<S>, to: Option<NodeId>) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
         let voters = &self.members().voters;
-        // Exclude followers that are being probed or sent a snapshot, because clients would have to wait while they
-        // catch up.
+        // Consider only followers in `Flow::Stream`. The others may be far behind, and clients would have to wait while
+        // they catch up.
         let in_step = leader.progress.iter().filter(|of| {
             of.member != config.id
                 && of.flow == Flow::Stream
@@ -66,7 +67,8 @@ impl<S: StateMachine> Raft<S> {
         self.send_hand_over_if_ready(config, fx);
     }
 
-    /// Sends [`Message::HandOver`] to all followers and ends the lease, if the successor has stored the whole log.
+    /// If the successor has stored the whole log, ends the leader's lease and sends [`Message::HandOver`] to all
+    /// followers.
     pub(crate) fn send_hand_over_if_ready(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let last = self.log.last().index;
         let Role::Leader(leader) = &mut self.role else {

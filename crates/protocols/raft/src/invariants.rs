@@ -79,8 +79,8 @@ fn both_have_after<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> Index {
     a.base().index.max(b.base().index)
 }
 
-/// State-machine safety: two nodes agree on the entries that both have committed. If a snapshot has replaced some
-/// entries and the nodes have the same commitIndex, their states must be equal.
+/// State-machine safety: two nodes agree on the entries that both have committed. Entries that a snapshot has replaced
+/// cannot be compared. In that case the nodes' states are compared too, provided that their commitIndex is the same.
 pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
     let from = both_have_after(a.log(), b.log());
     let shared = a.commit().min(b.commit()).0.saturating_sub(from.0) as usize;
@@ -108,9 +108,9 @@ pub fn committed_is_durable<C: Clone + Eq>(committed: &[Position], disks: &[&Log
 /// The property "committed is durable" for a group whose members change. `members` is the last committed configuration,
 /// and `at` is its index.
 ///
-/// Entries up to `at` must be on the disks of a quorum of `members`, which is both majorities in a joint configuration.
-/// For later entries, a majority of the new voters is enough, because the leader may already have left the joint
-/// configuration.
+/// Entries up to `at` must be on the disks of a majority of `members`. If `members` is a joint configuration, that
+/// means a majority of the old voters and a majority of the new voters. For later entries, a majority of the new voters
+/// is enough, because the leader may already have left the joint configuration.
 pub fn committed_is_durable_among<'a, C: Clone + Eq + 'a>(
     committed: &[Position],
     at: Index,
@@ -128,7 +128,7 @@ pub fn committed_is_durable_among<'a, C: Clone + Eq + 'a>(
 }
 
 /// Checks one step of a node: its term and commitIndex never decrease, its vote does not change within a term, its
-/// committed entries stay, and a leader only appends to its log.
+/// committed entries do not change, and a leader only appends to its log.
 pub fn step<S: StateMachine>(before: &Raft<S>, after: &Raft<S>) -> Result<(), &'static str> {
     Mark::of(before).step(after, |upto| {
         let from = both_have_after(before.log(), after.log());
@@ -153,8 +153,8 @@ pub fn vote(
     Ok(())
 }
 
-/// A summary of a node before a step, without its log. Use it instead of [`step`] if the logs are too long to copy and
-/// compare.
+/// A summary of a node's state before a step, without its log. Use `Mark::step` instead of the function [`step`] if the
+/// logs are too long to copy and compare.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     /// The node's commit index.

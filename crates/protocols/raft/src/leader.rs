@@ -17,8 +17,8 @@ pub enum Flow {
     },
     /// The logs match, so the leader sends AppendEntries requests without waiting for the replies (pipelining).
     Stream,
-    /// The follower needs compacted entries, so the leader sends its snapshot. Each part waits for the reply to the
-    /// previous one.
+    /// The follower needs compacted entries, so the leader sends its snapshot. The leader sends each part only after
+    /// the reply to the previous one.
     Snapshot {
         /// The term and index of the last entry that the snapshot covers.
         at: Position,
@@ -37,15 +37,15 @@ pub struct Progress {
     pub matched: Index,
     /// The paper's nextIndex: the index of the next entry to send.
     pub next: Index,
-    /// The replication mode.
+    /// How the leader sends entries to this member.
     pub flow: Flow,
     /// The latest [read round](Leader::round) that the member has acknowledged.
     pub round: u64,
     /// Whether the member has replied since the last quorum check.
     pub active: bool,
-    /// The read round in which this leader added the member, or 0 if it was a member at the election. Replies of
-    /// earlier rounds belong to an earlier membership of the same node, which may have had another disk
-    /// (drmingdrmer/raft-rejoin-bug).
+    /// The read round in which this leader added the member, or 0 if it was already a member at the election. The
+    /// leader ignores replies with an earlier round. They were sent before the node was removed and added again, and it
+    /// may have lost its disk in between (see the repository drmingdrmer/raft-rejoin-bug).
     pub since: u64,
     /// The number of the last [lease](crate::Lease) request that the member has answered.
     pub promised: u64,
@@ -109,8 +109,9 @@ impl<S: StateMachine> Leader<S> {
 
     /// The number of the latest read round.
     ///
-    /// A read round confirms that this node is still the leader. Each AppendEntries request carries the number, and the
-    /// reply repeats it. A read waits until a majority has acknowledged a round that began after the read arrived.
+    /// A read round confirms that this node is still the leader. Each AppendEntries request carries the number of the
+    /// latest round, and the follower copies it into its reply. A read waits until a majority has acknowledged a round
+    /// that began after the read arrived.
     pub fn round(&self) -> u64 {
         self.round
     }
@@ -160,8 +161,8 @@ impl<S: StateMachine> Leader<S> {
         all.filter(|member| *member != own).collect()
     }
 
-    /// Tracks the progress of the members of a new configuration. An added member starts with no progress, even if it
-    /// was a member before.
+    /// Updates `progress` to list exactly the members of a new configuration. An added member starts with a matchIndex
+    /// of 0 and a nextIndex of `next`, even if it was a member in the past.
     pub(crate) fn track_members(&mut self, members: &Members, own: NodeId, next: Index) {
         let all = members.all();
         let is_known = |member: &NodeId| self.slot(*member).is_ok();
@@ -195,7 +196,8 @@ impl<S: StateMachine> Leader<S> {
         members.reached(|member| self.of(member).map_or(0, |of| of.round))
     }
 
-    /// Returns whether a majority has replied since the previous call, and marks all members as inactive.
+    /// Returns whether a majority has replied since the previous call, and resets each member's `active` flag for the
+    /// next check.
     pub(crate) fn check_quorum(&mut self, members: &Members, own: NodeId) -> bool {
         let is_heard = |member| member == own || self.of(member).is_some_and(|of| of.active);
         let is_majority = members.decide(is_heard);

@@ -4,23 +4,23 @@
 //! time ([`Message::Lease`]). While a majority is bound by such promises, no other leader can be elected. No other node
 //! can then commit new entries, so the leader can answer reads at once.
 //!
-//! The machine reads no clock. The leader arms [`Timer::Lease`] when it sends a request, and its lease ends when that
-//! timer fires. A follower arms [`Timer::Promise`] when it receives the request, which is later. While the leader waits
-//! for the replies to one request, it still relies on the replies to the previous one. So a promise must last longer
-//! than two leases, plus a margin for the difference between the members' clock rates. The clocks need not show the
-//! same time. Safety also depends on these rules:
+//! The machine reads no clock. The leader arms [`Timer::Lease`] when it sends a lease request, and its lease ends when
+//! that timer fires. A follower arms [`Timer::Promise`] only when it receives the request, so the promise starts after
+//! the lease. While the leader waits for the replies to one request, it still relies on the replies to the previous
+//! one. So a promise must last longer than two leases, plus a margin for the difference between the members' clock
+//! rates. The clocks need not show the same time. Safety also depends on these rules:
 //!
-//! - The leader checks its lease only at the end of a turn, when its timer of zero ticks fires. The driver fires all
-//!   other due timers first, including the one that ends the lease. At any other moment, the process may have been
-//!   paused beyond the end of the lease.
+//! - The leader checks its lease only at the end of a turn, when `Timer::Replicate` fires. The driver fires all other
+//!   due timers first, including `Timer::Lease`. At any other moment, the lease could have expired unnoticed while the
+//!   process was paused.
 //! - A restarted member does not know what it has promised, so it votes for no node during the full duration of a
 //!   promise ([`Promise::Forgotten`]).
 //! - A leader that transfers its leadership releases its followers from their promises. It uses no lease for the rest
 //!   of its term, even if the transfer fails.
 //!
-//! A replica of the crate `quorate` uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by a
-//! quarter. The model represents these durations only by the order in which the timers fire, and the simulator uses
-//! clocks that drift.
+//! A replica of the crate `quorate` uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by 25%.
+//! The model checker has no durations, and only restricts the order in which the two timers fire. The simulator tests
+//! leases with clocks that drift.
 //!
 //! The driver reads its clock after it has taken the events of a turn. So a read is never answered under a lease that
 //! had expired when the read arrived, however long the process was paused. On Linux, the clock also advances while the
@@ -36,20 +36,20 @@ use quorate_machine::{Effects, NodeId};
 pub enum Promise {
     /// The member has promised to vote for no node other than this leader.
     To(NodeId),
-    /// The member has restarted, and may have made a promise before. It votes for no node until that promise must have
-    /// expired.
+    /// The member has restarted, and does not know whether it made a promise before. It votes for no node for the full
+    /// duration of a promise.
     Forgotten,
 }
 
 /// The state of a leader's lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lease {
-    /// The number of the latest lease request.
+    /// The sequence number of the latest lease request in this term.
     pub asked: u64,
     /// Whether the lease period that began with the latest request is still running ([`Timer::Lease`] has not fired).
     pub runs: bool,
-    /// Whether the lease was still held when the latest request was sent. If so, replies to the previous request still
-    /// count.
+    /// Whether the previous lease period was still running when the latest request was sent. If so, replies to the
+    /// previous request still count.
     pub held: bool,
     /// Whether a leadership transfer has released the followers from their promises. The leader then requests no more
     /// leases in this term.
@@ -59,14 +59,15 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// The number of the earliest lease request whose replies still count, or `None` if no replies count.
+    /// The number of the earliest lease request whose replies still count towards the lease, or `None` if no lease
+    /// period is running.
     pub fn counts_from(&self) -> Option<u64> {
         let first = self.asked.saturating_sub(u64::from(self.held));
         self.runs.then_some(first)
     }
 
-    /// Stops counting all promises received so far. This happens when the lease expires, and when a member is added:
-    /// that member's reply could be from an earlier membership, with another disk.
+    /// Stops counting all promises received so far. The leader calls this when the lease expires, and when it adds a
+    /// member. A promise from an added member could date from before that node was removed and lost its disk.
     pub(crate) fn discard_promises(&mut self) {
         self.runs = false;
         self.held = false;
@@ -93,7 +94,7 @@ impl<S: StateMachine> Leader<S> {
 }
 
 impl<S: StateMachine> Raft<S> {
-    /// The lease promise that keeps this member from voting, if any.
+    /// The lease promise that restricts this member's votes, if any.
     pub fn promise(&self) -> Option<Promise> {
         self.promise
     }
@@ -107,8 +108,9 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Schedules a lease request for the end of the driver's turn. It cannot be sent with the heartbeat: after a pause
-    /// of the process, the heartbeat timer may fire before the overdue lease timer.
+    /// Schedules a lease request for the end of the driver's turn, when all due timers have fired. Sending it with the
+    /// heartbeat would be unsafe: after a pause of the process, the heartbeat timer may fire before the overdue lease
+    /// timer, and the request would then extend an expired lease.
     pub(crate) fn schedule_lease_request(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && config.lease_ticks > 0
@@ -119,8 +121,11 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Confirms the pending reads if the leader holds a lease, and sends a scheduled lease request. Call this only at
-    /// the end of the driver's turn: all due timers have fired by then, so an expired lease has been noticed.
+    /// If the leader holds a lease, lets the pending reads proceed without a read round. Also sends a lease request if
+    /// one is scheduled.
+    ///
+    /// Call this only at the end of the driver's turn: all due timers have fired by then, so an expired lease has been
+    /// noticed.
     pub(crate) fn use_lease(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -134,8 +139,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Sends a lease request to all followers. Repeats the latest request if it is unexpired and no majority has
-    /// answered it, and otherwise begins a new one.
+    /// Sends a lease request to all followers. If the latest request has not expired and no majority has answered it,
+    /// sends that request again. Otherwise sends a request with a new number, and restarts the lease timer.
     fn send_lease_request(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let term = self.term;
         let Role::Leader(leader) = &mut self.role else {
@@ -188,7 +193,8 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let follows = term == self.term && self.leader == Some(from) && !self.is_leader();
         if config.promise_ticks == 0 || !follows {
-            // Leases are disabled, or no AppendEntries request has yet made the sender this node's leader.
+            // Ignore the request if leases are disabled, or if this node does not follow the sender in `term`. A node
+            // learns its leader from AppendEntries or InstallSnapshot, not from a lease request.
             return;
         }
         self.promise = Some(Promise::To(from));
@@ -198,7 +204,8 @@ impl<S: StateMachine> Raft<S> {
     }
 
     /// Records a follower's promise, unless the follower has not acknowledged any entry yet. Such a follower may have
-    /// no term on its disk, so after a restart it would consider itself new and vote at once.
+    /// no term on its disk. After a restart, it would then assume that it has never run, and could break the promise by
+    /// voting at once.
     pub(crate) fn on_promised(&mut self, from: NodeId, term: Term, number: u64) {
         if let Role::Leader(leader) = &mut self.role
             && term == self.term
@@ -210,8 +217,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Returns the promise that a node must assume at its start, because promises are not persisted. The promise lasts
-    /// for its full duration from now.
+    /// Returns `Promise::Forgotten` if this node may have made a lease promise before it restarted, because promises
+    /// are not persisted. In that case, also arms the timer for the full duration of a promise.
     pub(crate) fn promise_after_restart(
         config: &Config<S>,
         durable: &Durable<S::Command>,

@@ -165,7 +165,7 @@ use std::sync::Arc;
 pub enum Role<S: StateMachine> {
     /// The node answers leaders and candidates, and waits for its election timeout.
     Follower,
-    /// The node runs a pre-vote. The list has the nodes that have granted it.
+    /// The node runs a pre-vote. The list has the nodes that have granted their pre-vote to this node.
     PreCandidate(Vec<NodeId>),
     /// The node is a candidate. The list has the nodes that have voted for it.
     Candidate(Vec<NodeId>),
@@ -180,7 +180,8 @@ pub struct Raft<S: StateMachine> {
     log: Log<S::Command>,
     /// The index of the last entry that is committed and applied (commitIndex and lastApplied).
     commit: Index,
-    /// A higher index that is known to be committed. It is set if a step ran out of time while it applied entries.
+    /// The commitIndex to advance to in a later step. It is set if a step ran out of time before it had applied all
+    /// committed entries.
     postponed: Option<Index>,
     role: Role<S>,
     /// The leader of the current term, if known. A follower forgets its leader at the election timeout.
@@ -190,11 +191,13 @@ pub struct Raft<S: StateMachine> {
     replicated: Replicated<S>,
     /// The snapshot that precedes the log.
     snapshot: Option<Arc<Snapshot>>,
-    /// A snapshot that is being written to disk: this node's own, or one from a leader.
+    /// The incomplete snapshot that is being written to disk. This node is either taking it or receiving it from a
+    /// leader.
     incoming: Option<Box<Incoming>>,
-    /// Blocks of log entries that a snapshot has replaced. Each step frees one block, so that no step takes long.
+    /// Blocks of log entries that a snapshot has replaced, and whose memory is not freed yet. Each step frees one
+    /// block, because freeing all at once could take too long.
     forgotten: Vec<Box<[Entry<S::Command>]>>,
-    /// The lease promise that keeps this node from voting, if any.
+    /// The lease promise that restricts this node's votes, if any.
     promise: Option<Promise>,
 }
 
@@ -254,8 +257,8 @@ impl<S: StateMachine> Raft<S> {
         message: Message<S::Command>,
         fx: &mut Effects<Self>,
     ) {
-        // Accept replies only from members, but requests from any node: this log may not list a new member yet, and
-        // ignoring that member's requests could block the group for ever.
+        // Ignore replies from nodes that are not members. Requests are accepted from any node, because the sender may
+        // be a new member that this node's log does not list yet. Ignoring it could block the group for ever.
         if message.is_reply() && !self.members().contains(from) {
             return;
         }
@@ -341,8 +344,9 @@ impl<S: StateMachine> Machine for Raft<S> {
                 durable.vote = *vote;
                 durable.saved.begin(*at);
                 if *own && !durable.log.contains(*at) {
-                    // The log lacks the snapshot's last entry, so the earlier records have been deleted. They are
-                    // deleted only once the snapshot is complete, so the rest of the snapshot follows this record.
+                    // This node took the snapshot from its own log, yet the replayed log lacks the snapshot's last
+                    // entry. So the earlier records were deleted, which happens only after the snapshot is complete.
+                    // Start the log after the snapshot, whose parts follow in later records.
                     durable.log = Log::starting_after(*at);
                 }
             }
@@ -452,8 +456,8 @@ impl<S: StateMachine> Machine for Raft<S> {
         self.waits_for_disks(config, timer, delayed)
     }
 
-    /// The state machine may underestimate a command's size, so an AppendEntries request can exceed the transport's
-    /// limit.
+    /// Splits an AppendEntries request that exceeds the transport's size limit. A request can be too large because the
+    /// state machine may underestimate the size of a command.
     fn split(message: &Self::Message) -> Option<[Self::Message; 2]> {
         message.split()
     }
@@ -466,8 +470,8 @@ impl<S: StateMachine> Machine for Raft<S> {
         Some(halves.map(|(after, entries)| Record::Append { after, entries }))
     }
 
-    /// Lets the driver drop a repeated snapshot part while the original may still be in transit. AppendEntries does not
-    /// need this, because a repeated request has few entries or none.
+    /// Identifies a snapshot part, so that the driver can drop a retransmission while the original may still be in
+    /// transit. AppendEntries does not need this, because a retransmitted request has few entries or none.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         let Message::Install { term, part } = message else {
             return false;
@@ -477,8 +481,8 @@ impl<S: StateMachine> Machine for Raft<S> {
     }
 
     fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
-        // A message also counts as backed if the sender's disk has a later term. The vote or the entries that the
-        // message reports may have been overwritten since it was sent.
+        // A message is backed if the sender's disk has the term, vote or entries that the message reports. A later term
+        // on disk is also enough, because that term may have overwritten the vote or the entries.
         let entered = |term: Term| sender.term >= term;
         match *message {
             Message::RequestPreVote { .. }
@@ -491,8 +495,8 @@ impl<S: StateMachine> Machine for Raft<S> {
             | Message::Install { term, .. }
             | Message::HandOver { term, .. }
             | Message::Lease { term, .. }
-            // `Installing` only requests a part, and does not claim that the earlier parts are on disk. A restart or
-            // another snapshot may discard them.
+            // For `Installing`, check only the term. The message does not guarantee that the parts received so far stay
+            // on disk: a restart or another snapshot may discard them.
             | Message::Installing { term, .. } => entered(term),
             Message::Voted { term, granted } => {
                 sender.term > term || (sender.term == term && (!granted || sender.vote == Some(to)))

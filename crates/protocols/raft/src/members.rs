@@ -5,7 +5,8 @@ use crate::{Entry, Index, Members, Payload};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The configurations that are in effect or could be again after a truncation, each with the index of its entry.
+/// The configuration that is in effect, and the earlier ones that a truncation of the log could bring back. Each is
+/// stored with the index of its log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Configurations {
     /// The latest committed configuration.
@@ -14,7 +15,7 @@ pub(crate) struct Configurations {
     pending: Vec<(Index, Arc<Members>)>,
 }
 
-/// Hashing the latest index is enough, because the log determines the configurations.
+/// Hashes only the index of the latest configuration. The log is hashed separately, and determines the rest.
 impl Hash for Configurations {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.latest().0.hash(state);

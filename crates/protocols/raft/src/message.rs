@@ -9,7 +9,7 @@ use std::fmt;
 pub enum Message<C> {
     /// Asks whether the receiver would vote for the sender in `term` (pre-vote). The request itself changes no term.
     RequestPreVote {
-        /// The term after the sender's own.
+        /// The sender's current term plus one.
         term: Term,
         /// The term and index of the sender's last log entry.
         last: Position,
@@ -44,7 +44,7 @@ pub enum Message<C> {
         entries: Vec<Entry<C>>,
         /// The leader's commitIndex (leaderCommit).
         commit: Index,
-        /// The leader's latest [read round](crate::Leader::round). The reply repeats it.
+        /// The number of the leader's latest [read round](crate::Leader::round). The follower copies it into its reply.
         round: u64,
     },
     /// A successful reply to AppendEntries, or to the last part of a snapshot. The sender's log matches the leader's up
@@ -54,7 +54,7 @@ pub enum Message<C> {
         term: Term,
         /// The index of the last entry that is known to match the leader's log.
         matched: Index,
-        /// The read round of the request, or 0 if the request had none.
+        /// The `round` of the AppendEntries request that this message answers, or 0 if it answers no such request.
         round: u64,
     },
     /// A rejection of AppendEntries or InstallSnapshot. Either the sender's log has no matching entry at `refused`, or
@@ -67,7 +67,7 @@ pub enum Message<C> {
         /// The last entry of the sender's log that may match the leader's log. Its index is 0 if the request was
         /// rejected because of its term.
         hint: Position,
-        /// The read round of the rejected request, or 0 if it had none.
+        /// The `round` of the rejected AppendEntries request, or 0 if a snapshot was rejected.
         round: u64,
     },
     /// The paper's InstallSnapshot request. It carries one part of the leader's snapshot to a follower that needs
@@ -98,7 +98,7 @@ pub enum Message<C> {
     Lease {
         /// The leader's term.
         term: Term,
-        /// The number of the lease request in this term.
+        /// The sequence number of this lease request within the leader's term.
         number: u64,
     },
     /// The reply to [`Message::Lease`]: the sender promises to vote for no other node for
@@ -106,7 +106,7 @@ pub enum Message<C> {
     Promised {
         /// The leader's term.
         term: Term,
-        /// The number of the lease request.
+        /// The `number` of the lease request that this message answers.
         number: u64,
     },
 }
@@ -188,7 +188,7 @@ impl<C> Message<C> {
     }
 }
 
-/// The format is short, because it appears in counterexamples.
+/// The format is short, because the model checker prints messages in its counterexamples.
 impl<C: fmt::Debug> fmt::Debug for Message<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = |granted: &bool| if *granted { "yes" } else { "no" };
@@ -256,15 +256,15 @@ pub enum Record<C> {
     SnapshotBegun {
         /// The term and index of the last entry that the snapshot covers.
         at: Position,
-        /// Whether the node takes the snapshot of its own state, so that its log contains `at`. Otherwise the snapshot
-        /// comes from another node, and the old log and state stay valid until it is complete.
+        /// True if the snapshot is of this node's own state, in which case its log contains `at`. False if the snapshot
+        /// comes from another node, in which case the old log and state stay valid until the snapshot is complete.
         own: bool,
         /// The node's current term. It is repeated here because the earlier records may be deleted.
         term: Term,
         /// The node's vote in that term.
         vote: Option<NodeId>,
     },
-    /// The next part of the snapshot that has begun.
+    /// Adds the next part to the snapshot that the last `SnapshotBegun` record began.
     SnapshotPart(Box<Part>),
     /// Completes the snapshot. The log now begins after the snapshot's last entry.
     SnapshotComplete,
@@ -296,14 +296,14 @@ impl<C> Default for Durable<C> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// The election timeout. A node that knows a leader forgets it, and a node that knows none starts an election.
+    /// The election timeout. If the node knows a leader, it forgets that leader. Otherwise it starts an election.
     Election,
     /// The leader sends heartbeats.
     Heartbeat,
     /// The leader checks that a majority has replied since the last check.
     Quorum,
     /// A timer of zero ticks, which fires at the end of the driver's turn. The leader appends and sends the queued
-    /// commands, and any node resumes postponed work.
+    /// commands. Any node applies the committed entries that an earlier step had no time for.
     Replicate,
     /// A leadership transfer has timed out, so the leader resumes appending commands.
     HandOver,

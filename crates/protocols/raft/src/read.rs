@@ -1,8 +1,9 @@
 //! Linearizable reads without a log entry (dissertation, section 6.4).
 //!
-//! The leader notes its commitIndex as the *read index*. It answers the read once that index is applied, and a majority
-//! has confirmed its leadership in a [read round](Leader::round) that began after the read arrived. A leader that holds
-//! a [lease](crate::Lease) needs no round.
+//! When a read arrives, the leader notes its commitIndex as the *read index*. The leader answers the read once two
+//! conditions hold: the read index is applied, and a majority has replied to a heartbeat that was sent after the read
+//! arrived. Heartbeats are numbered by [read round](Leader::round) for this purpose. A leader that holds a
+//! [lease](crate::Lease) need not wait for the replies.
 
 use crate::{Config, Leader, Raft, Role, StateMachine, Timer};
 use quorate_machine::Effects;
@@ -34,7 +35,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Answers, oldest first, the reads whose round a majority has confirmed and whose read index is applied.
+    /// Answers the pending reads that are ready, oldest first. A read is ready once a majority has acknowledged its
+    /// read round and its read index is applied.
     pub(crate) fn answer_reads(&mut self, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -49,7 +51,7 @@ impl<S: StateMachine> Raft<S> {
 }
 
 impl<S: StateMachine> Leader<S> {
-    /// Begins a new read round if a pending read needs one, and returns whether it did.
+    /// Begins a new read round if a pending read waits for a round that has not begun yet. Returns whether it did so.
     pub(crate) fn begin_round(&mut self, config: &Config<S>) -> bool {
         let wanted = self.reads.needs_round_after(self.round);
         if wanted {

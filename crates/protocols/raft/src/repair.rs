@@ -1,21 +1,21 @@
-//! Repair of a member whose records have gaps because they are damaged. The repair uses the records of all members,
-//! which may have gaps too.
+//! Repair of a member whose disk has damaged records. The unreadable records form *gaps* in the member's sequence of
+//! records. The repair uses the records of all members, which may have gaps too.
 //!
 //! After a gap, the member's term, vote and last log position are unknown. Later records can supply them again, and so
 //! can the [`Outline`], a summary of these three values that is stored separately.
 //!
 //! - **Exact repair.** If all three values are known and the log can be rebuilt, the member gets its exact state back.
 //!   It need not wait until all other members have answered.
-//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. That log has every committed
-//!   entry if each majority includes a member whose last position is known and is not more up to date than that log
-//!   (section 5.4.1).
+//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. The repair must show that this
+//!   log has every committed entry. So each majority must include a member whose last position is known, and whose log
+//!   is not more up to date than the rebuilt one (section 5.4.1).
 //! - **Term and vote.** As in a [restore](crate::restore), the member takes the highest known term and votes for
-//!   itself. No leader was elected in a higher term if each majority includes a member whose term is known. The same
-//!   holds if every member's last position is known: the latest leader appends only entries of its own term, so its
-//!   records show either its vote or such an entry.
+//!   itself. The repair must show that no leader was elected in a higher term. It is enough that each majority includes
+//!   a member whose term is known. It is also enough that every member's last position is known: the latest leader
+//!   appends only entries of its own term, so its records show that term in a vote or in an entry.
 //!
-//! The majorities are those of the voters in the last two configurations of the rebuilt log. A repair may drop an entry
-//! that only a minority had.
+//! The majorities above are counted among the voters of each of the last two configurations in the rebuilt log. A
+//! repair may drop an entry that only a minority had.
 
 use crate::replication::batch;
 use crate::{Config, Index, Payload, Position, Raft, Record, Replicated, StateMachine, Term};
@@ -40,10 +40,11 @@ impl<S: StateMachine> Raft<S> {
 /// The durable state of one member, as far as its intact records show it.
 struct Witness {
     node: NodeId,
-    /// The term of the last intact record or outline that has one. `vote` is from the same place.
+    /// The member's term, from the last intact record or `Outline` that has a term. `vote` is read together with it.
     term: Term,
     vote: Option<NodeId>,
-    /// Whether `term` and `vote` are current, which is certain only if no gap follows them.
+    /// Whether `term` and `vote` are certainly the member's latest. False if a later record is damaged, because that
+    /// record may have changed them.
     is_vote_known: bool,
     end: Option<Position>,
 }
@@ -152,7 +153,8 @@ pub(crate) fn repair<S: StateMachine>(
     Repair::Lost { what, rest }
 }
 
-/// Whether every majority of each set of `voters` includes a member for which `is_witness` holds.
+/// Whether every majority of each set in `voters` includes a member for which `is_witness` returns true. Returns false
+/// if the voters are unknown (`None`).
 fn meet_every_quorum(
     voters: &Option<Vec<Vec<NodeId>>>,
     all: &[Witness],
@@ -166,9 +168,10 @@ fn meet_every_quorum(
 /// Returns the sets of voters whose majorities may have committed an entry that `history` lacks. Returns `None` if the
 /// snapshot cannot be read, or if the log of one of these voters has not been read.
 ///
-/// The last two configurations are enough. A configuration is appended only after the previous one is committed, and
-/// its quorums include a majority of the previous one's voters. So these two cover any configuration that could follow
-/// the last one or replace it.
+/// Only the last two configurations in `history` are used. A leader appends a configuration only after the previous one
+/// is committed, and each quorum of the new configuration includes a majority of the previous voters. So even if
+/// `history` lacks a configuration that follows or replaces its last one, each quorum of the missing configuration
+/// includes a majority of one of the returned sets.
 fn voters<S: StateMachine>(
     config: &Config<S>,
     history: &History<S::Command>,
@@ -201,8 +204,8 @@ fn voters<S: StateMachine>(
     sets.iter().flatten().all(is_read).then_some(sets)
 }
 
-/// Returns the records that store this term, vote and history. The vote is written last, so that a future gap among the
-/// entries does not make it unknown.
+/// Returns the records that store the given term, vote, snapshot and log. The vote is written last, so that it stays
+/// known if one of the other records is damaged later.
 fn records<S: StateMachine>(
     config: &Config<S>,
     term: Term,

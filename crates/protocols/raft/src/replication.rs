@@ -17,9 +17,11 @@ pub(crate) struct Append<C> {
     pub(crate) round: u64,
 }
 
-/// The largest size of entries that a repeated probe carries. The leader repeats an unanswered probe at every
-/// heartbeat, and omits larger entries because they may still be in transit on a slow link. If they were lost, the
-/// leader sends them again after the reply to the empty probe.
+/// The most bytes of entries that the leader resends in a probe. A probe is an AppendEntries request that searches for
+/// the point where a follower's log matches, and is repeated at every heartbeat until it is answered.
+///
+/// A larger probe is repeated without its entries, because the original may still be in transit on a slow link. If the
+/// original was lost, the leader sends the entries again after the reply to the empty probe.
 const REPEATED_BYTES_MAX: usize = 4 << 10;
 
 /// The approximate size of an encoded entry without its command.
@@ -114,8 +116,8 @@ impl<S: StateMachine> Raft<S> {
             self.count_snapshot_wait();
             self.send_appends(config, true, fx);
             self.schedule_lease_request(config, fx);
-            // A heartbeat makes the followers recognise this leader again, so a leadership transfer must repeat its
-            // `HandOver` message.
+            // During a leadership transfer, repeat the `HandOver` message. The heartbeat above has made the followers
+            // recognise this leader again, so they would not vote for the successor.
             self.send_hand_over_if_ready(config, fx);
             fx.arm(
                 Timer::Heartbeat,
@@ -133,7 +135,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Sends `peer` as many entries as its [`Flow`] allows. If `announce` is set, sends at least a heartbeat.
+    /// Sends `peer` as many entries as its [`Flow`] allows. If `announce` is set and no entries can be sent, sends a
+    /// heartbeat.
     fn send_append(
         &mut self,
         config: &Config<S>,
@@ -157,8 +160,9 @@ impl<S: StateMachine> Raft<S> {
             Flow::Stream if progress.next <= last => in_flight_bytes::<S>(&self.log, progress),
             _ => 0,
         };
-        // The window limits the unacknowledged bytes, and is full if it has no room for another whole batch. Until
-        // then, the leader sends the next request whatever its size.
+        // Limit the unacknowledged bytes to `WINDOW_BATCHES` requests of `batch_bytes` each. Above `full_bytes`,
+        // another full request would not fit, so no more entries are sent. Up to `full_bytes`, the next request is sent
+        // whatever its size.
         let full_bytes = config.batch_bytes.saturating_mul(WINDOW_BATCHES - 1);
         loop {
             let in_flight = progress
@@ -195,8 +199,9 @@ impl<S: StateMachine> Raft<S> {
                 commit: self.commit,
                 round,
             };
-            // The request need not wait for this node's disk: it claims only the term, which was durable before the
-            // election. So the follower's sync runs in parallel with the leader's (dissertation, section 10.2.1).
+            // Send without waiting for this node's disk, so that the follower's sync runs in parallel with the leader's
+            // (dissertation, section 10.2.1). This is safe because the request depends only on the leader's term, which
+            // was durable before the election.
             fx.send_before_sync(peer, message);
         }
     }
@@ -322,9 +327,12 @@ impl<S: StateMachine> Raft<S> {
         self.advance_membership_change(config, fx);
     }
 
-    /// Handles an acknowledgement whose read round is from before the member was added, and which therefore does not
-    /// count. The acknowledgement of a snapshot always has round 0, so the leader sends a probe to confirm that the
-    /// snapshot is installed.
+    /// Sends an AppendEntries probe to `member` if it is being sent a snapshot, to check whether the snapshot is
+    /// installed.
+    ///
+    /// The leader ignores acknowledgements whose read round is from before the member was added (`Progress::since`).
+    /// The acknowledgement of a snapshot always has round 0, so it is ignored too. The reply to the probe has a current
+    /// round, and therefore counts.
     fn probe_after_snapshot(&mut self, config: &Config<S>, member: NodeId, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.of_mut(member)
@@ -416,7 +424,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Applies committed entries in log order, a bounded number per call; later calls apply the rest.
+    /// Applies the entries up to `commit` in log order. One call applies at most `APPLIED_MAX` entries, and later calls
+    /// apply the rest.
     fn commit_to(&mut self, commit: Index, fx: &mut Effects<Self>) {
         let commit = commit.min(self.commit.plus(APPLIED_MAX));
         let count = commit.0.saturating_sub(self.commit.0) as usize;

@@ -1,24 +1,25 @@
-//! Slow disks: timeouts wait for slow members, and a slow leader steps down.
+//! Handling of slow disks: timeouts are extended for a member with a slow disk, and a leader with a slow disk steps
+//! down.
 //!
-//! A vote or an acknowledgement waits for its sender's disk. A slow node must not be mistaken for a failed one, so the
-//! election and quorum timers pause while they depend on a slow disk
+//! A vote or an acknowledgement is sent only after its sender's disk has synced. A slow node must not be mistaken for a
+//! failed one, so the election and quorum timers pause while a message that they wait for is held up by a slow disk
 //! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). If all disks are slow, the group keeps its leader and
 //! serves slowly.
 //!
 //! The leader's answers to clients wait for its own disk. If the followers can form a majority whose disks are much
 //! faster, the leader steps down so that one of them is elected.
 //!
-//! These rules affect only timing. The model checker fires armed timers at any moment, so the model and the
-//! specification omit the rules, and comparisons of states ignore the measurements
-//! ([`DiskRace`](quorate_replicated::slow_disks::DiskRace)).
+//! These rules affect only timing. The model checker already fires armed timers at any moment, so the model and the
+//! TLA+ specification omit the rules. For the same reason, the measurements of disk speed
+//! ([`DiskRace`](quorate_replicated::slow_disks::DiskRace)) are ignored when two states are compared.
 
 use crate::{Config, Index, Leader, Members, Raft, Role, StateMachine, Timer};
 use quorate_machine::NodeId;
 use quorate_replicated::slow_disks::is_decided_by;
 
 impl<S: StateMachine> Leader<S> {
-    /// Updates the comparison of the leader's disk with the followers' disks, once per heartbeat interval. `last` is
-    /// the index of the last log entry.
+    /// Compares the speed of the leader's disk with that of the followers' disks. Call this once per heartbeat
+    /// interval. `last` is the index of the last log entry.
     pub(crate) fn compare_disks(&mut self, config: &Config<S>, members: &Members, last: Index) {
         let to = self.race.target();
         let is_there = |member| self.of(member).is_some_and(|of| of.matched >= to);
@@ -56,9 +57,9 @@ impl<S: StateMachine> Raft<S> {
                 let heard: Vec<NodeId> = heard.map(|of| of.member).collect();
                 is_decided_by(delayed, &heard, members)
             }
-            // A follower with a slow disk starts no election, because its requests would wait for the disk too. If the
-            // disk is writing a vote for another node, that candidate also needs time to receive the vote and become
-            // the leader.
+            // Pause a follower's election timer while its own disk is slow. If it started an election, its requests
+            // would wait for that disk too. The disk may also be writing a vote for another candidate, which needs time
+            // to receive the vote and become the leader.
             (Timer::Election, Role::Follower) => own(),
             (Timer::Election, Role::PreCandidate(voters) | Role::Candidate(voters)) => {
                 own() || is_decided_by(delayed, voters, members)

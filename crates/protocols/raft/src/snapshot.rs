@@ -7,14 +7,14 @@
 //! **Taking a snapshot.** [`Command::Snapshot`](crate::Command::Snapshot) copies the state as of the last committed
 //! entry, and passes the copy to the application in [`Output::Copied`]. The application serialises it on another thread
 //! ([`Replicated::save`]), and returns the parts one by one in [`Command::Save`](crate::Command::Save). Once the last
-//! part is written, the records before [`Record::SnapshotBegun`] may be deleted. That record therefore repeats the term
-//! and the vote, and is followed by a new copy of the entries after the snapshot.
+//! part is written, the records before [`Record::SnapshotBegun`] may be deleted. So that nothing is lost,
+//! `SnapshotBegun` repeats the term and the vote, and the log entries after the snapshot are written again.
 //!
 //! **Installing a snapshot.** If a follower needs entries that the leader has compacted, the leader sends its snapshot
-//! ([`Message::Install`]). Each part waits for the acknowledgement of the previous one ([`Message::Installing`]). A
-//! transfer is valid only in the term in which it began. The follower keeps its state and its log until it has all
-//! parts. If it receives the snapshot's last entry through AppendEntries in the meantime, it discards the partial
-//! snapshot when the next part arrives.
+//! ([`Message::Install`]). The leader sends each part only after the previous one is acknowledged
+//! ([`Message::Installing`]). A transfer is valid only in the term in which it began. The follower keeps its state and
+//! its log until it has all parts. If the follower receives the snapshot's last entry through AppendEntries in the
+//! meantime, it discards the partial snapshot when the next part arrives.
 
 use crate::{
     Config, Flow, Message, Output, Position, Raft, Record, Refusal, Replicated, Request, Role,
@@ -37,7 +37,8 @@ impl<S: StateMachine> Raft<S> {
         self.incoming.as_deref()
     }
 
-    /// Whether an incomplete snapshot can still get more parts. A transfer from the leader of an earlier term cannot.
+    /// Whether this node is writing a snapshot that can still be completed: its own, or one from the leader of the
+    /// current term. A leader of an earlier term can add no more parts.
     pub(crate) fn is_writing_snapshot(&self) -> bool {
         let mut incoming = self.incoming.iter();
         incoming.any(|incoming| incoming.leader.is_none_or(|term| term == self.term))
@@ -73,7 +74,8 @@ impl<S: StateMachine> Raft<S> {
         fx.output_before_sync(Output::Copied { at, state });
     }
 
-    /// Whether the leader is sending its snapshot to an active follower. A new snapshot would restart that transfer.
+    /// Whether this node is a leader that is sending its snapshot to a follower that has replied since the last quorum
+    /// check. Taking a new snapshot would restart that transfer.
     fn is_sending_snapshot(&self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -87,8 +89,8 @@ impl<S: StateMachine> Raft<S> {
         let (at, number) = (part.at, part.number);
         let own = self.incoming.as_ref().is_some_and(|i| i.leader.is_none());
         if !own || !self.write_part(part, fx) {
-            // The part is not expected. A snapshot from a leader may have replaced this one, or the node may have
-            // restarted.
+            // Refuse a part that is not the next one of this node's own snapshot. The node may have restarted since
+            // that snapshot began, or may have begun to receive a leader's snapshot instead.
             let request = Request::Snapshot;
             let refusal = Refusal::Busy;
             return fx.output(Output::Refused { request, refusal });
@@ -198,7 +200,8 @@ impl<S: StateMachine> Raft<S> {
         incoming.map_or(0, |incoming| incoming.snapshot.parts.len() as u64)
     }
 
-    /// Sends `peer` the part of the snapshot that is due, if any. If `announce` is set, also sends a heartbeat.
+    /// Sends `peer` the first part of the snapshot if the transfer has not begun. Otherwise sends the current part once
+    /// its `waited` count has reached `RESEND_HEARTBEATS`. If `announce` is set, also sends a heartbeat.
     pub(crate) fn send_snapshot(&mut self, peer: NodeId, announce: bool, fx: &mut Effects<Self>) {
         let (Role::Leader(leader), Some(snapshot)) = (&mut self.role, &self.snapshot) else {
             return;
@@ -237,7 +240,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Handles a follower's reply to InstallSnapshot, and sends the part `next` that it requests.
+    /// Handles a follower's reply to InstallSnapshot. Sends the part with the number `next`, which the follower
+    /// requests, unless that part was the last one sent.
     pub(crate) fn on_installing(
         &mut self,
         config: &Config<S>,

@@ -21,18 +21,18 @@ use format::record::Kind as RecordKind;
 const MESSAGE_ENTRIES: u8 = 3;
 const RECORD_ENTRIES: u8 = 2;
 
-/// The fewest entries whose encoded bytes are copied. For fewer entries, encoding them again is cheaper than finding
-/// their bytes.
+/// The minimum number of entries for which the encoder reuses bytes from an already encoded message or record. With
+/// fewer entries, encoding them again is cheaper than finding their bytes.
 const COPIED_MIN: usize = 4;
 
-/// The index before a run of entries, and those entries in encoded form.
+/// Already encoded entries whose bytes can be reused, with the log index that precedes the first of them.
 type Source<'a> = (u64, EncodedEntries<'a>);
 
-/// Writes `entries`, which follow the index `after`, as the field `tag`. Copies their bytes from `source` if it has
-/// them, and otherwise encodes them.
+/// Writes `entries`, which follow the log index `after`, as the protobuf field `tag`. If `source` contains the same
+/// entries, copies their bytes from there. Otherwise encodes them.
 ///
-/// By the log matching property, two runs of entries of the same length are equal if they end with the same index and
-/// term.
+/// Only the index and term of the last entry are compared with `source`. If they are equal, the log matching property
+/// guarantees that the earlier entries are equal too.
 fn copy_or_write<C: Wire>(
     tag: u8,
     after: Index,
@@ -49,7 +49,8 @@ fn copy_or_write<C: Wire>(
     }
 }
 
-/// Returns the body of `record` if it is an append record, and if `count` entries are enough to be worth copying.
+/// Returns the encoded body of `record` if it is a `Record::Append`, so that the bytes of its entries can be reused.
+/// Returns `None` if `count`, the number of entries to encode, is below `COPIED_MIN`.
 fn splice_in(record: &Bytes, count: usize) -> Option<Bytes> {
     match (count >= COPIED_MIN).then(|| read::<format::Record>(record.clone()))? {
         Ok(format::Record {
@@ -59,7 +60,7 @@ fn splice_in(record: &Bytes, count: usize) -> Option<Bytes> {
     }
 }
 
-/// Like [`splice_in`], for a message.
+/// Like [`splice_in`], but returns the encoded body of `message` if it is a `Message::Append`.
 fn append_in(message: &Bytes, count: usize) -> Option<Bytes> {
     match (count >= COPIED_MIN).then(|| read::<format::Message>(message.clone()))? {
         Ok(format::Message {

@@ -1,5 +1,5 @@
-//! The properties that depend on a group's history. The model checker, the simulator, the tests and the check of event
-//! logs share this implementation.
+//! Checks of the properties that depend on a group's past states as well as its current state. The model checker, the
+//! simulator, the tests and the checker of recorded event logs all use this implementation.
 
 use super::{committed_is_durable_among, leader_completeness};
 use crate::{Entry, Index, Log, Members, Payload, Position, Raft, StateMachine, Term};
@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// An entry that some node has committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Committed<C> {
-    /// The entry, which may be of an earlier term than `by`.
+    /// The committed entry. Its own term may be earlier than the term in which it was committed (`by`).
     pub entry: Entry<C>,
-    /// The term of the first node that committed it.
+    /// The term in which the entry was committed: the current term of the first node that committed it.
     pub by: Term,
 }
 
@@ -84,7 +84,8 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
         self.committed.push(Committed { entry, by });
     }
 
-    /// Whether the history has yet to record that `raft` leads its term, or an entry that `raft` has committed.
+    /// Whether `raft` has something that the history has not recorded yet: a newly committed entry, or its leadership
+    /// of the current term.
     pub fn lacks<S: StateMachine<Command = C>>(&self, raft: &Raft<S>) -> bool {
         raft.commit() > self.commit()
             || raft.is_leader() && !self.leaders.contains_key(&raft.term())

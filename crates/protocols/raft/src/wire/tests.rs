@@ -7,7 +7,8 @@ use quorate_replicated::wire::{decode_entries, encode_entries};
 use quorate_wire::protobuf::encode;
 use std::sync::Arc;
 
-/// Generates numbers of every encoded length. Zero is frequent, because protobuf omits a field with that value.
+/// Generates numbers of every varint length. Zero is generated often, because it is a special case: protobuf omits a
+/// field whose value is zero.
 fn numbers() -> impl Strategy<Value = u64> {
     (any::<u64>(), 0..80_u32).prop_map(|(number, shift)| number.checked_shr(shift).unwrap_or(0))
 }
@@ -138,7 +139,8 @@ proptest! {
         prop_assert_eq!(encode(&Record::Append { after, entries }), expected);
     }
 
-    /// The decoders must also agree if a byte is changed, the end is cut off, or the fields are repeated.
+    /// The hand-written decoder must agree with prost on unusual input: an AppendEntries request with one byte changed,
+    /// with its end cut off, or with all its fields repeated.
     #[test]
     fn an_append_is_read_as_prost_reads_it(entries in entries(), prev in positions(), byte: u8, cut in 0..16_usize) {
         let entries = encode_entries(&entries[..entries.len().min(2)]);
@@ -158,8 +160,9 @@ proptest! {
         }
     }
 
-    /// The source of the copy has any range of the same log, or another leader's entries at the same indices. Half of the
-    /// logs have only one term, because the comparison of terms would otherwise hide a wrong offset.
+    /// Encoding must give identical bytes whether the reused buffer holds matching, shifted or conflicting entries. In
+    /// half of the cases, all entries have the same term. Otherwise the encoder would notice a wrong offset by the
+    /// differing terms and encode the entries again, which would hide the bug.
     #[test]
     fn copied_entries_have_the_bytes_of_encoded_ones(
         halves in [entries(), entries()], only_term in proptest::option::of(numbers()), ends in [0..4_usize, 0..4, 0..4],
@@ -229,7 +232,7 @@ proptest! {
         let _ = Timer::decode(bytes);
     }
 
-    /// The input is a valid message with one byte changed, or with its end cut off.
+    /// Decoding must not panic on a valid message that has one byte changed, or its end cut off.
     #[test]
     fn no_damaged_message_panics(message in messages(), at: prop::sample::Index, byte: u8) {
         let mut bytes = encode(&message).to_vec();
@@ -256,7 +259,7 @@ fn a_message_without_its_position_is_malformed() {
 
 #[test]
 fn the_commands_of_a_batch_are_encoded_once() {
-    /// A command that must not be encoded again after it was decoded.
+    /// A command that panics when it is encoded. The test passes only if `encode_from` copies the command's bytes.
     struct Decoded;
 
     impl Wire for Decoded {
