@@ -1,6 +1,6 @@
 //! Maps the state of the Raft machine to the variables of `specs/raft/Raft.tla`.
 //!
-//! The specification has the same step size as the machine, so the mapping omits little. It omits timers, which follow
+//! One step of the machine is one step of the specification, so the mapping omits little. It omits timers, which follow
 //! from the rest of a server's state, and the replicated state, which follows from the log. It also omits outputs to
 //! the application, and the content of a command other than its session and sequence number. Each variable of the
 //! specification has one function:
@@ -10,7 +10,7 @@
 //! | `node[s]` | the machine | [`Abstraction::machine`], [`down`] |
 //! | `disk[s]` | `Durable` | [`Abstraction::durable`] |
 //! | `unsynced[s]` | the records of steps that are not durable yet | [`Abstraction::unsynced`] |
-//! | `promised[s]` | the messages that the gate holds until a sync, grouped by the step whose records they wait for | [`Abstraction::promised`] |
+//! | `promised[s]` | the messages that wait for a sync, grouped by the step whose records they wait for | [`Abstraction::promised`] |
 //! | `net` | messages | [`Abstraction::message`] |
 //!
 //! The ghost variables of the specification (`decided`, `acked`, `answers`) depend on the history of a run, not on one
@@ -19,8 +19,8 @@
 //! The specification keeps whole logs, and records how many entries a snapshot has replaced. A machine has discarded
 //! those entries, so the mapping takes them from the committed history ([`Names::committed`]).
 //!
-//! The specification has no entries that open a session. The mapping represents such an entry as the first write of a
-//! separate session ([`Names::opening`]), which does not affect other sessions either.
+//! The specification has no entries that open a session. The mapping represents each of them as the first write of an
+//! extra session ([`Names::opening`]). Like the original entry, that write has no effect on other sessions.
 
 mod incoming;
 
@@ -50,7 +50,8 @@ pub trait Names {
         Value::model(format!("open{nonce}"))
     }
 
-    /// The highest index that any server had committed when this read arrived. The specification calls it `must`.
+    /// The highest index that any server had committed when the read with the id `read` arrived. The answer must
+    /// reflect at least that index, so the specification calls it `must`.
     fn must(&self, read: u64) -> u64;
 
     /// The committed entries up to the given index, which a snapshot replaces. The default returns no entries, which is
@@ -152,7 +153,8 @@ impl<N: Names> Abstraction<N> {
         ])
     }
 
-    /// The value of `unsynced[s]`. `batches` has the records of each step that is not durable yet, oldest first.
+    /// The value of `unsynced[s]`. `batches` has one item for each step that is not durable yet, oldest first. Each
+    /// item is the list of records that the step wrote.
     pub fn unsynced<'a, C: 'a>(&self, batches: impl IntoIterator<Item = &'a [Record<C>]>) -> Value {
         let batch = |records: &'a [Record<C>]| {
             let mut written = Position::default();
@@ -166,8 +168,8 @@ impl<N: Names> Abstraction<N> {
         Value::sequence(batches.into_iter().map(batch))
     }
 
-    /// The value of `promised[s]`, without the outputs to the application. `batches` has the number of records in each
-    /// step that is not durable yet, oldest first.
+    /// The value of `promised[s]`: the messages in `gate` that wait for a sync. Waiting outputs are omitted. `batches` has
+    /// one item for each step that is not durable yet, oldest first. Each item is the number of records that the step wrote.
     pub fn promised<S: StateMachine>(
         &self,
         node: NodeId,
@@ -254,8 +256,8 @@ impl<N: Names> Abstraction<N> {
         }
     }
 
-    /// Maps a record. `written` is the position of the latest snapshot part in the same step, which `SnapshotComplete`
-    /// needs because it has no position of its own.
+    /// Returns the specification's value for a record. A `SnapshotComplete` record does not store the position of its
+    /// snapshot, so the caller passes the position from the step's latest snapshot part as `written`.
     fn record<C>(&self, record: &Record<C>, written: Position) -> Value {
         match record {
             Record::Vote { term: at, vote } => Value::record([

@@ -5,7 +5,7 @@ use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Field, Protocol};
 use quorate_raft::{Raft, Role, Timer};
 
-/// See [`Protocol::notation`].
+/// The abbreviations that appear in traces, each with its explanation. See [`Protocol::notation`].
 pub(super) const NOTATION: &[(&str, &str)] = &[
     ("i2@t1", "log entry 2, of term 1"),
     (
@@ -90,7 +90,8 @@ pub(super) fn line(raft: &Raft<Digits>, joins: u32, waiting: u64) -> String {
     let mut line = format!("{role} in term {}{}", raft.term(), vote.unwrap_or_default());
     match (raft.role(), raft.leader()) {
         (Role::Follower, Some(leader)) => line += &format!(" · follows {leader}"),
-        // A joining node, or one that is bound by a lease promise, starts no election when its timer fires.
+        // Announce the next election only if it is certain. A joining node, or one that is bound by a lease promise,
+        // starts no election when its timer fires.
         (Role::Follower, None) if joins == 0 && raft.promise().is_none() => {
             line += " · no leader, a candidate when Election fires next";
         }

@@ -1,12 +1,12 @@
-//! Raft's entry in the table of protocols. The checking engines are instantiated for Raft here, so unit tests are built
-//! without this module.
+//! Raft's entry in the table of protocols. This module compiles the checkers and the simulator for Raft's types. Unit
+//! tests do not need them, and are built without this module.
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
 use quorate_model::{Configuration, LivenessCheck, Typed};
 use quorate_simulator::{Simulated, run_encoded};
 
-/// The entry through which engines and commands find the protocol.
+/// The entry through which the checking tools find Raft's configurations and simulations.
 pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",

@@ -1,8 +1,8 @@
 //! The timing assumption for leases, and their properties.
 //!
-//! The model fires armed timers at any moment and in any order. Leases depend on one ordering: a follower's promise
-//! outlasts every lease that relies on it, even if the clocks run at different rates. The model needs no clocks for
-//! that. It does not fire a follower's promise timer until the timers of those leases have fired.
+//! The model fires armed timers at any moment and in any order, with one exception. Leases are safe only if a follower's
+//! promise outlasts every lease that relies on it, even if the clocks run at different rates. The model has no clocks, so it
+//! enforces that order directly: a follower's promise timer fires only after the timers of those leases have fired.
 
 use super::{Digits, Limits, Op, RaftModel};
 use quorate_machine::NodeId;
@@ -39,8 +39,8 @@ where
     })
 }
 
-/// Whether `raft` may send another lease request. It must have sent fewer than `times`, its whole log must be
-/// committed, and a follower must have answered the previous request.
+/// Whether `raft` is a leader that may send another lease request. It must have sent fewer than `times` requests, its
+/// whole log must be committed, and a follower must have answered the previous request.
 pub(super) fn may_request_lease<S: StateMachine>(raft: &Raft<S>, times: u64) -> bool {
     let Role::Leader(leader) = raft.role() else {
         return false;
@@ -51,8 +51,9 @@ pub(super) fn may_request_lease<S: StateMachine>(raft: &Raft<S>, times: u64) -> 
     asked < times && !asks && is_idle && is_answered
 }
 
-/// The invariant that makes reads under a lease safe, for configurations without reads. It fails many steps before a
-/// client could see a stale value, so these configurations are small enough to include a fault.
+/// Returns the invariant that no later leader is elected while a node holds a lease, if the configuration has leases
+/// but no reads. A lease bug violates this invariant many steps before a client could read a stale value. Omitting the
+/// reads keeps the configuration small enough to include a fault.
 pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     let exclusive = |state: &State<RaftModel>, model: &RaftModel| {
         let leading = || {
@@ -81,8 +82,8 @@ pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     (limits.leases > 0 && !has_reads(limits)).then(|| property.given(is_held))
 }
 
-/// The number of lease requests that the leader of `term` may send. Without reads, a lease matters only if a later term
-/// can follow.
+/// The number of lease requests that the leader of `term` may send. It is 0 in the last term of a configuration without
+/// reads, because neither a read nor a later election could test the lease.
 pub(super) fn requests(limits: &Limits, term: Term) -> u64 {
     match term < Term(limits.terms) || has_reads(limits) {
         true => limits.leases,

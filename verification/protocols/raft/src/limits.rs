@@ -32,7 +32,7 @@ pub struct Limits {
     /// The maximum number of messages and outputs that wait for a node's disk. Without this bound, a node with a
     /// stalled disk could queue requests for ever.
     pub waiting: usize,
-    /// The number of nodes, from the first one on, that may start an election. The other nodes only vote.
+    /// The number of nodes that may start an election. Nodes 1 to `candidates` may do so, and the others only vote.
     pub candidates: u32,
     /// The maximum number of entries in one AppendEntries request.
     pub batch: usize,
@@ -40,27 +40,27 @@ pub struct Limits {
     pub disks: Vec<Durable<u8>>,
     /// For each initial disk, the index up to which a snapshot replaces its log; 0 for none.
     pub saved: Vec<u64>,
-    /// The term in which each initially committed entry was committed, from the first entry on.
+    /// For each entry that is already committed on the initial disks, in log order, the term in which it was committed.
     pub committed: Vec<Term>,
     /// Whether candidates run a pre-vote.
     pub pre_vote: bool,
     /// Whether a leader steps down when no quorum answers it (check-quorum).
     pub check_quorum: bool,
-    /// Whether replies that are too late to have an effect are still delivered, to test that the protocol ignores them.
-    /// Otherwise the model assumes that it does, and drops them.
+    /// Whether the model delivers replies that are too late to have an effect, to test that Raft ignores them. If
+    /// false, the model drops those replies.
     pub late_answers: bool,
     /// Whether the heartbeat timer fires.
     pub heartbeats: bool,
-    /// Whether clients open their sessions themselves. The limit is then one session, so opening a second one
-    /// expires the first.
+    /// Whether clients open their sessions themselves. If true, the state machine keeps only one session, so opening a
+    /// second session expires the first.
     pub open_sessions: bool,
     /// The maximum number of leadership transfers. An operator may request one at any moment.
     pub hand_overs: u8,
     /// The maximum number of lease requests per leader. 0 disables leases.
     pub leases: u64,
-    /// The number of nodes, at the end of the list, that are not initial members.
+    /// The number of nodes that are not initial members and may join later. They have the highest node ids.
     pub joins: u32,
-    /// The sets of voters that an operator requests, in order.
+    /// The membership changes that an operator requests, in order. Each change lists the ids of the new voters.
     pub changes: Vec<Vec<u32>>,
     /// Whether a leader may abandon adding new members, at any moment.
     pub gives_up: bool,

@@ -11,7 +11,7 @@
 //! # Assumptions
 //!
 //! The timing assumption is that of the paper's section 5.6: *broadcast time ≪ election timeout ≪ mean time between
-//! failures*. A leader's quorum check becomes due only after every running follower has replied.
+//! failures*. The model therefore runs a leader's quorum check only after every running follower has replied.
 //!
 //! For each assumption, some configuration ([`scope`]) drops it and must find a counterexample: a *lasso*, which is a
 //! run that ends in a cycle. Without the timing assumption, two candidates can depose each other for ever, although
@@ -53,7 +53,7 @@ pub const SUCCEEDS: &str = "the chosen successor leads";
 /// ([`Missing`]).
 pub type RaftLiveness = shared::Model<Limits>;
 
-/// The clients of a [`RaftLiveness`], and its history variables.
+/// The clients of a [`RaftLiveness`], together with the record of the operator's requests.
 pub type Asked = shared::Asked<Operator>;
 
 /// The operator's requests so far.
@@ -61,8 +61,8 @@ pub type Asked = shared::Asked<Operator>;
 pub struct Operator {
     /// The number of leadership transfers that were requested.
     hand_overs: u8,
-    /// The successor that a leader chose last. It is recorded only in configurations where no fault can make the
-    /// transfer fail.
+    /// The successor that a leader chose in the latest leadership transfer. It is recorded only in configurations where
+    /// no fault can make the transfer fail.
     successor: Option<NodeId>,
     /// Whether a change of members was requested.
     changes: bool,
@@ -105,15 +105,15 @@ impl Progress for Limits {
 
     fn is_due(moment: &Moment<'_, RaftLiveness>) -> bool {
         match moment.timer {
-            // The leader abandons a change only if a node is down, because heartbeats reach every running node long
-            // before this timeout.
+            // This timeout makes the leader abandon a membership change. Fire it only if a node is down, because
+            // heartbeats reach every running node long before the timeout.
             Timer::Learners => moment.state.nodes().any(|node| node.up().is_none()),
             _ => all_have_replied(moment) && moment.protocol.is_at_rest(moment.state),
         }
     }
 
-    /// Whether the leader has the command of `session`. This is always true during a leadership transfer, because the
-    /// leader may have queued the command without appending it.
+    /// Whether the leader has the command of `session`, so that the client need not submit it again. During a
+    /// leadership transfer this returns true, because the leader may have queued the command without appending it.
     fn holds(leader: &Raft<Digits>, session: SessionId) -> bool {
         successor(leader).is_some()
             || leader.log().entries().any(|entry| match entry.payload {
@@ -154,16 +154,20 @@ impl Progress for Limits {
                 .fair(Pattern::timers_of("Promise"), Fairness::Strong);
         }
         if self.hand_overs_fail {
-            // The timer is enabled only between two heartbeats, not continuously, so it needs strong fairness.
+            // The `HandOver` timer needs strong fairness, because it is enabled only between two heartbeats, not
+            // continuously.
             liveness = liveness
                 .lossy(Pattern::deliveries_of("HandOver"))
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
         if self.leases || !self.change.is_empty() {
-            // Some runs reach a bound before their goal, because each repeated change or election adds a log entry, and
-            // each lease renewal has a new number. For example, a leadership transfer repeats if the successor's
-            // RequestVote overtakes the `HandOver` message and the old leader is elected again. That can continue only
-            // if the successor's election timer never fires first, which is an unfair run.
+            // Some runs reach a bound before their goal: each repeated membership change or election adds a log entry,
+            // and each lease renewal has a new number. Accept those runs if a fair continuation beyond the bounds
+            // reaches the goal.
+            //
+            // For example, a leadership transfer repeats if the successor's RequestVote overtakes the `HandOver`
+            // message and the old leader is elected again. It repeats for ever only in an unfair run, in which the
+            // successor's election timer never fires first.
             liveness = liveness.continue_beyond_bounds();
         }
         liveness.assume_held_back(Pattern::timers_of("Lease"))
@@ -196,7 +200,8 @@ impl Progress for Limits {
         (terms::spread(state) > self.spread).then_some("difference between terms")
     }
 
-    /// The lease timer never fires; [`Limits::leases`] explains why.
+    /// All timers may fire except the leader's lease timer, because the expiry of a lease does not affect progress. See
+    /// [`Limits::leases`].
     fn fires(&self, _: &State<RaftLiveness>, _: NodeId, timer: Timer) -> bool {
         timer != Timer::Lease
     }

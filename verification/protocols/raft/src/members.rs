@@ -18,7 +18,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     all
 }
 
-/// Whether a member can be added a second time.
+/// Whether the operator requests several membership changes, so that a member can be removed and added again.
 fn can_add_again(limits: &Limits) -> bool {
     limits.changes.len() > 1
 }
@@ -30,7 +30,8 @@ pub(super) fn progress(raft: &Raft<Digits>) -> &[Progress] {
     }
 }
 
-/// Returns the members that have not taken a step since a leader added them, updated for this step of `node`.
+/// Returns the new value of `observed.silent`, the members that have not taken a step since a leader added them. `node`
+/// has just taken a step, so it leaves the list. Any members that it added in that step join the list.
 pub(super) fn silent(
     limits: &Limits,
     observed: &Observed,
@@ -46,8 +47,8 @@ pub(super) fn silent(
     earlier.filter(|id| *id != node).chain(added).collect()
 }
 
-/// Checks that an added member's matchIndex is 0 until that member takes a step. It may have returned with an empty
-/// disk, so its earlier acknowledgements must not count.
+/// Checks that an added member's matchIndex is 0 until that member takes a step. A member that was removed and added
+/// again may have an empty disk, so its earlier acknowledgements must not count.
 fn added_members_begin_empty(state: &State<RaftModel>, _: &RaftModel) -> Result<(), String> {
     state.machines().flat_map(progress).try_for_each(|of| {
         let (member, matched) = (of.member, of.matched);

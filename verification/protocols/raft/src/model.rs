@@ -41,7 +41,7 @@ impl<S: StateMachine> Inspect<S> for RaftProtocol {
     }
 }
 
-/// The history variables of Raft's own properties.
+/// The history of a run that Raft's properties and the operator need, and that the nodes do not store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Observed {
     /// The leader of each term, and the term in which each entry was committed.
@@ -52,12 +52,12 @@ pub struct Observed {
     changes: u8,
     /// Members that have not taken a step since they were added.
     pub(crate) silent: Vec<NodeId>,
-    /// Whether a leader has resumed because its successor did not take over in time.
+    /// Whether a leader has abandoned a leadership transfer because its successor did not take over in time.
     pub(crate) went_on: bool,
 }
 
 impl Limits {
-    /// The entries that are committed on the initial disks, each with the term in which that happened.
+    /// The entries that are already committed on the initial disks, each with the term in which it was committed.
     fn initially_committed(&self) -> impl Iterator<Item = (&Entry<u8>, &Term)> {
         // The most up-to-date log has all committed entries.
         let latest = self.disks.iter().max_by_key(|disk| disk.log.last());
@@ -77,8 +77,8 @@ impl Limits {
         })
     }
 
-    /// Returns the operator's next membership change, or `None` if none is left or the previous one is not complete at
-    /// `leader`. `asked` is the number of changes requested so far.
+    /// Returns the operator's next membership change. Returns `None` if no change is left, or if `leader` has not
+    /// completed the previous change. `asked` is the number of changes requested so far.
     fn next_change(&self, asked: u8, leader: &Raft<Digits>) -> Option<Command<Digits>> {
         let asked = usize::from(asked);
         let nodes = |voters: &Vec<u32>| voters.iter().copied().map(NodeId).collect::<Vec<_>>();
@@ -122,7 +122,7 @@ impl Limits {
     }
 }
 
-/// Whether `message` is too late to have any effect on a receiver with this disk.
+/// Whether `message` is too late to have any effect. `receiver` is the durable state of the node that it is sent to.
 pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool {
     match *message {
         // A granted vote counts only in its own term. A rejection matters only if it reports a later term.
@@ -212,7 +212,7 @@ impl Safety for Limits {
             Timer::Election => {
                 machine.is_some_and(|raft| {
                     let stands = raft.leader().is_none();
-                    // An election beyond the bound on terms would only produce states that are not explored.
+                    // Do not fire the timer in the last allowed term, because the search discards states with a higher term.
                     raft.term() < Term(self.terms) && (!stands || node.0 <= self.candidates)
                 })
             }
@@ -316,8 +316,9 @@ impl Safety for Limits {
         }
     }
 
-    /// The nodes that may start an election are interchangeable, and so are the remaining nodes. Initial disks and
-    /// membership changes refer to specific nodes, so they disable the symmetry.
+    /// Nodes that may start an election are interchangeable with each other. Nodes that only vote are also
+    /// interchangeable with each other. A configuration with initial disks or membership changes has no symmetry,
+    /// because those refer to specific nodes.
     fn symmetry(&self) -> Symmetry<Raft<Digits>> {
         if !self.disks.is_empty() || !self.changes.is_empty() {
             return Symmetry::default();

@@ -75,7 +75,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
             })
         }),
     ];
-    // This property concerns the record `SnapshotBegun`, which is written only when a snapshot is taken or installed.
+    // Check the deletion of old records only if the configuration has snapshots, because only a snapshot allows it.
     if limits.snapshots > 0 || !limits.saved.is_empty() {
         all.push(Property::always_because(
             "recovery needs no record from before a snapshot",
@@ -106,7 +106,8 @@ fn begun_by_a_candidate(state: &Found, model: &RaftModel) -> bool {
         let votes = memory.into_iter().chain([(disk.term, disk.vote)]);
         votes.map(move |(term, vote)| (term, vote == Some(id)))
     });
-    // The maximum has the highest term, and is `true` if any node has voted for itself in that term.
+    // Each item is a term and whether the node voted for itself in it. `true` sorts after `false`, so the maximum shows
+    // whether any node voted for itself in the highest term.
     let latest = votes.max().unwrap_or_default();
     latest.0 == Term(0) || latest.1
 }
@@ -123,7 +124,8 @@ pub(crate) fn memory_matches_disk<S: StateMachine>(
         && members_match_log(raft)
 }
 
-/// Whether the configuration in effect is the last one in the log.
+/// Whether the node uses the members from the last membership entry in its log, or from its snapshot or initial members
+/// if the log has no such entry.
 fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     let (at, _) = raft.members_at();
     let is_change = |payload: &Payload<_>| matches!(payload, Payload::Members(_));
@@ -136,8 +138,8 @@ fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     is_there && !later.any(|entry| is_change(&entry.payload))
 }
 
-/// If an unsynced step begins a snapshot, checks that the completed snapshot gives the same durable state with and
-/// without the records of earlier steps. In production, those records are deleted.
+/// Whether a snapshot that an unsynced step begins is self-contained. Completing it must give the same durable state
+/// with and without the records of earlier steps, because production deletes those records.
 fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
     let begins = |record: &Record<u8>| matches!(record, Record::SnapshotBegun { .. });
     let Some(first) = up.unsynced.iter().position(|step| step.iter().any(begins)) else {
@@ -158,8 +160,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
     let begun = limits.disks.iter().map(|disk| disk.term.0).max();
     // The following properties need two terms with a leader. The term on the initial disks does not count, because all
-    // nodes start as followers. A group of two is excluded: a candidate needs the old leader's vote, so that leader has
-    // stepped down before the new one is elected.
+    // nodes start as followers. Skip groups of two nodes, which never have two leaders at once: the old leader must
+    // step down to give the new leader its vote.
     let is_pair = limits.nodes <= 2 && limits.joins == 0;
     if limits.terms > 1 + begun.unwrap_or(0) && !is_pair {
         if limits.candidates > 1 || limits.hand_overs > 0 {

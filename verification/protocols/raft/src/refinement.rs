@@ -1,20 +1,21 @@
 //! Runs Raft within the bounds of `MCRaft.tla`, for comparison with `MCRaftRefine.tla`. This module maps the steps and
 //! the history, and `abstraction.rs` maps the variables.
 //!
-//! The nodes run [`quorate_raft::Raft`] in the model checker's [`System`], with its usual steps, disks, crashes and
-//! gates, which hold messages until a sync. Their environment follows the specification:
+//! The nodes run [`quorate_raft::Raft`] in the model checker's [`System`]. Steps, disks and crashes work as in the
+//! other checks, and messages wait for the sender's sync as usual. The nodes' environment follows the specification:
 //!
 //! - **The network keeps every message that was ever sent.** A delivery leaves the message in the network, and no
 //!   message is dropped for being too late.
 //! - **Clients have no scripts.** At any time and at any leader, a session may write with any of its sequence numbers,
-//!   and a client may read. The identifier of a read is the highest committed index at its arrival.
+//!   and a client may read. A read's id is the highest index that was committed when the read arrived.
 //! - **Any server may take a snapshot at any time.** Its application serialises the state into as many parts as the
 //!   specification has, and returns them one by one.
-//! - **An action is disabled once its bound is reached.** The counters are those of the specification's variable
-//!   `spent`.
+//! - **An action is disabled once it has occurred as often as its bound allows.** The specification's variable `spent`
+//!   counts the occurrences.
 //!
 //! The history consists of the specification's ghost variables. `decided` is derived from the machines' commit indices.
-//! `acked` and `answers` are derived from the machines' outputs when these are produced, before they wait for the disk.
+//! `acked` and `answers` are derived from the machines' outputs. An output counts as soon as a step produces it, even
+//! if it still waits for a sync.
 
 mod bounds;
 
@@ -71,8 +72,8 @@ impl StateMachine for Nothing {
     }
 }
 
-/// The id of the session at `position` in the specification's list. Session ids are log indices, so these ids are
-/// higher than any index within the bounds.
+/// The id of the session at `position` in the specification's list of sessions. A session id is normally a log index,
+/// so these ids start far above any index that a check can reach.
 fn session(position: usize) -> SessionId {
     SessionId(1_000_000 + position as u64)
 }
@@ -160,7 +161,8 @@ pub struct History {
     decided: Vec<(Entry<()>, Term)>,
     /// The writes that some leader has answered.
     acked: BTreeSet<(SessionId, u64)>,
-    /// For each answered read, the commit index that it had to see and the one that it saw.
+    /// One pair for each answered read: the highest committed index when the read arrived, and the leader's commit
+    /// index when it answered.
     answers: BTreeSet<(u64, Index)>,
 }
 
@@ -186,8 +188,8 @@ impl RaftSubject {
         })
     }
 
-    /// The specification's name for `action`, or `None` if the bounds disable the action or the specification does not
-    /// have it.
+    /// Returns the name that the specification uses for `action`. Returns `None` if the specification has no matching
+    /// action, or if the bounds forbid the action in `state`. `spent` counts the bounded actions that have already occurred.
     fn name(
         &self,
         state: &State<Members>,
@@ -218,8 +220,8 @@ impl RaftSubject {
                 };
                 may_receive.then_some(name)
             }
-            // These actions remove a message, which the specification's network never does. `Duplicate` is the only
-            // delivery.
+            // The specification never removes a message from the network, so disable the actions that do. Messages are
+            // delivered by `Duplicate`, which leaves them in the network.
             Action::Deliver(_) | Action::Lose(_) => None,
             Action::Timeout(node, Timer::Election) => {
                 let raft = machine(state, *node)?;
@@ -275,7 +277,7 @@ impl RaftSubject {
         }
     }
 
-    /// The writes and the read that clients may send to a leader.
+    /// The commands that clients may send to a leader: a write for each session and sequence number, and one read.
     fn commands(&self, history: &History) -> Vec<Command<Nothing>> {
         let sessions = (0..self.bounds.sessions.len()).map(session);
         let writes = sessions.flat_map(|session| {
@@ -334,7 +336,8 @@ impl RaftSubject {
         take.into_iter().chain(save).collect()
     }
 
-    /// The next part of the server's own snapshot, serialised from the copy of the state that the machine has output.
+    /// Returns the next part of the snapshot that `raft` is taking of its own state, if any. Like an application, this
+    /// serialises the state from the machine's `Output::Copied`.
     fn next_part(&self, state: &State<Members>, raft: &Raft<Nothing>) -> Option<Part> {
         let incoming = Some(incoming(raft)).filter(|incoming| incoming.is_own())?;
         let copy = state
@@ -500,10 +503,10 @@ impl Subject for RaftSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Hash the waiting messages as the specification's sets. Messages that wait for the same step are sent
-            // together into a network that is a set, so their order and duplicates do not matter. A node with a slow
-            // disk would otherwise produce new states by queuing the same message repeatedly. Waiting outputs are
-            // omitted, because the history already has them.
+            // Hash the waiting messages as sets, as the specification stores them. Messages that wait for the same step
+            // enter the network together, and the network is a set, so their order and duplicates do not matter. If
+            // duplicates counted, a node with a slow disk could create new states for ever by queuing the same message.
+            // Do not hash the waiting outputs, because the history already has them.
             let steps = up.unsynced.iter().map(Vec::len);
             abstraction.promised(*id, up.gate(), steps).hash(hasher);
         }
@@ -529,8 +532,8 @@ impl Subject for RaftSubject {
             "Reads" => history.spent.reads += 1,
             "HandsOver" => history.spent.hand_overs += 1,
             "ChangesMembers" => history.spent.changes += 1,
-            // This step commits and answers nothing. Skip its outputs, because the copy of the state is output ahead of
-            // those that wait for the disk.
+            // Taking a snapshot commits no entry and answers no request, so only the counter changes. Do not call `told` for
+            // this step: it expects outputs in order, but `Output::Copied` overtakes the outputs that wait for the disk.
             "TakesSnapshot" => {
                 history.spent.snapshots += 1;
                 return history;

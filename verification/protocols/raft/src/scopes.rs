@@ -9,14 +9,15 @@ use quorate_model::Scope;
 use quorate_raft::{Durable, Entry, Index, Log, Members, Payload, SessionId, Term};
 use std::sync::Arc;
 
-/// A part size that splits a snapshot with one session into two parts. A configuration that uses it needs a client in
-/// `scripts`, so that the session exists.
+/// A part size that splits a snapshot into two parts if the snapshot contains one client session. A configuration that
+/// uses this size needs a client in `scripts`, so that the session exists.
 const PART_BYTES: usize = 30;
 
-/// The configurations of a scope. Each targets one feature, with bounds that are wide enough to expose its bugs. A
-/// configuration with wide bounds for all features would have too many states.
+/// Returns the safety configurations of `scope`. Each configuration targets one feature, with bounds that are wide enough to
+/// expose that feature's bugs. One configuration with wide bounds for all features would have too many states.
 ///
-/// All configurations reorder and lose messages. Crashes, duplicates and retries occur where the name mentions them.
+/// All configurations reorder and lose messages. A configuration has crashes, duplicates or retries if its name
+/// mentions them.
 pub fn scope(scope: Scope) -> Vec<RaftModel> {
     let configurations = match scope {
         Scope::Quick => quick(),
@@ -126,7 +127,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 ..production()
             },
         ),
-        // The next two configurations are small enough to be checked as a stateright actor model too.
+        // The next two configurations are kept small, so that stateright's actor model can check them too.
         (
             "three nodes, two terms and one message in flight",
             Limits {
@@ -182,7 +183,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 terms: 1,
                 batch: 1,
                 duplications: 1,
-                // Two clients are needed to have two AppendEntries requests in flight at once.
+                // `scripts` has two clients, so that two AppendEntries requests can be in flight at once.
                 candidates: 1,
                 scripts: vec![vec![Op::Append(1)], vec![Op::Append(2)]],
                 ..base()
@@ -614,7 +615,8 @@ fn deep() -> Vec<(&'static str, Limits)> {
 }
 
 /// Returns disks on which the leader of term 1 has removed the second of four members in a single step, without joint
-/// consensus. Only the leader's disk has that entry (Ongaro, raft-dev, 2015).
+/// consensus. Only the leader's disk has the entry for that change. This is the start of the bug in single-server
+/// membership changes that Ongaro reported (raft-dev, 2015).
 fn one_at_a_time() -> Vec<Durable<u8>> {
     let first = Some(NodeId(1));
     let change = Entry {
@@ -659,8 +661,9 @@ fn replaced_tail() -> Vec<Durable<u8>> {
     vec![others(), others(), tail]
 }
 
-/// Returns disks on which the first node has the longest log, but with two entries of term 1 that it never replicated.
-/// The other two nodes have committed an entry of term 2. Also returns the term of each commit.
+/// Returns disks on which the first node has the longest log, which ends with two entries of term 1 that it never
+/// replicated. The other two nodes have committed an entry of term 2. The second value lists, for each committed entry,
+/// the term in which it was committed.
 fn longer_but_older() -> (Vec<Durable<u8>>, Vec<Term>) {
     let second = Some(NodeId(2));
     let disks = vec![
@@ -671,8 +674,9 @@ fn longer_but_older() -> (Vec<Durable<u8>>, Vec<Term>) {
     (disks, vec![Term(1), Term(2)])
 }
 
-/// Returns the disks of Figure 8 (b), and the term of each commit. The leaders of terms 1 and 2 have each appended an
-/// entry at index 2 without replicating it, and then all nodes have crashed.
+/// Returns the disks of Figure 8 (b). The leaders of terms 1 and 2 have each appended an entry at index 2 without
+/// replicating it, and then all nodes have crashed. The second value lists, for each committed entry, the term in which
+/// it was committed.
 pub(crate) fn figure_8() -> (Vec<Durable<u8>>, Vec<Term>) {
     let command = Entry {
         term: Term(1),

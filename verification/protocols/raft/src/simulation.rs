@@ -1,13 +1,13 @@
 //! The randomised simulation of Raft.
 //!
-//! Each run draws its configuration from the seed: two to seven initial members, pre-vote and check-quorum on or off,
-//! large or tiny batches and windows, and long or short election timeouts. An operator requests leadership transfers.
-//! In some runs the nodes take snapshots, and in some the members change. [`quorate_verify_consensus::simulation`]
-//! supplies the clients and the shared properties.
+//! Each run draws its configuration from the seed. It has two to seven initial members, pre-vote and check-quorum on or
+//! off, and long or short election timeouts. The limits on entries per request and on unacknowledged entries are large
+//! or tiny. An operator requests leadership transfers. In some runs the nodes take snapshots, and in some the members
+//! change. [`quorate_verify_consensus::simulation`] supplies the clients and the shared properties.
 //!
-//! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. Those that compare whole
-//! logs are evaluated only after a step has changed a log, a commit index, a term, a vote or a role, because no other
-//! step can violate them.
+//! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. The invariants that
+//! compare whole logs are checked only after a step that changes a log, a commit index, a term, a vote or a role. No
+//! other step can violate them.
 
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
 
@@ -18,7 +18,7 @@ use quorate_simulator::{Happened, Random, View, Violation};
 use quorate_verify_consensus::simulation::{Group, Setup, Simulate};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The names of the properties that compare nodes.
+/// The names under which violations are reported.
 const ELECTION: &str = "election safety";
 const MATCHING: &str = "log matching";
 const VOTE: &str = "a vote stands for its term, across crashes";
@@ -38,7 +38,7 @@ pub type RaftGroup = Group<RaftRun>;
 /// The Raft-specific state of a run: the operator, and the history that the paper's invariants need.
 pub struct RaftRun {
     ids: Vec<NodeId>,
-    /// A copy of each node from its last change, for comparison with its next state.
+    /// A copy of each node as of its last checked change. The next change is compared with this copy.
     before: Vec<Option<Raft<Ledger>>>,
     past: invariants::History<u64>,
     votes: BTreeMap<(usize, Term), NodeId>,
@@ -48,7 +48,7 @@ pub struct RaftRun {
     hand_overs: u64,
     /// Whether an operator changes the members.
     changes_members: bool,
-    /// For each node, the index of the latest configuration that it has reported.
+    /// For each node, the log index of the latest membership entry that the node has reported.
     members_at: Vec<Index>,
     /// The number of membership changes that the operator has requested.
     changes: u64,
@@ -69,7 +69,7 @@ impl RaftRun {
         if let Some(before) = &self.before[node] {
             invariants::step(before, raft).map_err(name)?;
         }
-        // The shared simulation compares the entries, so this looks only for a second leader of a term.
+        // Check only for a second leader of a term. The shared simulation already compares the committed entries.
         self.past
             .check(who, raft, raft.commit())
             .map_err(violation)?;
@@ -87,8 +87,8 @@ impl RaftRun {
         Ok(())
     }
 
-    /// Returns a request to `node` for a random set of voters. The set has at least two nodes, because one disk may be
-    /// lost.
+    /// Returns a command that asks `node` to change to a random set of voters. The set has at least two nodes, so that
+    /// the group survives the loss of one disk.
     fn change(&mut self, node: usize, random: &mut Random) -> Command<Ledger> {
         self.changes += 1;
         let mut voters = self.ids.clone();
@@ -107,7 +107,7 @@ impl RaftRun {
         else {
             return Ok(());
         };
-        // A repaired node that does not know its vote abstains by voting for itself.
+        // A repaired node that does not know its vote abstains by voting for itself. Do not report that as a changed vote.
         if vote == self.ids[node] && self.damaged.contains(&node) {
             return Ok(());
         }
@@ -203,8 +203,9 @@ impl Simulate for RaftRun {
             _ => {}
         }
         if view.is_damaged(node) {
-            // If the records of a candidate and its voter are both damaged, both may forget a term that had no leader.
-            // Voting again in that term is safe, because the candidate has stopped and cannot count the old vote.
+            // Forget the votes for damaged candidates. If the records of a candidate and of its voter are both damaged,
+            // both may forget a term that had no leader. The voter may safely vote again in that term, because the
+            // candidate has stopped and cannot count the old vote.
             self.votes
                 .retain(|_, vote| !view.is_damaged(vote.0 as usize - 1));
             self.damaged.insert(node);

@@ -5,8 +5,8 @@ use quorate_machine::NodeId;
 use quorate_raft::invariants::History;
 use quorate_raft::{Raft, Role};
 
-/// The errors with which `quorate_raft::invariants` rejects a step. A test compares this list with that module's
-/// source.
+/// The errors with which `quorate_raft::invariants` rejects a step. A test checks this list against the source code of
+/// that module.
 pub(crate) const OF_LIBRARY: &[&str] = &[
     "terms never go back",
     "a vote stands for its term",
@@ -38,7 +38,8 @@ pub(crate) const OF_MODEL: &[&str] = &[
 ];
 
 /// Checks that a step respects pre-vote and check-quorum, which prevent needless elections. A pre-vote must not raise
-/// the term, and a node that knows a leader must not raise its term to vote for another node, except in a hand-over.
+/// the term. With either option, a node that knows a leader must not raise its term to vote for another node. The
+/// exception is a leader that votes for its successor in a leadership transfer.
 pub(crate) fn check_disruption(
     limits: &Limits,
     node: NodeId,
@@ -70,7 +71,7 @@ pub(crate) fn check_leader(
     if after.is_leader() && !after.members().has_vote(node) {
         return Err(LEADER_VOTES);
     }
-    // The shared model compares the entries, so this looks only for a second leader of a term.
+    // Check only for a second leader of a term. The shared model already compares the committed entries.
     let checked = past.check(node, after, after.commit());
     checked.map_err(|_| ONE_LEADER)
 }

@@ -1,5 +1,5 @@
-//! Tests of [`Machine::backed`], which decides whether a sender's disk supports what a message claims. The checkers
-//! apply it to every message in flight, so they would miss a durability bug that it overlooks.
+//! Tests of [`Machine::backed`], which decides whether the sender's disk has the term, vote or entries that a message
+//! reports. The checkers call it for every message in flight, so a mistake in it could hide a durability bug.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Machine, NodeId};
@@ -40,7 +40,7 @@ fn a_granted_vote_is_backed_by_the_vote_on_disk() {
     assert!(!backed(&vote, &disk(3, None, 0)), "not written yet");
     assert!(!backed(&vote, &disk(3, Some(OTHER), 0)), "a second vote");
     assert!(!backed(&vote, &disk(2, Some(CANDIDATE), 0)), "an old vote");
-    // A later term has overwritten the vote, which was on disk when it was sent.
+    // Accept a disk with a later term: the vote may have been durable when it was sent, and overwritten since.
     assert!(backed(&vote, &disk(4, None, 0)));
 }
 
@@ -66,9 +66,9 @@ fn an_acknowledgement_is_backed_by_every_entry_up_to_it() {
     assert!(backed(&acknowledgement, &disk(3, None, 2)));
     assert!(backed(&acknowledgement, &disk(3, None, 5)));
     assert!(!backed(&acknowledgement, &disk(3, None, 1)));
-    // The disk has the entries but not the term, so a crash would revert the term.
+    // The entries alone are not enough. The term must be on disk too, or a crash would revert it.
     assert!(!backed(&acknowledgement, &disk(2, None, 2)));
-    // In a later term, another leader may have replaced the acknowledged entries.
+    // Accept a shorter log in a later term, because another leader may have replaced the acknowledged entries.
     assert!(backed(&acknowledgement, &disk(4, None, 1)));
 }
 
@@ -110,8 +110,8 @@ fn pre_vote_messages_need_nothing_on_disk() {
     assert!(backed(&answer, &disk(2, None, 0)));
 }
 
-/// A member that restarts during a transfer discards the parts that it has received, and may begin a snapshot of its
-/// own.
+/// The disk need not have the earlier parts of the snapshot. A member that restarts during a snapshot transfer discards
+/// the parts that it has received, and may begin a snapshot of its own.
 #[test]
 fn a_request_for_a_snapshot_part_is_backed_by_the_term_alone() {
     let installing = Message::Installing {

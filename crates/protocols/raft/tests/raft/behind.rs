@@ -9,7 +9,7 @@ use quorate_raft::{
 };
 use std::collections::VecDeque;
 
-/// A state machine whose state never changes. A command is a number, which it reports as its size in bytes.
+/// A state machine whose state never changes. A command is just a number, which stands for the command's size in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Stored(Bytes);
 
@@ -58,8 +58,8 @@ impl Member {
         }
     }
 
-    /// Handles `event`, and then the syncs, zero-tick timers and messages to itself that it causes. Returns the
-    /// messages that the member sends.
+    /// Handles `event` and everything that it triggers at this member: syncs, the `Replicate` timer and messages to
+    /// itself. Returns the messages that the member sends to its peer.
     fn step(&mut self, event: Event<Node>) -> Vec<Message<usize>> {
         let mut fx = Effects::new();
         let (config, host, env) = (&self.config, &mut self.host, &mut self.env);
@@ -111,8 +111,8 @@ impl Sent {
     }
 }
 
-/// Lets an empty follower catch up with a leader that starts from `disk`. Returns the total that the leader has sent,
-/// and the most that was in flight at one time.
+/// Lets a follower with an empty log catch up with a leader that starts from `disk`. Returns the total amount of data
+/// that the leader sent, and the largest amount that was in flight at one time.
 fn catch_up(disk: Durable<usize>) -> (Sent, Sent) {
     let mut leader = Member::start(1, disk);
     let mut follower = Member::start(2, Durable::default());
@@ -184,7 +184,8 @@ fn large_entries_in_flight_are_limited_in_bytes() {
     assert!(all.entries <= 10_000 + 1024, "{all:?}");
 }
 
-/// The limit holds however many entries the follower lacks, because the entries that the snapshot covers are not sent.
+/// The data in flight stays small although the follower lacks a million entries. The leader sends the snapshot one part
+/// at a time, and does not send the entries that the snapshot covers.
 #[test]
 fn one_part_of_a_snapshot_is_in_flight() {
     let at = Position {

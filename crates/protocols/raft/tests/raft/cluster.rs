@@ -1,5 +1,5 @@
-//! The Raft-specific part of a scripted cluster. It adds the commands below, and checks the paper's invariants after
-//! every event.
+//! The Raft-specific part of the cluster that test scripts control. It adds the script commands below, and checks the
+//! paper's invariants after every event.
 //!
 //! | command | effect |
 //! |---|---|
@@ -23,7 +23,7 @@ type Member = Raft<Register>;
 
 pub(crate) type Cluster = quorate_scripts::Cluster<Replicas<RaftScript>>;
 
-/// The state of Raft's checks in a script: all leaders and committed entries so far.
+/// The history that Raft's invariants need while a script runs: all leaders and committed entries so far.
 pub(crate) struct RaftScript {
     past: History<Op>,
 }
@@ -139,7 +139,8 @@ impl ScriptedConsensus for RaftScript {
     }
 }
 
-/// Checks that the records of a compaction give the same durable state whether or not the earlier records are deleted.
+/// Checks that the records from `compact` describe the node's whole durable state. Applying them to an empty disk must
+/// give the same state as applying them after the existing records.
 fn check_compacted(raft: &Member, node: &Node<Member>) {
     let records = raft.compact(node.config(), None);
     #[allow(deprecated, reason = "the former name must give the same records")]

@@ -75,14 +75,14 @@ fn count_limits_must_not_be_zero() {
     assert_eq!(validate_with(|config| config.max_waiting_bytes = 0), Ok(()));
 }
 
-/// With this default, the byte limits still apply approximately to a state machine that does not report the size of its
-/// commands.
+/// A state machine need not report the size of its commands. The default size lets the byte limits still apply
+/// approximately.
 #[test]
 fn the_default_size_of_a_command_is_its_size_in_memory() {
     assert_eq!(Nothing::size_bytes(&7), 8);
 }
 
-/// The author of the configuration reads this error, so it must name the setting or its values.
+/// An error must name the invalid setting or its values, so that the user can correct the configuration.
 #[test]
 fn errors_name_the_invalid_setting_or_its_values() {
     let refused = validate_with(|config| config.max_sessions = 0);

@@ -1,5 +1,5 @@
-//! Tests that the leader keeps waiting for a new member that replies. Such a member may need a long time to receive a
-//! large state.
+//! Tests that the leader does not abandon adding a new member while that member keeps replying. The member may need a
+//! long time to receive a large state.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Machine, NodeId, TimerEffect};

@@ -1,5 +1,5 @@
-//! Tests that a restarted node applies a long log in many steps. A leader could send no heartbeats during one long
-//! step.
+//! Tests that a restarted node applies a long log in many short steps. One long step would keep a leader from sending
+//! heartbeats.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Host, ManualEnvironment, NodeId};

@@ -13,7 +13,7 @@ mod released;
 mod repairs;
 mod slow_disks;
 
-/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+/// Returns `full` if the environment variable `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`, and `default` otherwise.
 fn scaled<T>(default: T, full: T) -> T {
     let scale = std::env::var("QUORATE_TEST_SCALE").ok();
     match scale.and_then(|it| it.parse::<u64>().ok()) {

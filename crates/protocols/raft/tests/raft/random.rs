@@ -12,8 +12,8 @@ use quorate_scripts::consensus::{Op, Register, Replicas};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// One action of a random schedule. Its numbers select among the nodes, links or messages that exist when it runs. An
-/// action that is not possible is skipped.
+/// One action of a random schedule. The action refers to nodes, links and messages by random numbers, which are mapped
+/// to existing ones when the action runs. An action that is not possible is skipped.
 #[derive(Clone, Debug)]
 enum Action {
     Fire(usize, Timer),
@@ -59,7 +59,8 @@ fn command() -> impl Strategy<Value = Command<Register>> {
         2 => any::<u64>().prop_map(|id| Command::Read { id, query: () }),
         2 => Just(Command::Snapshot),
         2 => voters().prop_map(|voters| Command::ChangeMembers {
-            // `perform` replaces this with the index of the receiving node's configuration.
+            // This index is a placeholder. `perform` replaces it with the index of the receiving node's latest
+            // membership entry.
             after: Index(0),
             voters,
             context: Default::default(),
@@ -192,7 +193,8 @@ fn agree(cluster: &Cluster) -> Result<bool> {
 }
 
 fn message() -> impl Strategy<Value = Message<Op>> {
-    // Small numbers are likely to match the node's state, and the largest ones test for overflow.
+    // Draw mostly small numbers, which are likely to match the node's terms and indices. The values near `u64::MAX`
+    // test for overflow.
     let number = || prop_oneof![8 => 0..5u64, 1 => Just(u64::MAX), 1 => Just(u64::MAX - 1)];
     let term = move || number().prop_map(Term);
     let index = move || number().prop_map(Index);
@@ -206,7 +208,7 @@ fn message() -> impl Strategy<Value = Message<Op>> {
     let entries = prop::collection::vec(entry, 0..4);
     let append = (term(), position(), entries, index(), number());
     let conflict = (term(), index(), position(), number());
-    // A snapshot part has either a whole valid state, or empty data that cannot be loaded.
+    // The data of a generated snapshot part is either a complete valid state, or empty and therefore invalid.
     let state = Replicated::new(Register(7)).save(usize::MAX).remove(0);
     let data = prop_oneof![Just(state), Just(Default::default())];
     let part = (position(), number(), any::<bool>(), data);
@@ -361,7 +363,7 @@ proptest! {
         prop_assert_eq!(log.matching(log.position(Index(after)), &offered), same);
 
         let kept = ours.iter().take(after as usize);
-        // A splice beyond the end of the log appends nothing, because it would leave a gap.
+        // If `after` is beyond the end of the log, `splice` must append nothing, because the entries would leave a gap.
         let follow = theirs.iter().filter(|_| after as usize <= ours.len());
         let expected: Vec<Entry<Op>> = kept.chain(follow).copied().map(entry).collect();
         log.splice(Index(after), offered);

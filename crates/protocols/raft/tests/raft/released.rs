@@ -1,7 +1,7 @@
-//! Tests of recovery after the records before a snapshot have been released for deletion.
+//! Tests of recovery while the records from before a snapshot are only partly deleted.
 //!
-//! A crash can interrupt the deletion, so recovery may read any suffix of those records. It must reach the same durable
-//! state in every case. In particular, it must not restore entries that a later record has truncated
+//! A crash can interrupt the deletion, so recovery may read any suffix of those records. Recovery must reach the same
+//! durable state for every suffix. In particular, it must not restore entries that a later record has truncated
 //! (etcd-io/etcd#22442).
 
 use crate::nothing::Nothing;
@@ -37,8 +37,8 @@ fn appends(log: &Log<()>) -> Vec<Record<()>> {
     all
 }
 
-/// Returns the records of each snapshot that could follow `log`: the node's own snapshot at any entry, and a leader's
-/// snapshot at any position that the log lacks.
+/// Returns one list of records for each snapshot that a node with `log` could write. The node can take its own snapshot
+/// at any of its entries, or install a leader's snapshot at a position that `log` lacks.
 fn snapshots(log: &Log<()>) -> Vec<Vec<Record<()>>> {
     let positions = (1..=log.last().index.0 + 1).flat_map(|index| {
         (1..=TERMS).map(move |term| Position {

@@ -82,8 +82,8 @@ fn logs_without_outlines_are_repaired_if_each_has_appended_after_its_gap() {
     assert_eq!(what, "the latest term and vote");
 }
 
-/// The gaps may have held an entry of term 2 at index 1 that a majority acknowledged, so the third node's entry of term
-/// 1 cannot replace it.
+/// Two nodes have lost the entry at index 1, and the third node has an entry of term 1 there. The repair must not use
+/// that entry, because the lost one may have been an entry of term 2 that a majority acknowledged.
 #[test]
 fn an_old_entry_does_not_replace_an_unknown_predecessor() {
     let damaged = vec![Piece::Gap, vote(3, 1), noop(1, 3)];
@@ -115,14 +115,14 @@ fn majorities_are_those_of_the_voters() {
         };
         Vec::from_iter((1..=5).map(log))
     };
-    // The two damaged nodes are a majority of the old voters in the first case, and of the new voters in the second.
+    // The repair fails if the damaged nodes are a majority of the old voters (1 and 2) or of the new voters (1 and 5).
     assert_eq!(lost(repair(3, &logs([1, 2]))).0, "any entries after 2");
     assert_eq!(lost(repair(3, &logs([1, 5]))).0, "any entries after 2");
     assert_eq!(
         complete(repair(3, &logs([1, 1]))).log.last().index,
         Index(2)
     );
-    // The repair also fails if the log of one voter is not available.
+    // The repair also fails if only node 1 is damaged, but the log of node 5, another new voter, is not available.
     assert_eq!(lost(repair(3, &logs([1, 1])[..4])).0, "any entries after 2");
 }
 

@@ -18,7 +18,7 @@ struct NodeEnvironment {
     now: Time,
     random: u64,
     timers: Timers<Timer, Duration>,
-    /// The number of written records that the sync in progress does not cover.
+    /// The number of written records that wait for the next sync to begin.
     written: u64,
     sent: Vec<(NodeId, Message<()>)>,
     answered: u64,
@@ -60,15 +60,15 @@ struct Member {
     /// The end time of the sync in progress, and the number of records that it covers.
     syncing: Option<(Time, u64)>,
     delays: Delays<Duration>,
-    /// The arrival time and the sender of each notice in which a member reported that its disk is slow.
+    /// The notices in which other members reported that their disks are slow, each as its arrival time and sender.
     notices: Vec<(Duration, NodeId)>,
 }
 
 impl Member {
     fn new(id: NodeId, seed: u64, sync: Time) -> Self {
         let config = Config::new(id, (1..=3).map(NodeId), Nothing);
-        // Scramble the seed. If the members' generators always started the same distance apart, they would never draw
-        // the same timeout.
+        // Scramble the seed, so that two members sometimes draw the same timeout. That would never happen if their
+        // random generators always started the same distance apart.
         let random = (seed * 1_000 + u64::from(id.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut env = NodeEnvironment {
             now: 0,
@@ -105,7 +105,7 @@ impl Member {
         next.unwrap_or(Time::MAX).max(now)
     }
 
-    /// Runs one turn of the member. Returns the members that it must notify of its slow disk.
+    /// Runs one turn of this member. Returns the peers that must be notified that this member's disk is slow.
     fn turn(&mut self, now: Time) -> Vec<NodeId> {
         self.env.now = now;
         let synced = self.syncing.take_if(|(end, _)| *end <= now);
@@ -209,8 +209,8 @@ impl Group {
         panic!("nobody serves");
     }
 
-    /// Runs for `duration`. Asserts that `leader` stays the leader, and answers all requests except the latest ones,
-    /// which may still wait for a disk.
+    /// Runs for `duration`, and asserts that `leader` stays the leader. Also asserts that it answers all requests
+    /// except the latest ones, which may still wait for a sync.
     fn assert_leader_stays(&mut self, leader: NodeId, duration: Time) {
         let at = leader.0 as usize - 1;
         let (begin, before) = (self.now, self.answered()[at]);
@@ -235,7 +235,7 @@ impl Group {
 /// Sync times in milliseconds, from fast to ten times the election timeout of one second.
 const SLOW: [Time; 7] = [5, 900, 1_100, 1_500, 2_500, 5_000, 10_000];
 
-/// Asserts that a group with these sync times begins to serve, and keeps its first leader.
+/// Asserts that a group whose members have these sync durations begins to answer requests, and keeps its first leader.
 fn serves_under_one_leader(syncs: [Time; 3]) {
     let sync = syncs.into_iter().fold(0, Time::max);
     for seed in 0..crate::scaled(1, 5) {
@@ -306,7 +306,8 @@ fn the_leader_is_replaced_when_only_its_disk_becomes_slow() {
     }
 }
 
-/// In the worst case both other members become candidates, and each waits for the vote of the member whose disk hangs.
+/// The limit of 30 seconds allows for the worst case: both followers become candidates, and each waits for the vote of
+/// the old leader, whose disk hangs.
 #[test]
 fn a_leader_whose_disk_hangs_is_replaced_within_30_seconds() {
     for seed in 0..crate::scaled(60, 200) {

@@ -7,7 +7,7 @@ use quorate_refinement::Value;
 /// An incomplete snapshot. The default value means that no snapshot is being written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Incoming {
-    /// The term of the leader that sends the snapshot, or 0 if the machine takes it itself.
+    /// The term of the leader that sends the snapshot, or 0 if this node is taking a snapshot of its own state.
     leader: Term,
     /// The last entry that the snapshot covers.
     pub(crate) at: Position,

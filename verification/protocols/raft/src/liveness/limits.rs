@@ -8,17 +8,17 @@ use quorate_raft::Durable;
 pub struct Limits {
     /// The number of nodes.
     pub nodes: u32,
-    /// The number of commands. Each has its own client.
+    /// The number of commands that clients submit. Each command has its own client.
     pub commands: u8,
     /// The number of leadership transfers that an operator requests.
     pub hand_overs: u8,
     /// Whether all `HandOver` messages may be lost, so that the leader must abandon the transfer.
     pub hand_overs_fail: bool,
-    /// Whether the leader requests leases. Only the followers' promises can delay progress, so the leader's lease is
-    /// granted once and never expires. Replies to its renewals are lost, because their numbers would otherwise grow
-    /// without bound.
+    /// Whether the leader requests leases. Only the followers' promises can delay progress, so the model grants the
+    /// leader's lease once and never lets it expire. The model drops the replies to lease renewals, because the request
+    /// numbers that the leader records would otherwise grow without bound.
     pub leases: bool,
-    /// The number of nodes, at the end of the list, that are not initial members.
+    /// The number of nodes that are not initial members and may join later. They have the highest node ids.
     pub joins: u32,
     /// The voters that an operator requests. The list is empty if the members do not change.
     pub change: Vec<u32>,
@@ -26,7 +26,7 @@ pub struct Limits {
     pub crashes: u8,
     /// The maximum number of lost messages.
     pub losses: u8,
-    /// The maximum number of premature timeouts.
+    /// The maximum number of timeouts that fire earlier than the timing assumption allows.
     pub untimely: u8,
     /// Whether candidates run a pre-vote.
     pub pre_vote: bool,
@@ -40,8 +40,8 @@ pub struct Limits {
     pub entries: u64,
     /// The maximum number of messages in flight. Runs that exceed it are cut off.
     pub in_flight: usize,
-    /// The maximum number of a node's unsynced steps, and of its messages and outputs that wait for the disk. Runs that
-    /// exceed it are cut off.
+    /// The maximum number of steps per node whose records are not durable yet. The same limit applies to the messages
+    /// and outputs that wait for a node's disk. Runs that exceed it are cut off.
     pub unsynced: usize,
 }
 

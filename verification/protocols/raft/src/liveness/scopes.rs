@@ -204,8 +204,8 @@ fn quick() -> Vec<Named> {
     ]
 }
 
-/// Small bounds for configurations that drop an assumption. Their state spaces would be very large, and a short
-/// counterexample is enough.
+/// Small bounds for configurations that drop an assumption. These configurations only need to find a short
+/// counterexample, and would have too many states with the default bounds.
 fn small_bounds() -> Limits {
     Limits {
         spread: 2,

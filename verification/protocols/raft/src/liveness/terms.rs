@@ -1,15 +1,16 @@
 //! Compares states of Raft regardless of their absolute term numbers.
 //!
 //! Terms only grow, so a run in which elections fail for ever never repeats a state, and a search for cycles would miss
-//! it. But Raft does not depend on the absolute number of a term. For the terms of log entries and positions, it only
-//! tests which of two is higher, or whether they are equal. For the *live terms*, which are the current terms of nodes,
-//! disks and messages, it also tests whether one directly follows another.
+//! it. But Raft does not depend on the absolute number of a term. For the terms of log entries and positions, Raft only
+//! tests which of two is higher, or whether they are equal. The *live terms* are the current terms of nodes, disks and
+//! messages. For live terms, Raft also tests whether one directly follows another.
 //!
 //! So two states count as the same if they are equal after **renumbering**. Let *m* be the lowest live term. The terms
 //! below *m*, which occur only in log entries and positions, become 1, 2, 3 and so on, in their order. *m* gets the
-//! next number, and all higher terms keep their distance from *m*. This equivalence is a bisimulation: equivalent
-//! states allow the same steps, which lead to equivalent states. A test below checks that on two systems with different
-//! terms.
+//! next number, and all higher terms keep their distance from *m*.
+//!
+//! This equivalence is a bisimulation: equivalent states allow the same steps, which lead to equivalent states. A test
+//! below checks the bisimulation on two groups that differ only in their term numbers.
 
 use super::RaftLiveness;
 use crate::Digits;
@@ -22,7 +23,7 @@ use quorate_raft::{
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// The canonical form of a state: the digests of its parts after their terms are renumbered.
+/// The form in which states are compared: the digests of a state's nodes and messages after their terms are renumbered.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
@@ -65,8 +66,8 @@ pub(super) fn canonical_state(
     }
 }
 
-/// A cache of the digests of nodes and messages, keyed by renumbering and by hash. Many states share the same nodes and
-/// messages.
+/// A cache of the digests of renumbered nodes and messages, which saves work because many states share the same nodes
+/// and messages. The keys are the renumbering and the hash of the original node or message.
 #[derive(Default)]
 pub(super) struct Digests(Mutex<HashMap<Renumbering, Parts>>);
 
@@ -304,8 +305,8 @@ impl Renumbering {
         }
     }
 
-    /// The messages and outputs that wait for a node's disk, each with the number of unsynced records that it waits
-    /// for.
+    /// Returns the messages and outputs that wait for a node's disk, with their terms renumbered. Each is paired with
+    /// the number of unsynced records that it waits for.
     fn waiting(&self, up: &Up<Raft<Digits>>) -> Vec<(u64, Promise<Raft<Digits>>)> {
         let waiting = up.gate().waiting_for_records();
         waiting
@@ -385,8 +386,8 @@ mod tests {
         System::new(Arc::new(model))
     }
 
-    /// Returns all steps from `state`. Each has a description of its action with renumbered terms, the digest of the
-    /// next state's canonical form, and the next state.
+    /// Returns all steps that are possible in `state`. Each item has three parts: a description of the action with
+    /// renumbered terms, the digest of the next state's canonical form, and the next state.
     fn steps(
         digests: &Digests,
         system: &System<RaftLiveness>,
@@ -423,7 +424,8 @@ mod tests {
         compare_pairs(12_000);
     }
 
-    /// Compares the steps of `count` pairs of states, some of which must have a leader.
+    /// Explores two systems that differ only in their term numbers, and asserts that `count` pairs of corresponding
+    /// states allow the same steps. At least one of the pairs must have a leader.
     fn compare_pairs(count: usize) {
         let low = system([1, 2], [3, 4]);
         let high = system([5, 9], [20, 21]);

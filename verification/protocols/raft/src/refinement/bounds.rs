@@ -46,22 +46,22 @@ pub struct Bounds {
     pub leases: bool,
     /// `Parts`: the number of parts of a snapshot.
     pub parts: usize,
-    /// `MaxUnsynced`: the maximum number of unsynced batches of records per server.
+    /// `MaxUnsynced`: the maximum number of steps per server whose records are not durable yet.
     pub max_unsynced: usize,
     /// `Heartbeats`: whether leaders send heartbeats.
     pub heartbeats: bool,
-    /// `MayBeat <- AsksOnce`: the leader of term 1 sends one heartbeat with a lease request, once its whole log is
-    /// committed.
+    /// `MayBeat <- AsksOnce`: whether the leader of term 1 sends one heartbeat with a lease request, after its whole
+    /// log is committed.
     pub asks_once: bool,
-    /// `MayRead <- OnceAsked`: reads go only to leaders that have asked for a lease.
+    /// `MayRead <- OnceAsked`: whether reads go only to leaders that have asked for a lease.
     pub once_asked: bool,
     /// `MayReceive`: which messages may be delivered.
     pub may_receive: MayReceive,
-    /// `MayStand <- InTurn`: the first two servers alternate as candidates, and an election begins only when all disks
-    /// are synced.
+    /// `MayStand <- InTurn`: whether the first two servers alternate as candidates, and an election begins only when
+    /// all disks are synced.
     pub in_turn: bool,
-    /// `Fits <- FitsBesideTheLost` sets this number of lost disks to 1, in the configurations of
-    /// `MCRaftRefineLost.tla`. Otherwise it is 0.
+    /// `Fits <- FitsBesideTheLost`: the maximum number of lost disks. It is 1 if the `.cfg` file has this override, as
+    /// those for `MCRaftRefineLost.tla` do, and 0 otherwise.
     pub lost_disks: u8,
 }
 
@@ -75,8 +75,8 @@ pub enum MayReceive {
     /// Only the second server receives AppendEntries requests of term 1. Messages are delivered only when all disks are
     /// synced.
     OneIsBehind,
-    /// The second server exchanges messages with the first one in term 1, and with the third one in later terms. No
-    /// other messages are delivered, and these only when all disks are synced.
+    /// The second server exchanges messages with the first server in term 1, and with the third server in later terms.
+    /// No other messages are delivered. Messages are delivered only when all disks are synced.
     SecondMoves,
 }
 
@@ -90,7 +90,8 @@ impl Bounds {
     pub fn parse(text: &str) -> Result<Self, BoundsError> {
         let (constants, replaced) = constants(text)?;
         let read = Constants(constants);
-        // These bounds are definitions with a default value, which a configuration may override.
+        // Some bounds are TLA+ definitions rather than constants. Use the default `value` if the `.cfg` file does not
+        // override the definition.
         let defined = |name, value| match read.number(name) {
             Err(BoundsError::Missing(_)) => Ok(value),
             replaced => replaced,

@@ -1,7 +1,7 @@
-//! Configurations in which records are damaged.
+//! Configurations in which records on disk are damaged and must be repaired.
 //!
-//! Each damaged record multiplies the number of states by the number of steps stored on all disks, so the other bounds
-//! of these configurations are small.
+//! The damage can hit the records of any step on any disk. Each damaged record therefore multiplies the number of
+//! states by the number of stored steps, so these configurations keep their other bounds small.
 
 use super::{base, changing, no_clients, one_member_behind};
 use crate::{Limits, RaftModel};

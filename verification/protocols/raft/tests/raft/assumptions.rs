@@ -73,10 +73,10 @@ struct Group {
     /// Whether the links to the third node are slow.
     is_slow: bool,
     takes_snapshot: bool,
-    /// The alarm that the run must raise. If there is none, all nodes must commit the same log.
+    /// The alarm about lost entries that the run must raise. If this is `None`, all nodes must commit the same log.
     expected: Option<Alarm>,
     alarms: BTreeSet<Alarm>,
-    /// The last entry that each node has recorded as committed. It survives restarts.
+    /// For each node, the last entry that it has recorded as committed. The entry is kept when the node restarts.
     committed: [Committed; 3],
     leader: usize,
     written: u64,
@@ -246,7 +246,7 @@ impl Subject for Group {
 
     fn calm(&mut self, _: Time) {}
 
-    /// The time needed to send all values at 70 % of the slow link's bandwidth.
+    /// The group must catch up in the time that sending all written values takes at 70 % of the slow link's bandwidth.
     fn liveness_timeout(&self) -> Time {
         Time::seconds(WRITES * VALUE_BYTES as u64 * 10 / 7 / SLOW_BYTES_PER_SECOND)
     }

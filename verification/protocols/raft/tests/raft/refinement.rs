@@ -1,5 +1,5 @@
 //! Tests of the refinement check, within the bounds of one election. The Rust machine and the TLA+ specification must
-//! agree, and the check must detect a change to either of them or to the abstraction.
+//! agree. The check must fail if a test changes the machine, the specification or the mapping between them.
 //!
 //! These tests need TLC, which `specs/check` downloads. `quorate-refinement` compares larger graphs.
 

@@ -1,4 +1,4 @@
-//! Symmetry reduction gives Raft's models the same verdicts and examples in fewer states.
+//! Tests that symmetry reduction visits fewer states of Raft's models, but finds the same verdicts and traces.
 
 use quorate_model::{Configuration, Options, Tuning, Typed};
 use quorate_verify_raft::{Limits, RaftModel};
