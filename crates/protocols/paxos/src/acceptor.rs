@@ -66,8 +66,9 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
 
     /// Returns the acceptor of `key` if it may promise or accept `ballot`.
     ///
-    /// Otherwise this function replies that the key is released, that it is decided, or that a higher ballot was
-    /// promised. It sends no reply if the ballot is invalid or the node has no room for the key.
+    /// Otherwise this function returns `None` and sends the reason to `from`: the key is released, the key is decided,
+    /// or a higher ballot was promised. No reply is sent if the ballot is invalid, or if storing the key would exceed
+    /// `keys_max`.
     fn acceptor_for(
         &mut self,
         config: &Config,

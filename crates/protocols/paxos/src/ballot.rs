@@ -9,7 +9,7 @@ use std::fmt;
 /// A ballot is unique, because it contains its proposer's id, and the proposer makes it durable before sending it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// The proposer picks a round above all rounds that it knows for the key.
+    /// The round number. A proposer picks a round higher than any that it has seen for the key.
     pub round: u64,
     /// The proposer.
     pub node: NodeId,

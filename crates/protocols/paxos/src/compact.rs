@@ -1,15 +1,16 @@
 //! Log compaction: records that rebuild the durable state, one key at a time.
 //!
-//! Replaying the records of a key gives its current state, regardless of the older records before them. So the log may
-//! drop any of the older records.
+//! Compaction appends new records for each key. Replaying them gives the key's current state, whichever older records
+//! precede them. The log may therefore drop any of the older records.
 
 use crate::{Acceptor, Ballot, Durable, Instance, Record};
 use quorate_machine::Value;
 use std::ops::Bound;
 
 impl<K: Value + Ord, V: Value> Durable<K, V> {
-    /// Returns the records of the next key after that of `last`, or no records after the last key. See
-    /// [`Machine::compact`](quorate_machine::Machine::compact).
+    /// Returns the next records of a compaction, or an empty list when the compaction is complete. `last` is the last
+    /// record of the previous call. The `Released` record comes first, if there is one, and each further call returns
+    /// the records of one key. See [`Machine::compact`](quorate_machine::Machine::compact).
     pub fn compact(&self, last: Option<&Record<K, V>>) -> Vec<Record<K, V>> {
         let after = match last {
             None => {
@@ -18,7 +19,7 @@ impl<K: Value + Ord, V: Value> Durable<K, V> {
                 }
                 Bound::Unbounded
             }
-            // The keys below the bound are gone, so continue with the first remaining key.
+            // Released keys have no instances, so continue with the first key that has one.
             Some(Record::Released { .. }) => Bound::Unbounded,
             Some(last) => Bound::Excluded(last.key()),
         };
@@ -45,7 +46,7 @@ impl<V: Value> Instance<V> {
             key: key(),
             proposal,
         });
-        // An `Accepted` record resets the promise to its own ballot, so the `Promised` record must follow it.
+        // Applying an `Accepted` record overwrites the promised ballot, so write the `Promised` record after it.
         let ballot = *promised;
         let promised =
             (ballot > Ballot::default()).then(|| Record::Promised { key: key(), ballot });

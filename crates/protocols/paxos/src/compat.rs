@@ -3,7 +3,7 @@
 use crate::{Durable, Record};
 use quorate_machine::Value;
 
-// A type alias would not allow `use Wish::*`.
+// This is a re-export, because a type alias would break programs that write `use Wish::*`.
 #[deprecated(since = "0.3.0", note = "renamed to `RequestKind`")]
 pub use crate::RequestKind as Wish;
 

@@ -15,8 +15,8 @@ pub struct Config {
     /// How long a preempted proposer waits before it tries a higher ballot. The time is drawn at random from this
     /// range, so that competing proposers do not retry together.
     pub backoff_ticks: Ticks,
-    /// The maximum number of times that the upper bound of `backoff_ticks` doubles when an attempt backs off
-    /// repeatedly.
+    /// The upper bound of `backoff_ticks` doubles each time that a proposer is preempted again for the same key. This
+    /// field is the maximum number of doublings.
     pub doublings_max: u8,
     /// The maximum number of keys that this node proposes or reads at once. Requests for further keys are refused.
     pub open_max: u32,
@@ -25,8 +25,8 @@ pub struct Config {
     /// The maximum number of keys that the node stores. At this limit it refuses requests for new keys, and ignores
     /// messages about them, until some keys are released.
     pub keys_max: usize,
-    /// This node uses only rounds above this one. If a member rejoins with the same id but without its disk, raise this
-    /// value each time, so that the member never reuses a ballot.
+    /// The rounds of this node's ballots are all greater than this value. Raise the value each time that a member
+    /// rejoins with the same id but without its disk, so that the member never reuses a ballot.
     pub above_round: u64,
 }
 
@@ -49,8 +49,8 @@ impl Config {
         }
     }
 
-    /// Returns this configuration after `changes` membership changes. Its ballots are higher than those of earlier
-    /// memberships.
+    /// Returns the configuration to use after the membership has changed `changes` times. It sets `above_round`, so
+    /// that new ballots are higher than those used under earlier memberships.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -105,7 +105,8 @@ pub enum ConfigError {
     NotAMember(NodeId),
     /// A member is listed twice or out of order.
     MembersNotAscending,
-    /// The named range of ticks is empty or begins at zero, which would let a timer fire before any answer can arrive.
+    /// The field with this name is an empty range or begins at zero. A timeout of zero could fire before any answer can
+    /// arrive.
     Ticks(&'static str),
     /// The named limit is zero, so no request could succeed.
     ZeroLimit(&'static str),

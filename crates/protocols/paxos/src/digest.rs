@@ -1,7 +1,8 @@
-//! The digest of a node's state. The log stores the digest as an [`Outline`].
+//! The digest: a hash of a node's state, which the log stores as an [`Outline`].
 //!
-//! Each key contributes a pseudo-random vector, and the digest is the XOR of these vectors. A step therefore updates
-//! the digest in constant time, and a repair can compute which keys the damaged records held.
+//! Each key and its value are hashed to a pseudo-random bit vector, and the digest is the XOR of these vectors. A step
+//! can therefore update the digest in constant time. A repair compares the stored digest with the digest of the intact
+//! records, to find out which keys the damaged records held.
 //!
 //! Outlines are stored on disk, so the hash function must not change. If the `Hash` implementation of a key type
 //! changes, older outlines no longer match, and a repair cannot use them.
@@ -10,23 +11,23 @@ use crate::{Ballot, Durable, Instance};
 use quorate_machine::{Outline, Value};
 use std::hash::{Hash, Hasher};
 
-/// An element of a vector space over GF(2).
+/// A vector of 192 bits. Vectors are added with XOR, so they form a vector space over GF(2).
 pub(crate) type Vector = [u64; 3];
 
-/// The maximum number of independent vectors that [`is_sum_of_some`] considers. A vector has 192 bits, so the
-/// probability of a false match is about 2^-48.
+/// The maximum number of linearly independent vectors that [`is_sum_of_some`] considers. Their subsets give 2^144 of
+/// the 2^192 possible vectors, so the probability of a match by chance is about 2^-48.
 pub(crate) const CANDIDATES_MAX: usize = 144;
 
 /// The digest of a [`Durable`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
-    /// The digest of each key's accepted or decided value, and of the bound of the released keys.
+    /// The XOR of one vector for each key that has an accepted or decided value, and one for `Durable::released`.
     pub(crate) values: Vector,
-    /// The digest of the ballots of the undecided keys.
+    /// The XOR of the hashes of each undecided key's promised and accepted ballots.
     pub(crate) ballots: u64,
 }
 
-/// The digest is derived from the state, so the hash of a machine omits it.
+/// Hashes nothing: the digest is computed from the node's state, which the hash of a `Paxos` already covers.
 impl Hash for Digest {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -41,7 +42,7 @@ impl Digest {
         digest
     }
 
-    /// Adds an instance, or removes one that was added.
+    /// XORs `instance` into the digest. A second call with the same arguments removes it again.
     pub(crate) fn toggle<K: Value, V: Value>(&mut self, key: &K, instance: &Instance<V>) {
         if let Some(value) = value_hash(key, instance) {
             add(&mut self.values, vector(value));
@@ -49,15 +50,15 @@ impl Digest {
         self.ballots ^= ballots_hash(key, instance);
     }
 
-    /// Adds the bound of the released keys, or removes one that was added.
+    /// XORs `below`, the lowest key that is not released, into the digest. A second call removes it again.
     pub(crate) fn toggle_released<K: Value>(&mut self, below: Option<&K>) {
         if let Some(below) = below {
             add(&mut self.values, vector(hash(&(0_u8, below))));
         }
     }
 
-    /// The last word of the outline stays zero, because it is reserved for the wrapping machine that changes the
-    /// members.
+    /// Converts the digest to the form that the log stores. The last word stays zero, because it is reserved for
+    /// `quorate-views`, which wraps this machine to change the members.
     pub(crate) fn to_outline(self) -> Outline {
         let [first, second, third] = self.values;
         [first, second, third, self.ballots, 0]
@@ -69,7 +70,8 @@ impl Digest {
     }
 }
 
-/// The hash of a key and its value, which is the same whether the value is accepted or decided.
+/// Hashes a key and its accepted or decided value, or returns `None` if it has no value. The hash does not change when
+/// an accepted value becomes decided.
 pub(crate) fn value_hash<K: Value, V: Value>(key: &K, instance: &Instance<V>) -> Option<u64> {
     let value = match instance {
         Instance::Decided(value) => value,
@@ -78,7 +80,7 @@ pub(crate) fn value_hash<K: Value, V: Value>(key: &K, instance: &Instance<V>) ->
     Some(hash(&(1_u8, key, value)))
 }
 
-/// The hash of a key and its ballots, or zero if the key is decided or has no promised ballot.
+/// Hashes a key with its promised and accepted ballots. Returns zero if the key is decided or has no promised ballot.
 pub(crate) fn ballots_hash<K: Value, V>(key: &K, instance: &Instance<V>) -> u64 {
     match instance.acceptor() {
         Some(acceptor) if acceptor.promised > Ballot::NONE => {
@@ -98,14 +100,14 @@ pub(crate) fn add(sum: &mut Vector, other: Vector) {
     sum.iter_mut().zip(other).for_each(|(a, b)| *a ^= b);
 }
 
-/// Returns whether `target` is the sum of a subset of `candidates`, by Gaussian elimination. More than
-/// [`CANDIDATES_MAX`] independent candidates could match by chance, so further ones are ignored.
+/// Returns whether `target` is the XOR of a subset of `candidates`, using Gaussian elimination. Only the first
+/// [`CANDIDATES_MAX`] linearly independent candidates are used, because more would make a match by chance too likely.
 pub(crate) fn is_sum_of_some(target: Vector, candidates: impl Iterator<Item = Vector>) -> bool {
     let reduce = |basis: &[Vector], mut rest: Vector| {
         for base in basis {
             let mut sum = rest;
             add(&mut sum, *base);
-            // The sum is smaller exactly if `rest` has the leading bit of `base`.
+            // Clear the highest set bit of `base` from `rest`: the XOR is smaller exactly if `rest` has that bit set.
             rest = rest.min(sum);
         }
         rest
@@ -125,7 +127,7 @@ pub(crate) fn is_sum_of_some(target: Vector, candidates: impl Iterator<Item = Ve
 
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The finalizer of SplitMix64.
+/// Scrambles the bits of a word, using the output function of the SplitMix64 generator.
 fn mix(mut bits: u64) -> u64 {
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -138,7 +140,7 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A hasher that, unlike the standard library's, is the same in every release.
+/// A hasher whose output is the same in every release, which the standard library's hasher does not guarantee.
 struct FixedHasher(u64);
 
 impl Hasher for FixedHasher {

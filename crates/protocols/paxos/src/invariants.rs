@@ -121,7 +121,8 @@ pub fn agreement<'a, K: Value + Ord, V: Value>(
     one_value_a_key(nodes.filter_map(|node| Some((key, node.decided(key)?)))).is_ok()
 }
 
-/// Checks agreement for pairs of a key and its decided value, which may come from any node at any time.
+/// Checks that no key has two different values in `decisions`. Each item is a key and a value that some node has
+/// reported as decided, at any time.
 ///
 /// # Errors
 ///
@@ -141,8 +142,9 @@ pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
     Ok(())
 }
 
-/// Returns whether `value` is durably chosen. This requires a ballot and a majority of disks, each of which has
-/// accepted `value` under that ballot or a higher one, has recorded it as decided, or has released `key`.
+/// Returns whether the disks show that `value` is decided for `key`. There must be a ballot for which a majority of the
+/// disks count. A disk counts if it has accepted `value` under that ballot or a higher one, has recorded `value` as
+/// decided, or has released `key`.
 pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, value: &V) -> bool {
     // A node that has released the key counts too, because it can never accept another value.
     let settled = |disk: &Durable<K, V>| {
@@ -157,7 +159,7 @@ pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, va
     };
     let ballots = disks.iter().filter_map(|disk| accepted(disk));
     let mut ballots = ballots.chain([Ballot::NONE]);
-    // A disk keeps only its last proposal, so one with a higher ballot may have replaced an acceptance of this ballot.
+    // Also count disks that accepted the value under a higher ballot, because a disk keeps only its last proposal.
     ballots.any(|ballot| {
         let holders = disks
             .iter()

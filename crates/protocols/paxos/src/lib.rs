@@ -120,7 +120,7 @@ pub struct Paxos<K: Ord, V> {
     digest: Digest,
 }
 
-/// The digest is omitted, because it would only obscure traces.
+/// The output omits the digest, which would only make traces harder to read.
 impl<K: Ord + fmt::Debug, V: fmt::Debug> fmt::Debug for Paxos<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Paxos")
@@ -172,8 +172,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Returns the key whose instance `event` may change. A release returns `None`, because it updates the digest
-    /// itself.
+    /// Returns the key whose instance `event` may change, so that `step` can update the digest for that key. Returns
+    /// `None` if the key is already decided, and for `Command::Release`, whose handler updates the digest itself.
     fn changeable_key(&self, event: &Event<Self>) -> Option<K> {
         let key = match event {
             Event::Command(Command::Propose { key, .. } | Command::Read { key, .. }) => key,
@@ -184,8 +184,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.decided(key).is_none().then(|| key.clone())
     }
 
-    /// Toggles the instance of `key` in the digest. The call before a step removes the old state, and the call after it
-    /// adds the new state.
+    /// XORs the instance of `key` into the digest. `step` calls this twice: first to remove the old instance from the
+    /// digest, and after handling the event to add the new one.
     fn toggle_digest(&mut self, key: Option<&K>) {
         if let Some((key, instance)) = key.and_then(|key| self.state.instances.get_key_value(key)) {
             self.digest.toggle(key, instance);
@@ -277,8 +277,8 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
-    /// Every message counts as retransmitted: a proposer resends its requests until they are answered, and an acceptor
-    /// answers each copy.
+    /// Returns true for every message, which lets the driver drop copies of a message that is still in transit. This is
+    /// safe because a proposer resends its requests until they are answered, and an acceptor answers each copy.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         message.hash(hasher);
         true
@@ -287,7 +287,7 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
     fn backed(_to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
         let key = message.key();
         if sender.is_released(key) {
-            return true; // The release has erased the state that backed the message.
+            return true; // The sender has released the key, so its disk has no state left to check.
         }
         let none = Acceptor::default();
         let acceptor = match sender.instances.get(key) {
@@ -300,7 +300,8 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
             Message::Prepare { ballot, .. } | Message::Accept { ballot, .. } => {
                 acceptor.promised >= *ballot
             }
-            // The reported proposal must be on disk, unless a proposal of this ballot or a higher one has replaced it.
+            // The sender's disk must hold the promise and the reported proposal. The proposal may be missing only if
+            // the sender has since accepted another one, with this ballot or a higher one.
             Message::Promised {
                 ballot,
                 accepted: claimed,
@@ -313,7 +314,7 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
                 accepted.is_some_and(|proposal| proposal.ballot >= *ballot)
             }
             Message::Refused { promised, .. } => acceptor.promised >= *promised,
-            // The value is durable on a majority, which need not include the sender.
+            // The sender's disk need not hold the value, because a majority has already stored it.
             Message::Decided { .. } => true,
             Message::Released { .. } => false,
         }

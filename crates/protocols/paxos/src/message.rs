@@ -51,8 +51,8 @@ pub enum Output<K, V> {
         request: u64,
         refusal: Refusal,
     },
-    /// This node has learned a decided value, whichever node proposed it. The output occurs at most once per key
-    /// between restarts.
+    /// This node has learned the decided value of a key, which any node may have proposed. Between two restarts, a node
+    /// produces this output at most once per key.
     Learned {
         /// The key of the decision.
         key: K,
@@ -68,7 +68,7 @@ pub enum Refusal {
     Busy,
     /// The node already stores [`keys_max`](crate::Config::keys_max) keys.
     Full,
-    /// The decision has been released.
+    /// The key was released on this node or on a peer, so this node does not complete the request.
     Released,
     /// The round has reached `u64::MAX`, so no higher ballot exists. Only a faulty peer can cause this.
     Exhausted,
@@ -177,8 +177,8 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Message<K, V> {
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record<K, V> {
-    /// The acceptor promised `ballot`. The record is durable before the promise is sent, and before the node uses a
-    /// ballot of its own.
+    /// The acceptor promised `ballot`. This record must be durable before the node sends `Promised` for the ballot, or
+    /// `Prepare` if the ballot is its own.
     Promised {
         /// The key of the decision.
         key: K,
@@ -198,7 +198,7 @@ pub enum Record<K, V> {
         /// The decided value.
         value: V,
     },
-    /// Decisions below this key were dropped.
+    /// The node has dropped its state for all keys below `below`.
     Released {
         /// The lowest key that is kept.
         below: K,
@@ -222,7 +222,7 @@ impl<K, V> Record<K, V> {
 pub struct Durable<K: Ord, V> {
     /// The state of each key that the node knows and has not released.
     pub instances: BTreeMap<K, Instance<V>>,
-    /// The lowest key that is kept, if any were released.
+    /// All keys below this one are released. The value is `None` until the first release.
     pub released: Option<K>,
 }
 

@@ -1,9 +1,11 @@
 //! Proposers: phases 1a and 2a, retransmission and backoff.
 //!
-//! A request opens an *attempt* for its key, or joins the open one. The attempt tries increasing ballots until a value
-//! is decided, or until all its requests are answered or refused. In phase 1, the promises of a majority reveal the
-//! only value that may have been decided under a lower ballot. Phase 2 proposes that value, or the attempt's own value
-//! if the promises report none.
+//! An *attempt* is a node's work to decide or to read one key. The first request for a key starts an attempt, and later
+//! requests wait for the same attempt. The attempt tries increasing ballots until a value is decided, or until all its
+//! requests are answered or refused.
+//!
+//! In phase 1, the promises of a majority reveal the only value that may have been decided under a lower ballot. Phase
+//! 2 proposes that value, or the client's value if the promises report none.
 
 use crate::{Ballot, Config, Instance, Message, Output, Paxos, Proposal, Record, Refusal};
 use crate::{Slot, Timer};
@@ -46,7 +48,7 @@ pub enum Phase<V> {
     },
 }
 
-/// A request that waits for an attempt.
+/// A client's request that is answered when the node's attempt for its key has a result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Waiting {
     pub(crate) request: u64,
@@ -60,8 +62,8 @@ pub enum RequestKind {
     Decision,
     /// A read, which waits for the decided value or for proof that none was decided.
     Answer {
-        /// Whether the current phase 1 began after the read arrived. Only then can it prove that nothing was decided,
-        /// because earlier promises may predate a decision that the client already knows.
+        /// Whether the current phase 1 began after the read arrived. If it began earlier, it must not answer the read
+        /// as undecided, because its promises may predate a decision that the client already knows.
         covered: bool,
     },
 }
@@ -96,7 +98,7 @@ impl<V> Attempt<V> {
         self.waiting.len()
     }
 
-    /// The slot among the node's attempts, which identifies the attempt's timer.
+    /// The number that identifies this attempt in its retry timer. No other open attempt of the node has the same one.
     pub fn slot(&self) -> Slot {
         self.slot
     }
@@ -154,7 +156,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.start_phase_1(config, key, fx);
     }
 
-    /// Phase 1a: sends `Prepare` with a ballot above all that this node knows for `key`.
+    /// Phase 1a: sends `Prepare` with a ballot higher than any that this node has seen for `key`.
     fn start_phase_1(&mut self, config: &Config, key: K, fx: &mut Effects<Self>) {
         let Some(attempt) = self.attempts.get_mut(&key) else {
             return;
@@ -184,8 +186,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
                 *covered = true;
             }
         }
-        // The node's own promise makes the ballot durable, and the messages below wait for that record. So a restarted
-        // node never reuses a ballot, and cannot mistake delayed answers from before the crash for new ones.
+        // Store the ballot as this node's own promise. The messages below are sent only after that record is durable.
+        // So a restarted node never reuses a ballot, and cannot mistake answers from before the crash for new ones.
         acceptor.promised = ballot;
         let accepted = acceptor.accepted.clone();
         fx.arm(Timer::Retry(attempt.slot), config.retry_ticks.clone());
@@ -243,8 +245,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Ends phase 1 after a majority has promised. `uncovered` is the highest proposal that they reported, and no other
-    /// value can be decided under a lower ballot.
+    /// Ends phase 1 after a majority has promised. `uncovered` is the accepted proposal with the highest ballot that
+    /// the promises reported. Only its value can have been decided under a ballot lower than `ballot`.
     fn finish_phase_1(
         &mut self,
         config: &Config,
@@ -257,7 +259,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             return;
         };
         if uncovered.is_none() {
-            // Nothing was decided when phase 1 began.
+            // No value was decided when phase 1 began. Answer the reads that arrived before it began as undecided.
             attempt.waiting.retain(|waiting| {
                 let answered = waiting.kind == RequestKind::Answer { covered: true };
                 if answered {
@@ -271,7 +273,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         match uncovered.map(|proposal| proposal.value).or(proposed) {
             Some(value) => self.propose(config, key, Proposal { ballot, value }, fx),
             None if attempt.waiting.is_empty() => drop(self.end_attempt(&key, fx)),
-            None => self.start_phase_1(config, key, fx), // A read arrived during phase 1, and needs a new one.
+            None => self.start_phase_1(config, key, fx), // Reads that arrived during phase 1 need a new phase 1.
         }
     }
 
@@ -289,8 +291,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             accepted: Vec::new(),
         };
         fx.arm(Timer::Retry(attempt.slot), config.retry_ticks.clone());
-        // `Accept` requires only that the ballot is durable. It is sent before the node persists its own acceptance, so
-        // that it does not wait for that record.
+        // Send `Accept` before persisting this node's own acceptance, so that the messages do not wait for that record.
+        // They require only that the ballot is durable.
         for peer in config.peers() {
             let accept = Message::Accept {
                 key: key.clone(),
@@ -352,8 +354,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Backs off if `ballot`, which this node's acceptor has just promised, is higher than the ballot of its own
-    /// attempt.
+    /// Backs off if this node's attempt for `key` uses a ballot lower than `ballot`, which the node has just promised.
     pub(crate) fn back_off_if_preempted(
         &mut self,
         config: &Config,
@@ -381,7 +382,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         fx.arm(Timer::Retry(attempt.slot), ticks);
     }
 
-    /// Resends the current request to the acceptors that have not answered, or starts a higher ballot after a backoff.
+    /// Handles the retry timer. In phase 1 or 2, resends `Prepare` or `Accept` to the acceptors that have not answered.
+    /// After a backoff, starts phase 1 with a higher ballot.
     pub(crate) fn on_retry(&mut self, config: &Config, slot: Slot, fx: &mut Effects<Self>) {
         let Some(key) = self.slots.key(slot).cloned() else {
             return;

@@ -1,51 +1,53 @@
-//! Repair of a log that has gaps (runs of damaged records), using the logs of the other members, which may have gaps
-//! too.
+//! Repair of a damaged log, using the logs of the other members, which may be damaged too. A *gap* is a place in a log
+//! where consecutive records are lost.
 //!
-//! The node merges the intact records of all logs, as in `restore.rs`. This is safe if no decided value is missing, so
-//! the repair must show that every majority contains a member that is *accounted for*. A member is accounted for if its
-//! log has no gaps, or if its stored [digest](crate::digest) can be reproduced from its intact records together with
-//! values from the other logs.
+//! The node merges the intact records of all logs, as in `restore.rs`. The merge is safe only if it misses no decided
+//! value. To prove this, the repair shows that every majority contains a member that is *accounted for*, which means
+//! that all values that the member stored are known. A member is accounted for if its log has no gaps, or if its intact
+//! records and values from the other logs together reproduce its stored [digest](crate::digest).
 //!
-//! Lost promises need no such proof once all members have answered the request for their logs. A proposer with an
-//! intact log has recorded its ballot, so the merge restores the promise. A proposer with a damaged log has stopped, so
-//! it no longer relies on any promise.
+//! Lost promises are harmless once all members have sent their logs. If the proposer's log is intact, it contains the
+//! promised ballot, so the merge restores the promise. If the proposer's log is damaged, the proposer has stopped, so
+//! it no longer relies on the promise.
 //!
-//! If the node's digest shows that its gaps held only keys that are known to be decided, the repair need not wait for
-//! absent members. If all members have answered and the proof fails, the node does not start, and the error lists the
-//! undecided keys that the repair knows of.
+//! The repair normally waits for the logs of all members. It finishes earlier if the node's digest shows that the lost
+//! records concerned only keys that are known to be decided. If all logs have arrived and the proof fails, the node
+//! does not start. The error then lists the undecided keys that may be affected, as far as they are known.
 //!
 //! The proof has three limits:
 //!
-//! - A digest covers only the gaps before it, and logs of release 0.4 or earlier have no digest.
-//! - The digest does not match if the member has lost a value that no other member had accepted.
-//! - The search considers at most 144 keys that the member lacks, or 144 runs of such keys that are consecutive in
-//!   another member's log.
+//! - A stored digest says nothing about gaps that follow it in the log. Logs of release 0.4 or earlier have no digest.
+//! - A member's digest cannot be reproduced if the member has lost a value that no other member had accepted.
+//! - To reproduce a digest, the repair searches among the keys that the member lacks and other logs have. The search
+//!   considers at most 144 candidates. A candidate is a single key, or a group of keys that are consecutive in another
+//!   member's log.
 
 use crate::digest::{self, Digest, Vector};
 use crate::{Config, Durable, Instance, Paxos, Record, restore};
 use quorate_machine::{Machine, NodeId, Piece, Remains, Repair, Value, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of keys that the description of a loss lists.
+/// The maximum number of keys to list in the error message of a failed repair.
 const NAMED_KEYS_MAX: usize = 8;
 
 /// The summary of one member's log.
 struct Log<K> {
     node: NodeId,
     has_gaps: bool,
-    /// For each key with a value: the hash of the key and value, and the key's rank in the order in which the keys of
-    /// this log first got a value.
+    /// The hash and the rank of each key that has a value. The hash covers the key and the value. The rank is the key's
+    /// position when the keys are ordered by their first `Accepted` or `Decided` record in this log.
     values: BTreeMap<K, (u64, usize)>,
-    /// The difference from the log's outline, if the log has gaps and an outline follows the last one.
+    /// How the stored digest differs from the intact records. This is `None` if the log has no gaps, or if no digest
+    /// follows the last gap.
     shortfall: Option<Shortfall<K>>,
 }
 
-/// The difference between a log's outline and the intact records before it.
+/// The difference between the digest that a log stores and the digest of the intact records before it.
 struct Shortfall<K> {
     difference: Digest,
-    /// The hashes of the values in those records.
+    /// For each key that has a value in the intact records, the hash of the key and the value.
     values: BTreeMap<K, u64>,
-    /// The hashes of the ballots of the keys that those records leave undecided.
+    /// For each key that is undecided in the intact records, the hash of the key and its ballots.
     ballots: Vec<(K, u64)>,
 }
 
@@ -63,8 +65,8 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     own_open.retain(|_, instance| instance.decided().is_none());
     logs.extend(answered.map(|remains| Log::read(remains, &mut all)));
     if logs[0].is_recovered_exactly(&logs, &all) {
-        // The node's earlier promises may still be in transit, and must match its state. So it copies decided values
-        // from the other logs, but keeps its own state for undecided keys.
+        // Copy only the decided values from the other logs, and keep this node's own state for undecided keys.
+        // `Promised` messages that the node sent earlier may still be in transit, and must match that state.
         all.instances.retain(|key, instance| {
             instance.decided().is_some()
                 || own_open.remove(key).map(|own| *instance = own).is_some()
@@ -83,13 +85,15 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     }
 }
 
-/// Describes the decisions that may be missing from `all`, if there are any.
+/// Returns an error text if a decided value may be missing from `all`, the merged state of all logs. Returns `None` if
+/// the merged state is safe to use.
 fn describe_loss<K: Value + Ord, V: Value>(
     config: &Config,
     logs: &[Log<K>],
     all: &Durable<K, V>,
 ) -> Option<String> {
-    // An undecided key contributes only the value of its highest ballot, because the repair keeps no other.
+    // For an undecided key, the merge keeps only the value with the highest ballot. The key's other values are dropped,
+    // so they must not count as recovered.
     let is_kept = |key: &K, hash: u64| match all.instances.get(key) {
         Some(open @ Instance::Open(_)) => digest::value_hash(key, open) == Some(hash),
         Some(Instance::Decided(_)) | None => true,
@@ -106,8 +110,9 @@ fn describe_loss<K: Value + Ord, V: Value>(
             None => what.to_owned(),
         });
     }
-    // The digest of the values omits ballots. So it cannot rule out that a member accepted its older value again, under
-    // a higher ballot, in a lost record.
+    // A damaged log may hold a value that the merge dropped in favor of a higher ballot. A lost record may have
+    // accepted that value again under a still higher ballot, and the digest of the values would not show it. So for
+    // that key, count the member as not accounted for.
     let contested = open().filter(|(key, _)| {
         let has_other = |log: &Log<K>| {
             let value = log.values.get(key);
@@ -172,7 +177,8 @@ impl<K: Value + Ord> Log<K> {
         }
     }
 
-    /// Returns whether the lost records concern only keys that `all` knows to be decided. No other member is needed then.
+    /// Returns whether the lost records concern only keys that are decided in `all`, the merged state. If so, the
+    /// repair need not wait for the logs of the remaining members.
     fn is_recovered_exactly<V: Value>(&self, logs: &[Log<K>], all: &Durable<K, V>) -> bool {
         let is_decided = |key: &K| all.instances.get(key).and_then(Instance::decided).is_some();
         let has_all_ballots = |shortfall: &Shortfall<K>| {
@@ -184,15 +190,17 @@ impl<K: Value + Ord> Log<K> {
             && self.is_accounted_for(logs, |key, _| is_decided(key))
     }
 
-    /// Returns whether each value in the lost records is also in one of `logs`, and is `usable`.
+    /// Returns whether every value in this log's lost records can be found in `logs`. A value counts only if `usable`
+    /// returns true for its key and hash.
     fn is_accounted_for(&self, logs: &[Log<K>], usable: impl Fn(&K, u64) -> bool) -> bool {
         let Some(shortfall) = &self.shortfall else {
             return !self.has_gaps;
         };
         let changes = Vec::from_iter(logs.iter().map(|log| shortfall.changes(log, &usable)));
         let singly = changes.iter().flatten().map(|(_, change)| *change);
-        // There may be more missing keys than the search can consider. Keys that were lost in one gap or missed in one
-        // outage are consecutive in another log, so each such run is also tried as a single candidate.
+        // This log may lack more keys than `is_sum_of_some` can consider. But keys that were lost in one gap, or missed
+        // during one outage, are consecutive in another log. So also try each group of consecutive keys as a single
+        // candidate.
         let runs = changes.iter().flat_map(|changes| {
             let runs = changes.chunk_by(|(rank, _), (next, _)| rank + 1 == *next);
             runs.map(|run| sum(run.iter().map(|(_, change)| *change)))
@@ -229,8 +237,9 @@ impl<K: Value + Ord> Shortfall<K> {
         }
     }
 
-    /// Returns the rank of each usable value that `other` has and this log lacks, and the change that the value would
-    /// make to the digest. The result is sorted by rank.
+    /// Finds the `usable` values that `other` has and this log's intact records lack. For each one, returns its key's
+    /// rank (position) in `other`, and the vector by which storing the value would change this log's digest. The result
+    /// is sorted by rank.
     fn changes(&self, other: &Log<K>, usable: impl Fn(&K, u64) -> bool) -> Vec<(usize, Vector)> {
         let changes = other.values.iter().filter_map(|(key, (hash, rank))| {
             let own = self.values.get(key);

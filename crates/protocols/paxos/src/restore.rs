@@ -1,14 +1,18 @@
 //! Recovery of a node that has lost its disk.
 //!
-//! The node merges the state of all other nodes. A proposer makes its ballot durable before it sends `Prepare`, so the
-//! highest ballot of the other nodes is at least as high as any promise that this node made to them. If a lost
-//! acceptance helped to decide a value, the rest of that majority has accepted the value too. So the proposal with the
-//! highest ballot among the other nodes has the only value that may have been decided.
+//! The node merges the state of all other nodes. For each key, the merge recovers:
+//!
+//! - **The promise.** A proposer makes its ballot durable before it sends `Prepare`. So the highest ballot stored on
+//!   the other nodes is at least as high as any ballot that this node promised to them.
+//! - **The accepted value.** If this node's lost acceptance helped to decide a value, the rest of that majority has
+//!   accepted the value too. So the node adopts the accepted proposal with the highest ballot among the other nodes,
+//!   whose value is the only one that may have been decided.
 
 use crate::{Durable, Instance, Record};
 use quorate_machine::Value;
 
-/// See [`Machine::restore`](quorate_machine::Machine::restore).
+/// Returns the records that merge the state of `peer` into `durable`. See
+/// [`Machine::restore`](quorate_machine::Machine::restore).
 pub(crate) fn records<K: Value + Ord, V: Value>(
     durable: &Durable<K, V>,
     peer: &Durable<K, V>,
@@ -39,7 +43,7 @@ pub(crate) fn records<K: Value + Ord, V: Value>(
                     let key = key.clone();
                     records.push(Record::Accepted { key, proposal });
                 }
-                // An `Accepted` record resets the promise to its own ballot, so the highest promise must follow it.
+                // Applying an `Accepted` record overwrites the promised ballot, so write the highest promise after it.
                 records.push(Record::Promised {
                     key: key.clone(),
                     ballot: ours.promised.max(theirs.promised),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Slots<K> {
     keys: BTreeMap<Slot, K>,
-    /// The released slots that can be reused. The set is cleared when no slot is in use.
+    /// Slots of attempts that have ended, which can be reused. The set is cleared when no slot is in use.
     free: BTreeSet<Slot>,
 }
 
@@ -31,8 +31,7 @@ impl<K> Slots<K> {
         if self.keys.len() >= limit as usize {
             return None;
         }
-        // Slots are allocated without gaps, so the first slot that was never used equals the count of used and free
-        // slots.
+        // Slots are numbered consecutively from 0, so the next new number is the count of used and free slots.
         let next = (self.keys.len() + self.free.len()) as u32;
         let slot = self.free.pop_first().unwrap_or(Slot(next));
         self.keys.insert(slot, key);

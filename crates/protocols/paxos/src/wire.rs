@@ -160,7 +160,7 @@ impl<K: Wire, V: Wire> Wire for Record<K, V> {
     }
 }
 
-/// Commands are encoded only for event logs, and are never sent between nodes.
+/// Commands are encoded only to record a node's input events in an event log. They are never sent between nodes.
 impl<K: Wire, V: Wire> Wire for Command<K, V> {
     fn encode(&self, out: &mut BytesMut) {
         let (request, key, kind) = match self {
@@ -319,7 +319,7 @@ mod tests {
             let _ = Timer::decode(bytes);
         }
 
-        /// Decodes valid messages that are truncated or have one byte changed.
+        /// Decoding must not panic if a valid message is truncated or has one byte changed.
         #[test]
         fn damaged_messages_do_not_panic(message in messages(), at: prop::sample::Index, byte: u8) {
             let mut bytes = encode(&message).to_vec();

@@ -45,12 +45,13 @@ pub(super) enum Answer {
 
 /// A linearizability check of the results that clients have observed.
 ///
-/// In general, this check must search for an order of the operations. A write-once register needs no search: it gets
-/// its value at one moment, after all reads that find nothing and before all answers that return the value. So a
-/// history is linearizable exactly if, for each key:
+/// In general, a linearizability check must search for a valid order of the operations. No search is needed here,
+/// because each key is a write-once register. The key gets its value at one moment, after all reads that find nothing
+/// and before all answers that return the value. So a history is linearizable exactly if, for each key:
 ///
-/// - all answers with a value return the same one, which was proposed before the first of these answers, and
-/// - every read that finds nothing began before the first of these answers.
+/// - all answers that return a value return the same one,
+/// - that value was proposed before it was first returned, and
+/// - every read that finds nothing began before the value was first returned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     /// The value that was returned to clients for each key.
@@ -59,13 +60,14 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Returns whether a client has received the value of `key`, so that every later read must find it.
+    /// Returns whether any client has received the value of `key`. If so, every read that begins later must return it.
     pub(super) fn is_answered(&self, key: Key) -> bool {
         self.answered.contains_key(&key)
     }
 
-    /// Records the answer to `op`. `was_answered` is the result of `is_answered` when `op` was invoked, and
-    /// `is_proposed` is whether any client has proposed the returned value by now.
+    /// Records the answer to `op`, and notes whether it violates linearizability. `was_answered` is whether any client
+    /// had received the key's value when `op` was invoked. `is_proposed` is whether any client has proposed the
+    /// returned value by now.
     pub(super) fn returned(
         &mut self,
         op: Op,
@@ -95,7 +97,8 @@ impl History {
 pub(super) struct Client {
     /// The number of operations that the client has invoked.
     pub(super) invoked: usize,
-    /// The answers so far. While an operation is outstanding, there is one fewer than `invoked`.
+    /// The answers that the client has received, in order. The length is `invoked - 1` while an operation is
+    /// outstanding, and `invoked` otherwise.
     pub(super) answers: Vec<Answer>,
     /// Whether any client had received the key's value when the outstanding operation was invoked.
     pub(super) was_answered: bool,
@@ -108,15 +111,15 @@ impl Client {
     }
 }
 
-/// The state of all clients, and the history of their observations. Crashes do not affect it.
+/// The state of all clients, and the results that they have observed. A node's crash does not change this state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clients {
     pub(super) clients: Vec<Client>,
     pub(super) retries: u32,
     pub(super) releases: u8,
     pub(super) history: History,
-    /// Every key and value that any node has ever reported as decided, even if it has crashed or released the key
-    /// since.
+    /// Every pair of a key and a value that a node has ever reported as decided. A pair stays in the set after that
+    /// node crashes or releases the key.
     pub(super) decided: BTreeSet<(Key, u8)>,
 }
 
@@ -132,7 +135,7 @@ impl PaxosModel {
         NodeId(home.copied().unwrap_or(client as u32 + 1))
     }
 
-    /// The operations of all clients whose home is `node`.
+    /// The operations of all clients that send their requests to `node` first.
     pub(super) fn ops_at(&self, node: NodeId) -> impl Iterator<Item = Op> {
         let clients = self.limits.scripts.iter().enumerate();
         let own = clients.filter(move |(client, _)| self.home(*client) == node);
@@ -208,8 +211,8 @@ mod tests {
         }
     }
 
-    /// Generates a short history of three clients and two keys, with random answers. Returns whether it is linearizable
-    /// according to the general checker, and according to `History`.
+    /// Generates a short history of three clients and two keys, with random answers. Returns two verdicts on whether it
+    /// is linearizable: first that of stateright's `LinearizabilityTester`, then that of `History`.
     fn check_random_history(random: &mut Random) -> [bool; 2] {
         let mut search = LinearizabilityTester::new(Registers::default());
         let mut history = History::default();

@@ -1,4 +1,4 @@
-//! Descriptions of a node's state, for counterexamples and the explorer.
+//! Text that describes a node's state, for counterexample traces and the interactive state explorer.
 
 use crate::{Key, Member};
 use quorate_machine::NodeId;
@@ -41,8 +41,8 @@ pub(crate) fn line(paxos: &Member) -> String {
     }
 }
 
-/// The explorer's columns for a node: its proposer, acceptor and learner for each key. Key 1 is shown even before it is
-/// used.
+/// Returns the columns that the state explorer shows for a node: its proposer, acceptor and learner state for each key.
+/// Key 1 is shown even before it is used.
 pub(crate) fn columns(paxos: &Member) -> Vec<Field> {
     let instances = &paxos.state().instances;
     let keys = std::iter::once(&1).chain(instances.keys().filter(|key| **key != 1));

@@ -1,5 +1,5 @@
-//! The entry of Paxos in the table of protocols. It instantiates the verification engines, so unit tests do not compile
-//! it.
+//! Registers Paxos with the verification tools. This module is excluded from unit tests, because it instantiates the
+//! generic model checker and simulator, which would have to be compiled too.
 
 use crate::{Key, liveness, simulation};
 use quorate_check::Entry;
@@ -14,7 +14,7 @@ fn keep_only_decisions(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
     durable
 }
 
-/// The entry through which engines and commands find the protocol.
+/// The checks and simulations of Paxos, as listed in the verification tools' table of protocols.
 pub static ENTRY: Entry = Entry {
     name: "paxos",
     promise: "a decision is made once, despite competing proposers and crashes",

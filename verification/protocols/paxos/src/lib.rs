@@ -1,14 +1,17 @@
 //! The model of Paxos for the model checker and the simulator.
 //!
-//! The nodes run the production code, [`quorate_paxos::Paxos`], with small numbers as keys and values. Each client runs
-//! a script of proposals and reads at its home node, one operation at a time. Clients may resend up to
-//! [`Limits::retries`] unanswered requests to other nodes. Requests and answers travel between a client and a node
-//! without delay. This is the strictest case for linearizability, because delays only allow more orders.
+//! The nodes run the production code, [`quorate_paxos::Paxos`], with small numbers as keys and values. Each client has
+//! a script, which is a fixed list of proposals and reads. It sends them one at a time to one node, its *home*. Clients
+//! may resend up to [`Limits::retries`] unanswered requests to other nodes. Requests and answers travel between a
+//! client and a node without delay. This is the strictest test of linearizability, because delays would make more
+//! operations overlap, and overlapping operations may take effect in either order.
 //!
-//! Two kinds of change violate no safety property, and therefore have no mutants (patches with a deliberate bug that
-//! the checks must find). A proposer could count its own acceptance before it is durable, because every message about
-//! the decision waits for that record. A preempted proposer that retries with too low a round, or never retries,
-//! violates only liveness.
+//! A *mutant* is a patch with a deliberate bug that the checks must find. Two apparent bugs have no mutant, because
+//! they violate no safety property:
+//!
+//! - A proposer counts its own acceptance before it is durable. This is safe, because every message about the decision
+//!   still waits for that record.
+//! - A preempted proposer retries with too low a round, or never retries. This violates only liveness.
 
 mod clients;
 mod display;
@@ -87,8 +90,8 @@ impl PaxosModel {
     }
 }
 
-/// Returns the nodes' configurations. The backoff does not double, because the checker ignores durations, and counting
-/// backoffs would only add states.
+/// Returns the nodes' configurations, with the doubling of the backoff time disabled. The checker ignores durations, so
+/// counting the backoffs would only add states.
 pub(crate) fn configs(nodes: &[NodeId]) -> Vec<Config> {
     let config = |id: &NodeId| Config {
         doublings_max: 0,
@@ -97,8 +100,9 @@ pub(crate) fn configs(nodes: &[NodeId]) -> Vec<Config> {
     nodes.iter().map(config).collect()
 }
 
-/// Returns whether `message` is an answer that a node with the disk `receiver` will always ignore. A node that knows
-/// the decided value has no attempt, and an attempt always uses the ballot that its node has promised last.
+/// Returns whether `message` is an obsolete answer, which a node with the durable state `receiver` will always ignore.
+/// A node ignores all answers for a key whose decided value it knows. It also ignores answers to a ballot below the one
+/// that it has promised, because it no longer proposes with that ballot.
 pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8>) -> bool {
     let below = Acceptor::default();
     let acceptor = match receiver.instances.get(message.key()) {
@@ -185,7 +189,7 @@ impl Protocol for PaxosModel {
             }));
         }
         if clients.releases < self.limits.releases {
-            // Releases come from an additional client, which has no script.
+            // `Release` commands come from an extra client, whose number follows those of the clients with scripts.
             let below = clients.releases + 2;
             let latest = clients.decided.last().map_or(0, |(key, _)| *key);
             let may = below + self.limits.kept <= latest + 2;
@@ -280,8 +284,8 @@ impl Protocol for PaxosModel {
         })
     }
 
-    /// A retry after a backoff needs a second round, so a configuration with one round omits the timer. Other
-    /// configurations cover it.
+    /// With only one round, a preempted proposer cannot retry, because that needs a higher round. So declare that the
+    /// retry timer is excluded on purpose. Configurations with more rounds cover the timer.
     fn omitted(&self) -> Vec<&'static str> {
         match self.limits.rounds {
             1 => vec!["timer Retry"],
@@ -334,7 +338,7 @@ impl Protocol for PaxosModel {
         display::columns(paxos)
     }
 
-    /// Labels the key in each message, because the debug output shows it as a bare number.
+    /// Inserts the word "key" before the key of each displayed message, because the debug output shows a bare number.
     fn spellings(&self) -> Vec<(String, String)> {
         let names = [
             "Prepare", "Promised", "Accept", "Accepted", "Refused", "Decided",

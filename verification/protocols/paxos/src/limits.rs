@@ -10,15 +10,17 @@ pub struct Limits {
     pub nodes: u32,
     /// The operations of each client, in order.
     pub scripts: Vec<Vec<Op>>,
-    /// The node to which each client sends requests. By default the first client uses the first node, and so on.
+    /// For each client, the node to which it first sends a request. By default the first client uses the first node,
+    /// the second client the second node, and so on.
     pub homes: Vec<u32>,
     /// The highest round that a ballot may have.
     pub rounds: u64,
     /// The maximum number of requests that clients retry at another node.
     pub retries: u32,
-    /// The maximum number of release commands. Each raises the bound of the released keys by one.
+    /// The maximum number of `Release` commands. The first releases key 1 on one node, the second keys 1 and 2, and so
+    /// on.
     pub releases: u8,
-    /// How far releases lag behind decisions. Key `k` may be released once the highest decided key is at least
+    /// Delays the release of keys: key `k` may be released only once the highest decided key is at least
     /// `k + kept - 1`. With 0, a key may be released before it is decided.
     pub kept: Key,
     /// The maximum number of crashes, summed over all nodes.
@@ -31,10 +33,11 @@ pub struct Limits {
     pub in_flight: usize,
     /// The maximum number of steps per node whose records are not durable yet.
     pub unsynced: usize,
-    /// Whether a waiting proposer resends its requests. Otherwise it retries only after backing off.
+    /// Whether a proposer resends an unanswered `Prepare` or `Accept`. If false, its retry timer fires only to end a
+    /// backoff.
     pub repeats: bool,
-    /// Whether the model delivers obsolete answers, to check that the protocol ignores them. If false, the model drops
-    /// them.
+    /// Whether the model delivers obsolete answers, such as a promise for an abandoned ballot, to check that the
+    /// protocol ignores them. If false, the model drops them.
     pub late_answers: bool,
 }
 

@@ -10,18 +10,18 @@
 //! Safety needs none of the following assumptions, but liveness does:
 //!
 //! - **A majority stays up**, or restarts.
-//! - **A message that is resent for ever eventually arrives.** This is strong fairness for the deliveries of each kind
-//!   of message on each link. A proposer resends its requests, so it tolerates a bounded number of lost messages and of
-//!   crashes of other nodes.
+//! - **A message that is resent for ever eventually arrives.** The checker assumes strong fairness for the deliveries of
+//!   each kind of message on each link. A proposer resends its requests, so it tolerates a bounded number of lost
+//!   messages, and a bounded number of crashes of other nodes.
 //! - **Disks sync and timers fire.** This is weak fairness for the syncs of each node, and for timers.
-//! - **Competing proposers eventually stop timing out early.** With a bounded number of exceptions, a timer fires only
-//!   when no message is in flight and no sync is pending. Randomized exponential backoff approximates this in
-//!   production.
+//! - **Competing proposers eventually stop timing out early.** This is the *timing assumption*: with a bounded number of
+//!   exceptions, a timer fires only when no message is in flight and no sync is pending. In production, randomized
+//!   exponential backoff approximates this assumption.
 //!
-//! For each assumption, some configuration of [`scope`] drops it, and the checker must then find a counterexample that
-//! ends in a cycle (a lasso). Without the timing assumption, two proposers can preempt each other for ever, although
-//! all messages arrive, all disks sync and all timers fire (Fischer, Lynch and Paterson, 1985). A single proposer needs
-//! no timing assumption.
+//! To show that each assumption is needed, some configuration of [`scope`] drops it. The checker must then find a
+//! *lasso*: a counterexample that ends in a cycle. Without the timing assumption, two proposers can preempt each other
+//! for ever, although all messages arrive, all disks sync and all timers fire (Fischer, Lynch and Paterson, 1985). A
+//! single proposer needs no timing assumption.
 //!
 //! # The model
 //!
@@ -41,7 +41,8 @@ use quorate_paxos::{Command, Config, Durable, Message, Output, invariants};
 /// The property that every request is eventually answered.
 pub const ANSWERED: &str = "a request is answered";
 
-/// A configuration that is expected to fail must yield its lasso within this number of states.
+/// If a configuration is expected to violate liveness, the checker must find the counterexample within this number of
+/// states.
 const LASSO_STATES_MAX: usize = 100_000;
 const KEY: Key = 1;
 
@@ -60,7 +61,7 @@ pub struct PaxosLiveness {
 pub struct Limits {
     /// The number of nodes.
     pub nodes: u32,
-    /// The number of nodes, counted from the first, with a client that proposes.
+    /// The number of proposers. Each of the nodes 1 to `proposers` has a client that proposes a value.
     pub proposers: u32,
     /// Whether the last node has a client that reads.
     pub reads: bool,
@@ -68,26 +69,28 @@ pub struct Limits {
     pub crashes: u8,
     /// The maximum number of lost messages.
     pub losses: u8,
-    /// The maximum number of premature timeouts. With `None`, timers may fire at any moment, any number of times.
+    /// The maximum number of times that a timer fires while a message is in flight or a sync is pending. With `None`,
+    /// there is no limit.
     pub untimely: Option<u8>,
 }
 
-/// The liveness assumption that a configuration drops. With the variants `Timing` and `Majority`, the property must
-/// fail.
+/// The liveness assumption that a configuration drops. With `Timing` or `Majority`, the checker must find an execution
+/// in which a request is never answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// The configuration keeps all assumptions. Each element adds a check of the same state graph without one
-    /// assumption. The element holds that assumption's name, and the actions that are then no longer fair.
+    /// The configuration keeps all assumptions. Each list element adds another check, which drops one fairness
+    /// assumption and must find a counterexample. An element holds the assumption's name, and the actions that may be
+    /// postponed for ever without it.
     Nothing(Vec<(&'static str, Pattern)>),
-    /// Crashed nodes need not restart, and the property must still hold.
+    /// Crashed nodes may stay down, but a majority stays up, so every request must still be answered.
     Recovery,
-    /// The timing assumption is dropped, with two proposers.
+    /// Timers may fire at any moment, so two proposers can preempt each other for ever.
     Timing,
-    /// Crashed nodes need not restart, and there is no majority without them.
+    /// Crashed nodes may stay down, and so many may crash that no majority remains.
     Majority,
 }
 
-/// The configurations of a scope.
+/// Returns the liveness configurations to check for `scope`: quick, CI or deep.
 pub fn scope(scope: Scope) -> Vec<PaxosLiveness> {
     let configurations = match scope {
         Scope::Quick => quick(),

@@ -1,11 +1,12 @@
-//! The configuration with which the explorer opens.
+//! The model configuration that the interactive state explorer shows at startup.
 
 use crate::Op::{Propose, Read};
 use crate::{Limits, PaxosModel};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
-/// Two competing proposers and a reader, which each use two keys. The bounds allow crashes and further rounds.
+/// Returns a model with two competing proposers and a reader, each of which uses two keys. The model allows three
+/// crashes and nine rounds.
 pub fn playground() -> Box<dyn Configuration> {
     let limits = Limits {
         scripts: vec![

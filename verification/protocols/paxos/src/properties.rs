@@ -8,8 +8,8 @@ use quorate_paxos::{Ballot, Durable, Instance, Message, Phase, Proposal, invaria
 
 type Found = State<PaxosModel>;
 
-/// The invariants of states. The invariants of steps, such as that a promised ballot never decreases, are checked by
-/// [`quorate_model::Protocol::stepped`].
+/// Returns the invariants that must hold in every state. Invariants that compare a node before and after a step, such
+/// as "a promised ballot never decreases", are checked by [`quorate_model::Protocol::stepped`] instead.
 pub(super) fn safety() -> Vec<Property<PaxosModel>> {
     vec![
         Property::always_because("agreement", |state: &Found, _| {
@@ -28,7 +28,7 @@ pub(super) fn safety() -> Vec<Property<PaxosModel>> {
             "a decided value is on a majority of disks",
             |state: &Found, _| {
                 let Some(disks) = state.disks().collect::<Option<Vec<_>>>() else {
-                    return Ok(()); // A lost disk is later restored from the other nodes.
+                    return Ok(()); // Skip the check until the lost disk is restored from the other nodes.
                 };
                 let mut decided = state.clients().decided.iter();
                 decided.try_for_each(|(key, value)| {
@@ -110,7 +110,8 @@ fn one_value_a_ballot(
     })
 }
 
-/// Reachability properties, which show that the bounds allow the situations that a configuration is meant to check.
+/// Returns the situations that must occur in at least one state. They show that `limits` are not too tight for the
+/// behavior that the configuration is meant to check.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
         Property::sometimes("a value is decided", |s: &Found, _| {
@@ -157,7 +158,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     all
 }
 
-/// The situations that two proposers for one key must be able to reach.
+/// Returns the situations that must be reachable when several proposers compete for one key.
 fn reachable_with_competing_proposers(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
         Property::sometimes("a proposer backs off", |s: &Found, _| {
@@ -174,14 +175,15 @@ fn reachable_with_competing_proposers(limits: &Limits) -> Vec<Property<PaxosMode
                 .all(|(client, script)| client.answers.len() == script.len())
         }),
     ];
-    // In a group of two, every majority contains both nodes, so two proposers cannot be in phase 2 at once.
+    // Require this only with more than two nodes. With two, every majority contains both nodes, so two proposers cannot
+    // be in phase 2 at once.
     if limits.nodes > 2 {
         all.push(Property::sometimes(
             "two proposers are in phase 2 at once",
             |s: &Found, _| in_phase_2(s) > 1,
         ));
     }
-    // One message in flight is too few to reach this state.
+    // Require this only if several messages may be in flight, because the situation is unreachable with just one.
     if limits.nodes > 2 && limits.in_flight > 1 {
         all.push(Property::sometimes(
             "two acceptors that promise have accepted different values",
@@ -254,8 +256,8 @@ fn proposed<'a>(
     })
 }
 
-/// Returns whether two acceptors that promised the same ballot have accepted different values, so that the proposer's
-/// choice between them matters.
+/// Returns whether two acceptors have promised the same ballot, but have accepted different values. The proposer must
+/// then choose between the two values.
 fn promises_report_different_values(state: &Found) -> bool {
     let promises = |envelope: &Envelope<Member>| match &envelope.message {
         Message::Promised {
@@ -276,8 +278,8 @@ fn promises_report_different_values(state: &Found) -> bool {
     })
 }
 
-/// The errors that `quorate_paxos::invariants` can return for a step. A test compares this list with that module's
-/// source.
+/// The names of the invariants that are checked after each step, which are the error strings of
+/// `quorate_paxos::invariants`. A test compares this list with the source code of that module.
 pub(crate) const OF_STEPS: &[&str] = &[
     "a released key stays released",
     "a key is kept until it is released",

@@ -1,19 +1,21 @@
-//! The refinement mapping from the Rust machine to `MCPaxosRefine.tla`, within the bounds of `MCPaxos.tla`.
+//! The refinement mapping, which translates states of the Rust implementation into states of the TLA+ specification
+//! `MCPaxosRefine.tla`. The two are compared within the bounds of `MCPaxos.tla`.
 //!
 //! The nodes run [`quorate_paxos::Paxos`] for one key in the model checker's [`System`], with its usual steps, disks
 //! and crashes. The environment follows the specification:
 //!
 //! - The network is the set of all messages ever sent, and receiving a message does not remove it.
 //! - At any time, a proposer may propose its own node number, and a reader may read.
-//! - A bound disables the actions that would exceed it, and counts the same events as the specification's variable
-//!   `spent`.
+//! - An action is disabled if it would exceed a bound. Proposals, reads and crashes are counted as in the
+//!   specification's variable `spent`.
 //!
-//! [`History`] derives the specification's history variables from the Rust run. `voted` comes from the records that
-//! become durable, and `answers` from the outputs to readers, as soon as a step produces them. The request id of a read
-//! encodes the value that the read must return.
+//! [`History`] computes the specification's history variables, which the Rust nodes do not store. `voted` collects each
+//! accepted proposal when its record becomes durable. `answers` collects the result of each read as soon as a step
+//! produces it. If a value is already decided when a read begins, the read must return it, so that value is encoded in
+//! the read's request id.
 //!
-//! The mapping omits timers, because a timer is armed exactly while an attempt is open. It also omits the ids and the
-//! order of waiting requests, because they are answered together.
+//! The mapping omits timers, because a key's timer is armed exactly while the node is proposing or reading that key. It
+//! also omits the ids and the order of waiting requests, because these requests are answered together.
 
 use quorate_machine::{NodeId, majority};
 use quorate_model::{Action, Node, Protocol, Request, State, System};
@@ -31,14 +33,14 @@ use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The comparison with `specs/paxos`.
+/// The refinement check that compares the implementation with the TLA+ specification in `specs/paxos`.
 pub static COMPARED: Compared = Compared {
     folder: "paxos",
     ci: &["MCPaxosRefine"],
     compare: |text, graph| graph.with(&PaxosSubject::new(text)?),
 };
 
-/// The machine: keys and values are numbers.
+/// A Paxos node whose keys and values are numbers.
 pub type Member = Paxos<u8, u8>;
 
 const KEY: u8 = 1;
@@ -187,12 +189,14 @@ fn attempt(attempt: &Attempt<u8>) -> Value {
     ])
 }
 
-/// Builds a request id from a unique number and the value that a read must return, if one is already chosen.
+/// Builds a request id. The high bits hold `number`, which makes the id unique. The low byte holds `must`: the value
+/// that was already decided when a read began, and that the read must therefore return. Zero means no value.
 fn identifier(number: u8, must: Option<u8>) -> u64 {
     u64::from(number) << 8 | u64::from(must.unwrap_or(0))
 }
 
-/// Returns the value that this request must return, as a set with at most one element.
+/// Extracts the value that a read must return from the low byte of its request id. Returns a TLA+ set with that value,
+/// or the empty set if nothing was decided when the read began.
 fn required_value(request: u64) -> Value {
     let known = (request & 0xff) as u8;
     Value::set((known > 0).then(|| value(known)))
@@ -289,14 +293,15 @@ impl Terms for Specified {
     }
 }
 
-/// The specification's history (ghost) variables.
+/// The specification's history (ghost) variables, which record past events so that invariants can refer to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     proposals: u8,
     reads: u8,
     /// For each server, every proposal that it has ever durably accepted.
     voted: BTreeMap<NodeId, BTreeSet<(Ballot, u8)>>,
-    /// For each answered read, the value that it had to return (0 for none) and the value that it returned.
+    /// One pair for each answered read. The first part is the value that was already decided when the read began, or 0
+    /// if there was none. The second part is the value that the read returned.
     answers: BTreeSet<(u64, Option<u8>)>,
 }
 
@@ -310,18 +315,18 @@ impl History {
     }
 }
 
-/// Paxos, to be compared with `MCPaxosRefine.tla`.
+/// The Rust side of the comparison with `MCPaxosRefine.tla`: the Paxos nodes, and the bounds that apply to them.
 pub struct PaxosSubject {
     bounds: Bounds,
     system: System<Members<Member>>,
 }
 
 impl PaxosSubject {
-    /// Creates the subject from the text of a TLC configuration file.
+    /// Creates the nodes and their bounds from the text of a TLC configuration file.
     ///
     /// # Errors
     ///
-    /// If the configuration has no counterpart in Rust.
+    /// Fails if the file lacks a required constant, or has a setting that the Rust model cannot represent.
     pub fn new(text: &str) -> Result<Self, BoundsError> {
         let bounds = Bounds::parse(text)?;
         let ids: Vec<NodeId> = (1..=bounds.servers as u32).map(NodeId).collect();
@@ -342,8 +347,8 @@ impl PaxosSubject {
         })
     }
 
-    /// Returns whether the node's next ballot would be within `MaxRound`, or the node needs none because it knows the
-    /// decided value.
+    /// Returns whether the bound `MaxRound` lets the node start another ballot. Also returns true if the node knows the
+    /// decided value, because it then answers requests without a ballot.
     fn may_begin(&self, paxos: &Member) -> bool {
         let above = match paxos.attempts().get(&KEY).map(Attempt::phase) {
             Some(Phase::SetBack { above }) => *above,
@@ -360,8 +365,8 @@ impl PaxosSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => Some(receives(&envelope.message)),
-            // The specification never removes a message, so only `Duplicate` delivers one. The method `requests`
-            // generates the clients' requests separately.
+            // Exclude `Deliver` and `Lose`: they remove a message from the network, which the specification never does.
+            // Exclude `Request`, because the method `requests` generates the clients' requests separately.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(node, _) => {
                 let paxos = &mapping::up(state, *node)?.machine;
@@ -481,8 +486,9 @@ impl Subject for PaxosSubject {
             let attempts = up.machine.attempts().get(&KEY).map(attempt);
             (true, up.machine.state(), attempts).hash(hasher);
             (&up.unsynced, &up.timers).hash(hasher);
-            // Messages that wait for the same sync are sent together, and the network is a set, so their order and
-            // duplicates do not matter. Outputs are already recorded in the history.
+            // Hash the messages that wait for the same sync as a set. Their order and duplicates do not matter, because
+            // they are sent together and the network is a set. Skip waiting outputs, because `history` already records
+            // them.
             let steps = up.unsynced.iter().map(Vec::len);
             let own = NodeId(0); // The sender is always this node, so a placeholder suffices.
             let promised = mapping::promised(up.gate(), steps, |to, message| {

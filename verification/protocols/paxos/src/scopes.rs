@@ -3,8 +3,9 @@
 use super::{Limits, Op, PaxosModel};
 use quorate_model::Scope;
 
-/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs. Widening all
-/// bounds at once would give too many states to search.
+/// Returns the model configurations to check for `scope`: quick, CI or deep. Each configuration targets one feature,
+/// and raises only the bounds that are needed to expose bugs in that feature. Raising all bounds at once would give too
+/// many states to search.
 ///
 /// Every configuration reorders and loses messages. Crashes, duplicates and retries occur only where its limits allow
 /// them.
@@ -29,7 +30,8 @@ fn base() -> Limits {
     }
 }
 
-/// Two proposers and a release, small enough to add faults.
+/// Limits for two proposers and one `Release` command. They allow only one round and one message in flight, so that the
+/// state space stays small when a configuration adds faults.
 fn release() -> Limits {
     Limits {
         releases: 1,
@@ -39,7 +41,7 @@ fn release() -> Limits {
     }
 }
 
-/// Returns one script per client, in which the client at node `n` proposes the value `n`.
+/// Returns the operations of `clients` clients. The client at node `n` proposes the value `n` for key 1.
 fn proposers(clients: u8) -> Vec<Vec<Op>> {
     (1..=clients)
         .map(|value| vec![Op::Propose(1, value)])
@@ -49,7 +51,7 @@ fn proposers(clients: u8) -> Vec<Vec<Op>> {
 fn quick() -> Configurations {
     vec![
         ("two proposers", base()),
-        // This configuration is small enough for the search on stateright's actor model.
+        // This configuration has few enough states to be checked with stateright's actor model too.
         (
             "three nodes and one message in flight",
             Limits {

@@ -1,7 +1,9 @@
-//! The simulation of Paxos, which uses the model's clients and properties with long scripts.
+//! The randomized simulation of Paxos. It reuses the model checker's clients and properties, but each client runs many
+//! more operations.
 //!
-//! A run has three or five nodes, whose limits and timeouts are drawn from the seed. Clients propose and read
-//! increasing keys, and several of them use the same key at different nodes. Some runs also release old keys.
+//! A simulation has three or five nodes, whose limits and timeouts are chosen at random from the seed. Clients propose
+//! and read increasing keys, and several clients use the same key at different nodes. Some simulations also release old
+//! keys.
 
 use crate::clients::Answer;
 use crate::{Key, Limits, Op, PaxosModel};
@@ -14,7 +16,7 @@ use quorate_simulator::{Random, Time};
 /// The number of consecutive keys from which a client picks the key of each operation.
 const WINDOW: u64 = 4;
 
-/// A group with a random size and configuration.
+/// Returns a model for one simulation, with a random number of nodes, random client operations and random settings.
 pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
     let nodes = if random.percent(60) { 3 } else { 5 };
     let clients = random.within(2..=8) as u8;
@@ -46,8 +48,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         config.open_max = open_max;
         config.waiting_max = waiting_max;
     });
-    // An attempt retransmits within a second, but repeated backoffs can last about 15 seconds. The liveness timeout
-    // allows for several of them.
+    // A proposer resends its requests within a second, but repeated backoffs can delay it by about 15 seconds. The
+    // liveness timeout of 120 seconds allows for several of these delays.
     SimulatedModel::new(model)
         .think(Time::millis(random.within(10..=200)))
         .liveness_timeout(Time::seconds(120))
@@ -78,7 +80,7 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         })
         .count("keys released", |state, _| {
             let kept = state.nodes().filter_map(|node| node.durable().released);
-            // The first key is 1.
+            // Keys start at 1, so the number of released keys is one less than the lowest key that is kept.
             kept.max().map_or(0, |lowest| u64::from(lowest) - 1)
         })
 }
@@ -96,10 +98,10 @@ fn is_decided(answer: Answer) -> bool {
     matches!(answer, Answer::Decided(_))
 }
 
-/// Generates the script of one client. The keys of all clients increase at the same rate, and no two proposals for a
-/// key have the same value.
+/// Generates the operations of one client. All clients advance through the keys at the same rate, so they compete for
+/// the same keys. No two proposals for a key have the same value.
 fn script(random: &mut Random, client: u8, length: u8) -> Vec<Op> {
-    // Some runs have a client that only reads, so that a node proposes nothing but the values that its reads find.
+    // In some simulations, client 1 only reads. This covers a node that proposes only the values that its reads find.
     let is_reader = client == 1 && length.is_multiple_of(4);
     let ops = (0..length).map(|number| {
         let key = number / 2 + random.within(1..=WINDOW) as Key;

@@ -90,13 +90,14 @@ pub(crate) mod record {
         Accepted(super::Proposal),
         #[prost(bytes, tag = "4")]
         Decided(Bytes),
-        /// Decisions below the key are dropped.
+        /// All keys below the record's `key` are released.
         #[prost(message, tag = "5")]
         Released(super::Released),
     }
 }
 
-/// Only event logs contain commands. Clients use the API of the service that runs the machine.
+/// A command as recorded in a node's event log. Clients do not send this message: they use the API of the service that
+/// runs the machine.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Command {
     #[prost(uint64, tag = "1")]

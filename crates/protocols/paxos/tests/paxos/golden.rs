@@ -1,14 +1,19 @@
-//! Scenarios of Paxos as scripts with their transcripts, one file each in `scripts/`.
+//! Golden tests of Paxos. Each file in `scripts/` holds one scenario: its commands and their expected output.
 //!
 //! Scripts can use the commands of `quorate_scripts`, and the following ones:
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 3 open=1 waiting=1 keys=1` | starts a group with these limits |
-//! | `propose n1 7 k v`, `read n1 8 k` | submits request 7 or 8 for the key `k` |
-//! | `release n1 k` | releases the keys below `k` |
-//! | `inject n2->n1 prepare k 5.2` | also `promised`, `accept k 5.2 v`, `accepted`, `refused k 5.2 6.3` and `decided k v` |
-//! | `expect n1 decided.k=v attempts=1` | the value that the node has learned, or `none`; its open attempts |
+//! | `nodes 3 open=1 waiting=1 keys=1` | starts three nodes, and sets `open_max`, `waiting_max` and `keys_max` |
+//! | `propose n1 7 k v` | submits request 7 to node 1, which proposes the value `v` for the key `k` |
+//! | `read n1 8 k` | submits request 8 to node 1, which reads the key `k` |
+//! | `release n1 k` | releases the keys below `k` on node 1 |
+//! | `inject n2->n1 prepare k 5.2` | delivers a `Prepare` for `k` from node 2 to node 1, with round 5 of node 2 |
+//! | `expect n1 decided.k=v` | checks that node 1 has learned `v` for `k`; `none` means that it has learned no value |
+//! | `expect n1 attempts=1` | checks that node 1 is proposing or reading exactly one key |
+//!
+//! The other messages for `inject` are `promised k 5.2`, `accept k 5.2 v`, `accepted k 5.2`, `decided k v` and
+//! `refused k 5.2 6.3`. In `refused`, the first ballot is the rejected one, and the second is the promised one.
 
 use quorate_machine::NodeId;
 use quorate_paxos::{Ballot, Command, Config, Message, Paxos, invariants};
@@ -123,7 +128,7 @@ impl Scripted for PaxosScript {
     }
 }
 
-/// Parses `5.2`, which is round 5 of node 2.
+/// Parses a ballot written as `round.node`. For example, `5.2` is round 5 of node 2.
 fn parse_ballot(word: &str) -> Result<Ballot> {
     let parts = word.split_once('.');
     let (round, id) = parts.ok_or_else(|| format!("`{word}` is not a ballot, such as 5.2"))?;

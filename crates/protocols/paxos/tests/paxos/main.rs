@@ -1,4 +1,4 @@
-//! Golden scripts and random runs of Paxos.
+//! Integration tests of Paxos: scripted scenarios, random events, and repairs of damaged logs.
 
 mod golden;
 mod random;

@@ -1,5 +1,6 @@
-//! Property tests with arbitrary messages and commands, including those that no correct peer in the model checker would
-//! send. A node must not panic, exceed its limits, or break a promise, an acceptance or a decision.
+//! Property tests that feed one node arbitrary messages and commands. These include messages that no correct peer
+//! sends, which the model checker never generates. The node must not panic, exceed its configured limits, or break a
+//! promise, an acceptance or a decision.
 
 use proptest::prelude::*;
 use quorate_machine::{
@@ -109,8 +110,8 @@ proptest! {
 }
 
 proptest! {
-    /// Each `None` in `events` writes the next records of a compaction, so compaction is interleaved with arbitrary
-    /// steps.
+    /// Replaying the log must give the node's state at every point of a compaction. In `events`, `Some` is an event for
+    /// the node to handle, and `None` advances the compaction.
     #[test]
     fn compacted_records_replace_all_earlier_records(
         events in prop::collection::vec(proptest::option::weighted(0.6, events()), 0..80),

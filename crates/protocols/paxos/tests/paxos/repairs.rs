@@ -1,4 +1,4 @@
-//! Members with damaged logs repair them and continue. No key ever gets a second value.
+//! Tests of the repair of damaged logs. After a repair, no key may be decided with a second value.
 
 use quorate_machine::{Machine, NodeId, Piece, Remains, Repair};
 use quorate_paxos::{Command, Config, Output, Paxos, Record};
@@ -28,7 +28,7 @@ fn propose(run: &mut Group, id: NodeId, key: u64, value: u64) {
     );
 }
 
-/// Decides `keys` while the `absent` members are isolated.
+/// Makes node `id` propose a value for each of `keys`, while the `absent` members are cut off from the network.
 fn decide(run: &mut Group, id: NodeId, keys: impl IntoIterator<Item = u64>, absent: &[NodeId]) {
     run.isolated = absent.iter().copied().collect();
     for key in keys {
@@ -134,7 +134,8 @@ fn repair_finds_long_gaps_of_members_that_also_missed_many_decisions() {
             &[absent],
         );
     }
-    // Each member loses all three records of 50 keys, which one other member has.
+    // Damage each member's log so that it loses 50 keys, each with its promise, acceptance and decision records. One
+    // other member still has each of these keys.
     let damage = [(N1, 150..300), (N2, 150..300), (N3, 360..510)];
     let logs = damage.map(|(id, steps)| (id, run.stopped_log(id, &Vec::from_iter(steps))));
     assert_eq!(run.repair(logs.into(), false), BTreeMap::new());

@@ -1,12 +1,12 @@
-//! A canonical form of states, in which only the differences between rounds matter.
+//! A canonical form of states, which treats two states as equal if all their rounds differ by the same amount.
 //!
 //! Rounds only grow, so two proposers that preempt each other for ever never repeat a state, and the checker would find
 //! no cycle. But Paxos does not depend on the absolute value of a round: it only compares ballots, and adds one to the
 //! highest known round. So all rounds of a state can be lowered by the same amount until the lowest is 1, and the
 //! shifted state has the same steps as the original.
 //!
-//! This holds only once every node has promised a ballot. Until then, some node computes its next round from 0, so the
-//! state is not shifted.
+//! The shift is valid only once every node has promised a ballot. A node without a promise computes its next round from
+//! 0, which cannot be lowered. A state with such a node is therefore not shifted.
 
 use super::PaxosLiveness;
 use crate::{Key, Member};
@@ -15,18 +15,18 @@ use quorate_model::liveness::digest;
 use quorate_model::{Node, State, Up};
 use quorate_paxos::{Acceptor, Ballot, Durable, Instance, Message, Phase, Proposal, Record, Timer};
 
-/// The parts of a state that affect its future steps, with shifted rounds.
+/// The parts of a state that affect its future steps. All rounds are shifted down by the same amount.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
-    /// The digests of the shifted messages. They are sorted again, because a state orders its messages by their
-    /// unshifted hashes.
+    /// The hashes of the messages in flight, computed after their rounds are shifted. The hashes are sorted, because
+    /// the original order of the messages depends on the unshifted rounds.
     network: Vec<u128>,
     clients: super::Clients,
     crashes: u8,
 }
 
-/// The canonical form of a state.
+/// Returns the canonical form of `state`, in which rounds are shifted down so that the lowest is 1.
 pub(super) fn canonical_state(state: &State<PaxosLiveness>) -> CanonicalState {
     let down = lowest_round(state).saturating_sub(1);
     let network = state.network().map(|envelope| {
@@ -199,8 +199,8 @@ enum ShiftedNode {
     Failed,
 }
 
-/// The state of a running node ([`Up`] and [`Member`]) with shifted rounds. Request ids are omitted, because each node
-/// has only one client.
+/// The state of a running node ([`Up`] and [`Member`]), with its rounds shifted down. Request ids are omitted, because
+/// each node has only one client.
 #[derive(Hash)]
 struct Running {
     state: Durable<Key, u8>,
@@ -211,7 +211,8 @@ struct Running {
     timers: Vec<Timer>,
 }
 
-/// An effect that waits for a sync: either a message with its receiver, or the debug text of an output.
+/// A message or an output that is held back until the disk syncs. A message sets the first field to its receiver and
+/// content. An output sets the second field to its debug text.
 type WaitingEffect = (Option<(NodeId, Message<Key, u8>)>, String);
 
 fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
@@ -239,8 +240,8 @@ fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
     }
 }
 
-/// Returns the messages and outputs that wait for the node's disk, each with the number of batches that must be synced
-/// first.
+/// Returns the messages and outputs that the node holds back until its records are durable. Each is paired with the
+/// number of disk syncs that it still waits for. One sync writes the records of one step.
 fn waiting(up: &Up<Member>, down: u64) -> Vec<(u64, WaitingEffect)> {
     let shifted = |promise: &Promise<Member>| match promise {
         Promise::Send { to, message: sent } => (Some((*to, message(sent, down))), String::new()),
