@@ -1,7 +1,8 @@
 //! Log compaction: records that rebuild the durable state, one transaction at a time.
 //!
-//! The machine continues to run during a compaction. Open transactions are written before ended ones, so a transaction
-//! that ends in the meantime is still written. A transaction that is forgotten in the meantime needs no record.
+//! The machine continues to run during a compaction. Open transactions are written before ended ones, so that the
+//! compaction cannot miss a transaction that moves from open to ended in the meantime. A transaction that is forgotten
+//! in the meantime needs no record.
 
 use crate::{Commit, Mode, Phase, Record, Stage, TxnId, Work};
 use quorate_machine::NodeId;
@@ -38,7 +39,7 @@ impl<W: Work> Commit<W> {
                 (Part::Votes, Some(txn))
             }
             Some(Record::Consensus(_)) => (Part::Consensus, None),
-            // All marks are written in one call, so continue with the next part.
+            // Any other record belongs to `Part::Marks`, which is written in one call. So continue with the next part.
             Some(_) => (Part::Committed, None),
         };
         let parts = PARTS.iter().filter(|one| **one >= part);

@@ -4,8 +4,8 @@ use quorate_machine::{NodeId, Ticks};
 use quorate_paxos as paxos;
 use std::collections::BTreeSet;
 
-/// The number of epochs reserved for each membership. A coordinator must restart fewer times than this between two
-/// membership changes.
+/// The number of epochs reserved for the time between two membership changes. A coordinator uses up to one epoch per
+/// restart, so it must restart fewer times than this in that period.
 const EPOCHS_APART: u64 = 1_000_000;
 
 /// Returns an exclusive lower bound for the epochs of transactions that begin after `changes` membership changes.
@@ -25,12 +25,12 @@ pub struct Config {
     pub changes: u64,
     /// How long a coordinator waits for votes.
     pub vote_ticks: Ticks,
-    /// How long a participant that knows the decision waits before it repeats its acknowledgement, or its output to the
-    /// resource.
+    /// How long a participant that knows the decision waits before it repeats its acknowledgement to the coordinator,
+    /// or repeats the decision to its resource.
     pub repeat_ticks: Ticks,
     /// How long an uncertain participant waits before it asks for the decision, or proposes to abort a non-blocking
-    /// transaction. This should exceed `vote_ticks`, because an inquiry makes a participant that has not voted yet
-    /// abort.
+    /// transaction. This should exceed `vote_ticks`, because a participant that has not voted yet aborts the
+    /// transaction when it receives an inquiry.
     pub patience_ticks: Ticks,
     /// The maximum number of open transactions at this coordinator. Further ones are rejected as busy.
     pub max_coordinated: usize,
@@ -66,7 +66,7 @@ impl Config {
         }
     }
 
-    /// This configuration after `changes` membership changes.
+    /// Returns this configuration with the number of membership changes set to `changes`, also for Paxos.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -86,13 +86,13 @@ impl Config {
         participants.filter(|node| self.is_member(*node)).collect()
     }
 
-    /// Returns whether `node` can be a transaction's coordinator. After a membership change, any node may be a former
-    /// member.
+    /// Returns whether `node` can be a transaction's coordinator. After a membership change, every node id is accepted,
+    /// because the coordinator may be a former member.
     pub(crate) fn may_have_coordinated(&self, node: NodeId) -> bool {
         self.changes > 0 || self.is_member(node)
     }
 
-    /// Returns whether the list is nonempty, within the limit, strictly ascending, and contains only members.
+    /// Returns whether `participants` lists between 1 and `max_participants` members, in strictly ascending order.
     pub(crate) fn are_valid_participants(&self, participants: &[NodeId]) -> bool {
         !participants.is_empty()
             && participants.len() <= self.max_participants

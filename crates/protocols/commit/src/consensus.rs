@@ -7,7 +7,8 @@ use quorate_paxos as paxos;
 
 type Fx<W> = Effects<Commit<W>>;
 
-/// The request id of every proposal. One id suffices, because a node needs only one waiting request per transaction.
+/// The request id that this node passes to Paxos with every proposal. A constant suffices, because a node needs at most
+/// one pending proposal per transaction.
 const REQUEST: u64 = 0;
 
 impl<W: Work> Commit<W> {
@@ -25,7 +26,7 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Steps the Paxos machine for the transactions of `coordinator`, and creates it if necessary.
+    /// Steps the Paxos machine for the transactions of `coordinator`, after creating the machine if it does not exist yet.
     fn step_consensus(
         &mut self,
         config: &Config,
@@ -41,7 +42,7 @@ impl<W: Work> Commit<W> {
         embed(coordinator, &mut part, fx);
     }
 
-    /// Proposes a decision. If this node already knows the decided value, it applies that value at once.
+    /// Proposes `decision` to Paxos. If this node already knows what Paxos has decided, it applies that result at once.
     pub(crate) fn propose(
         &mut self,
         config: &Config,
@@ -94,8 +95,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Applies the decision of Paxos, if this node knows it. The decision is durable on a majority, so it need not be
-    /// durable here.
+    /// Applies the decision of Paxos, if this node knows it. The node need not wait for its own disk, because the
+    /// decision is already durable on a majority.
     fn learn(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let known = self.consensus.get(&txn.coordinator);
         if let Some(decision) = known.and_then(|part| part.decided(&txn).copied()) {
@@ -105,7 +106,7 @@ impl<W: Work> Commit<W> {
     }
 
     /// Handles `Release`: the coordinator has no open transaction before `below`. Drops the Paxos state of those
-    /// transactions, and aborts the ones of which this node is uncertain.
+    /// transactions, and aborts each of them for which this node is an uncertain participant.
     pub(crate) fn on_release(&mut self, config: &Config, below: TxnId, fx: &mut Fx<W>) {
         let known = self.consensus.get(&below.coordinator);
         if known.is_some_and(|part| part.state().instances.range(..below).next().is_some()) {
@@ -129,13 +130,13 @@ fn embed<W: Work>(coordinator: NodeId, part: &mut Effects<Consensus>, fx: &mut F
         Record::Consensus,
         Message::Consensus,
         |timer| Timer::Consensus { coordinator, timer },
-        // The outputs are not needed, because `learn` reads the decision from the Paxos state.
+        // Discard the outputs of Paxos, because `learn` reads the decision from the Paxos state.
         drop,
     );
 }
 
-/// Returns the records that merge a peer's Paxos state into this node's when the members change. The rest of a node's
-/// state concerns only that node, and is not transferred.
+/// Returns the records that merge a peer's Paxos state into this node's when the members change. The peer's state as a
+/// coordinator and as a participant concerns only the peer, and is not transferred.
 pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Record> {
     let parts = peer.consensus.iter().flat_map(|(coordinator, theirs)| {
         let ours = durable.consensus.get(coordinator).cloned();

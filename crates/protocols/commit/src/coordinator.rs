@@ -15,10 +15,10 @@ use std::ops::Bound;
 /// A coordinator's state in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Coordinator {
-    /// The last epoch that was written.
+    /// The epoch in the latest `Epoch` record, which may not be durable yet.
     epoch: u64,
-    /// The number of transactions that this incarnation has begun. Once it is above zero, `epoch` belongs to this
-    /// incarnation.
+    /// The number of transactions that this incarnation has begun. While it is zero, the next transaction must start a
+    /// new epoch.
     begun: u64,
     /// Whether prepare requests are sent without waiting for the disk.
     ///
@@ -27,7 +27,8 @@ pub struct Coordinator {
     /// waiting one.
     prompt: bool,
     open: BTreeMap<TxnId, Open>,
-    /// The open and the remembered transactions, by the caller's request id.
+    /// Maps the caller's request id to its transaction, to recognise a repeated `Begin`. The map covers the
+    /// transactions in `open` and `ended`.
     requests: BTreeMap<RequestId, TxnId>,
     ended: BTreeMap<TxnId, RequestId>,
     forgotten: Option<TxnId>,
@@ -49,11 +50,11 @@ pub struct Open {
 /// The stage of an open transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// Votes are being collected; these participants have not voted.
+    /// The coordinator is collecting votes. The set holds the participants that have not voted yet.
     Voting(BTreeSet<NodeId>),
     /// All participants have voted yes, and the coordinator has proposed to Paxos that the transaction commits.
     Proposed,
-    /// The transaction is committed; these participants have not acknowledged it.
+    /// The transaction is committed. The set holds the participants that have not acknowledged the commit yet.
     Committed(BTreeSet<NodeId>),
 }
 
@@ -98,7 +99,7 @@ impl Coordinator {
         self.epoch
     }
 
-    /// The last transaction that this incarnation of a node has begun.
+    /// The last transaction that this incarnation has begun, if any. `id` must be this node's id.
     pub fn last(&self, id: NodeId) -> Option<TxnId> {
         (self.begun > 0).then_some(TxnId {
             coordinator: id,
@@ -138,7 +139,8 @@ impl Coordinator {
         self.forgotten
     }
 
-    /// Returns whether this incarnation has begun `txn`, or an earlier one may have.
+    /// Returns whether `txn` may exist: either this incarnation has begun it, or its epoch belongs to an earlier
+    /// incarnation.
     fn was_begun(&self, txn: TxnId) -> bool {
         txn.epoch < self.epoch
             || (txn.epoch == self.epoch && (self.begun == 0 || txn.number <= self.begun))
@@ -159,8 +161,8 @@ impl Coordinator {
         }
     }
 
-    /// Allocates the next transaction id. The first id of an incarnation comes with the `Epoch` record that makes it
-    /// unique.
+    /// Allocates the next transaction id. For the first id of an incarnation, it also returns an `Epoch` record, which
+    /// the node must persist to keep its ids unique.
     fn next(&mut self, config: &Config) -> Option<(TxnId, Option<Record>)> {
         let record = if self.begun == 0 {
             self.epoch = self
@@ -190,8 +192,8 @@ impl Coordinator {
         self.open.keys().next().copied().unwrap_or(next)
     }
 
-    /// Moves a committed transaction from `open` to `ended`. Returns the transaction that is forgotten to make room, if
-    /// any.
+    /// Moves a committed transaction from `open` to `ended`. If `ended` then holds more than `remembered` transactions,
+    /// removes the oldest one and returns it.
     fn end(&mut self, txn: TxnId, remembered: usize) -> Option<TxnId> {
         let open = self.open.remove(&txn)?;
         self.ended.insert(txn, open.request);
@@ -249,7 +251,8 @@ impl<W: Work> Commit<W> {
                 work,
             };
             if self.coordinator.prompt {
-                // The request depends only on the epoch, so it need not wait for the records of other transactions.
+                // The prepare request depends only on the epoch, which is already durable, so it need not wait for the
+                // records of other transactions.
                 fx.send_before_sync(node, prepare);
             } else {
                 fx.send(node, prepare);
@@ -294,8 +297,9 @@ impl<W: Work> Commit<W> {
         });
     }
 
-    /// Answers a member that has [inherited](crate::external) a transaction. The coordinator has not waited for that
-    /// member's acknowledgement, so it does not presume an abort for a transaction that it may have forgotten.
+    /// Answers the inquiry of a member that has [inherited](crate::external) a transaction from the member that it
+    /// replaced. The coordinator sends no answer if it may have forgotten the transaction. Presuming an abort would be
+    /// unsafe, because a commit can end and be forgotten without the new member's acknowledgement.
     pub(crate) fn report_outcome(
         &mut self,
         config: &Config,
@@ -314,9 +318,11 @@ impl<W: Work> Commit<W> {
         fx.send(to, Message::Decided { txn, decision });
     }
 
-    /// Handles an inquiry about a transaction that a previous node with this id began, and whose records are lost. This
-    /// node must neither reuse the transaction id nor presume the outcome, so it treats that whole epoch as forgotten
-    /// and moves to a new one.
+    /// Handles an inquiry about a transaction that this coordinator has not begun. An earlier node with the same node
+    /// id must have begun it, and that node's records are lost.
+    ///
+    /// This node must neither reuse the transaction id nor presume the outcome. So it treats the transaction's whole
+    /// epoch as forgotten, and begins its next transaction in a later epoch.
     fn skip_past(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         let coordinator = &mut self.coordinator;
         (coordinator.epoch, coordinator.begun, coordinator.prompt) = (txn.epoch, 0, false);
@@ -394,7 +400,8 @@ impl<W: Work> Commit<W> {
     }
 
     fn propose_again(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
-        // Paxos retries by itself. This timer covers a proposal that it has refused as busy or full.
+        // Paxos retries a proposal by itself, unless it has rejected the proposal as busy or full. For that case, arm a
+        // timer to propose again.
         fx.arm(Timer::Votes(txn), config.vote_ticks.clone());
         self.propose(config, txn, Decision::Commit, fx);
     }
@@ -457,8 +464,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Aborts a transaction that can no longer commit. The abort needs no record, because it is presumed for any
-    /// unknown transaction.
+    /// Aborts a transaction that can no longer commit. No record is needed, because the coordinator presumes an abort
+    /// for any transaction that it does not know.
     fn abort(&mut self, txn: TxnId, reason: Reason, fx: &mut Fx<W>) {
         let Some(open) = self.coordinator.open.remove(&txn) else {
             return;
@@ -496,7 +503,7 @@ impl<W: Work> Commit<W> {
             return;
         }
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
-            // The transaction has ended, and the participant has missed the `Forget`.
+            // The transaction has already ended, so the participant has missed the `Forget`. Send it again.
             return fx.send(from, Message::Forget { txn });
         };
         if let Stage::Committed(missing) = &mut open.stage {
@@ -514,7 +521,7 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Ends the transaction if all remaining participants have acknowledged the commit.
+    /// Ends the transaction if all participants that are still members have acknowledged the commit.
     fn end_if_acknowledged(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
             return;

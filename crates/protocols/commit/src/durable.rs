@@ -24,7 +24,8 @@ pub enum Record {
     /// The coordinator received the acknowledgements of all participants.
     Ended {
         txn: TxnId,
-        /// The ended transaction that is forgotten to make room, possibly this one.
+        /// The ended transaction that the coordinator forgets to stay within `Config::remembered`, if any. It may be
+        /// `txn` itself.
         forgets: Option<TxnId>,
     },
     /// The coordinator learned that Paxos decided to abort a transaction that it had proposed to commit.
@@ -52,14 +53,15 @@ pub enum Record {
 /// The durable state, which survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Durable {
-    /// The last epoch of this coordinator; 0 before the first.
+    /// The latest epoch of this coordinator, or 0 if it has not started an epoch yet.
     pub epoch: u64,
     /// The transactions that have a `Committed` record, and that not all participants have acknowledged.
     pub committed: BTreeMap<TxnId, Committed>,
-    /// The committed transactions that all participants have acknowledged. They are kept to answer callers.
+    /// The committed transactions that all participants have acknowledged. They are kept to answer callers that ask for
+    /// the outcome or repeat their request.
     pub ended: BTreeMap<TxnId, RequestId>,
-    /// The latest committed transaction that the coordinator has forgotten. An unknown transaction with a later id was
-    /// never committed.
+    /// The latest committed transaction that the coordinator has forgotten. If a transaction has a later id and the
+    /// coordinator has no record of it, that transaction was never committed.
     pub forgotten: Option<TxnId>,
     /// The transactions that this node has voted yes on and not yet forgotten.
     pub votes: BTreeMap<TxnId, Joined>,
@@ -158,13 +160,14 @@ impl Durable {
             || Some(txn) <= self.forgotten
     }
 
-    /// Returns whether the participant's mark covers `txn`, so that it refuses a new prepare request for it.
+    /// Returns whether the participant's mark is at or after `txn`. If so, the participant refuses a new prepare
+    /// request for `txn`.
     pub(crate) fn is_settled(&self, txn: TxnId) -> bool {
         self.latest.get(&txn.coordinator) >= Some(&txn)
     }
 
-    /// Returns whether the participant has logged `decision`. If it has no record of `txn`, returns whether its mark
-    /// covers `txn`, because it may have decided and then forgotten the transaction.
+    /// Returns whether the participant has logged `decision` for `txn`, or may have done so and forgotten it. A
+    /// transaction may have been forgotten if it has no record and is not later than the participant's mark.
     pub(crate) fn has_decided(&self, txn: TxnId, decision: Decision) -> bool {
         match self.votes.get(&txn) {
             Some(joined) => joined.decision == Some(decision),

@@ -7,24 +7,24 @@
 //! # Inherited transactions
 //!
 //! A transaction is *inherited* if the resource has prepared it, but the node has no record of it. [`Commit`] aborts
-//! such a transaction, because the node cannot have sent a yes vote. But a previous member may have voted for the same
-//! resource, and the transaction may be committed. So [`External`] asks all members, and accepts only these answers,
-//! none of which can be a mere presumption:
+//! such a transaction, because the node cannot have sent a yes vote. But the member that used this resource before may
+//! have voted yes, so the transaction may be committed. So [`External`] asks all members, and accepts only these
+//! answers, none of which can be a mere presumption:
 //!
 //! - the coordinator's decision, which it gives only while it still knows the outcome;
-//! - a commit from any participant. A participant's abort is ignored, because it gives the same answer for a commit
-//!   that it has forgotten;
+//! - a commit from any participant. An abort from a participant is ignored, because a participant also answers abort
+//!   for a commit that it has forgotten;
 //! - the decision of consensus.
 //!
 //! Transaction ids are unique only within one cluster. So the application must not report transactions that another
-//! cluster has left in a resource; `quorate-transactions` recognises them by a tag.
+//! cluster has left in a resource; `quorate-transactions` recognises a cluster's own transactions by a tag.
 //!
 //! # Orphaned transactions
 //!
 //! A blocking transaction is *orphaned* if its coordinator is no longer a member. [`Commit`] commits it if all
-//! remaining participants have voted yes. But the coordinator may have aborted it in its own resource, which still
-//! exists. So [`External`] accepts only a decision that another participant knows. It also keeps a commit instead of
-//! forgetting it, because the member that takes over the coordinator's resource will ask for it.
+//! remaining participants have voted yes. But the coordinator may have aborted the transaction in the coordinator's
+//! resource, which still exists. So [`External`] accepts only a decision that another participant knows. It also keeps
+//! a commit instead of forgetting it, because the member that takes over the coordinator's resource will ask for it.
 //!
 //! # Resolution
 //!
@@ -46,7 +46,7 @@ use std::hash::{Hash, Hasher};
 pub struct Config {
     /// The configuration of the wrapped machine.
     pub commit: crate::Config,
-    /// Whether this node's resource can outlive it. If not, the machine behaves exactly like [`Commit`].
+    /// Whether the resource can survive the loss of this node. If not, the machine behaves exactly like [`Commit`].
     pub outlives_member: bool,
 }
 
@@ -66,9 +66,9 @@ impl Config {
 pub enum Command<W> {
     /// A command of the wrapped machine.
     Commit(crate::Command<W>),
-    /// Decides a transaction that was reported as [`Output::Unresolved`]. The command is ignored if the decision has
-    /// arrived since. The machine cannot verify the operator's decision, and other participants may adopt it. After a
-    /// crash, the transaction may be reported again.
+    /// Decides a transaction that was reported as [`Output::Unresolved`]. The command is ignored if the node has
+    /// learned the decision in the meantime. The machine cannot verify the operator's decision, and other participants
+    /// may adopt it. After a crash, the transaction may be reported as unresolved again.
     Resolve { txn: TxnId, decision: Decision },
 }
 
@@ -103,7 +103,8 @@ impl<W: Work> External<W> {
         &self.commit
     }
 
-    /// Handles an event for a resource that can outlive its member. Returns a transaction to report as unresolved.
+    /// Handles an event without presuming the outcome of an inherited or orphaned transaction. Returns the transaction
+    /// to report as unresolved, if any.
     fn step_without_presumptions(
         &mut self,
         config: &crate::Config,
@@ -150,7 +151,8 @@ impl<W: Work> External<W> {
     ) {
         let txn = message.txn();
         let answer = match message {
-            // Drop these two messages, because the termination protocol would use them to presume a commit.
+            // Drop these two messages. The wrapped machine would use them to establish that all remaining participants
+            // are uncertain, which makes them commit without knowing the coordinator's decision.
             Message::Voted { .. } | Message::Inquire { .. }
                 if self.is_uncertain_orphan(config, txn) =>
             {
@@ -174,7 +176,8 @@ impl<W: Work> External<W> {
 
     /// Handles a prepared transaction that this incarnation did not request, and of which the node has no record.
     fn inherit(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
-        // A delayed prepare request must not get a yes vote for work that the resource has undone by then.
+        // Refuse the transaction durably. Otherwise a delayed prepare request could get a yes vote after the resource
+        // has undone the work.
         self.commit.refuse(txn, fx);
         self.inherited.entry(txn).or_default();
         self.retry_inherited(config, txn, fx);
@@ -182,8 +185,8 @@ impl<W: Work> External<W> {
 
     /// Asks for the decision on an inherited transaction, or repeats a known decision to the resource.
     fn retry_inherited(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
-        // A Paxos instance shows that the transaction is non-blocking. Its coordinator was removed and cannot finish
-        // it, so propose to abort.
+        // A removed coordinator cannot finish its transaction, so propose to abort. Do this only if a Paxos instance
+        // exists for the transaction, which shows that the transaction is non-blocking.
         if self.is_undecided(txn) && !config.is_member(txn.coordinator) && self.is_proposed(txn) {
             self.commit.propose(config, txn, Decision::Abort, fx);
         }
@@ -251,8 +254,9 @@ impl<W: Work> External<W> {
         self.orphan_phase(config, txn) == Some(Phase::Uncertain)
     }
 
-    /// Returns whether `txn` is a committed orphan that this node keeps for later inquiries. The node keeps at most as
-    /// many as a coordinator remembers, so that they cannot crowd out new transactions.
+    /// Returns whether `txn` is an orphaned transaction that has committed here, and that this node keeps to answer
+    /// later inquiries. The node keeps it only while it takes part in at most `config.remembered` transactions, so that
+    /// kept commits cannot crowd out new transactions.
     fn keeps_commit(&self, config: &crate::Config, txn: TxnId) -> bool {
         let done = Phase::Decided {
             decision: Decision::Commit,
@@ -283,8 +287,8 @@ impl<W: Work> Machine for External<W> {
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         };
-        // Ask the other participants now, because the first timeout already reports an orphaned transaction as
-        // unresolved.
+        // Ask the other participants about each uncertain orphaned transaction now. This gives them time to answer
+        // before the first timeout, which reports the transaction as unresolved.
         for txn in durable.votes.keys() {
             if config.outlives_member && node.is_uncertain_orphan(&config.commit, *txn) {
                 node.ask_participants(&config.commit, *txn, &mut inner);
@@ -314,8 +318,8 @@ impl<W: Work> Machine for External<W> {
         });
         fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
         if let Some(txn) = unresolved {
-            // Decisions reach the resource without waiting for the disk. If this report waited, it could arrive after
-            // the decision.
+            // Report without waiting for the disk. Decisions do not wait either, so a report that waited could arrive
+            // after the decision on the same transaction.
             fx.output_before_sync(Output::Unresolved { txn });
         }
     }
@@ -342,8 +346,8 @@ pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Reco
     crate::take_over(&config.commit, durable, peer)
 }
 
-/// An output of the wrapped machine keeps its hash, so that [`Commit`] can replay the event log of a node whose
-/// resource does not outlive it.
+/// `Output::Commit` hashes exactly like the output that it wraps. This lets the plain [`Commit`] machine replay the
+/// event log of a node that ran with `outlives_member` set to false.
 impl<W: Hash> Hash for Output<W> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {

@@ -26,7 +26,7 @@ impl fmt::Display for TxnId {
     }
 }
 
-/// Prints like `Display`, so that counterexamples read well.
+/// Prints like `Display`, to keep the model checker's counterexamples short.
 impl fmt::Debug for TxnId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -84,7 +84,7 @@ impl fmt::Debug for RequestId {
 /// A participant's vote on its share of the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Vote {
-    /// The participant can commit even after a crash, and may no longer abort unilaterally.
+    /// The participant promises that it can commit even after a crash, and may no longer abort unilaterally.
     Yes,
     /// The participant cannot commit: the transaction is aborted.
     No,
@@ -116,21 +116,22 @@ pub enum Outcome {
     Committed,
     /// The transaction has no effect anywhere.
     Aborted(Reason),
-    /// This node does not know the outcome. Ask again later if the transaction may still be open; otherwise inspect the
-    /// data.
+    /// This node does not know the outcome. If the transaction may still be open, ask again later. Otherwise inspect
+    /// the data in the resources to see whether the transaction took effect.
     Unknown,
 }
 
 /// Why a transaction was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// This participant voted no.
+    /// The participant with this id voted no.
     Refused(NodeId),
     /// Not every participant voted in time.
     TimedOut,
     /// A participant timed out waiting for the coordinator, and consensus decided to abort.
     Overtaken,
-    /// Presumed abort: the coordinator crashed before it had decided, or the original reason is forgotten.
+    /// Presumed abort: the coordinator crashed before it had decided, or it has aborted the transaction earlier and no
+    /// longer knows why.
     Presumed,
 }
 

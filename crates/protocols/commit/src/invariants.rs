@@ -115,7 +115,7 @@ pub fn agreement<'a>(disks: impl IntoIterator<Item = &'a Durable>) -> bool {
     disagreement(decisions).is_none()
 }
 
-/// Returns whether a node's memory matches its disk. All records of the node must be durable.
+/// Returns whether a node's memory matches its disk. Call this only when all records of the node are durable.
 pub fn memory_is_disk<W: Work>(commit: &Commit<W>, disk: &Durable) -> bool {
     let coordinator = commit.coordinator();
     let committed = coordinator

@@ -219,9 +219,10 @@ use std::marker::PhantomData;
 pub struct Commit<W> {
     coordinator: Coordinator,
     participant: Participant,
-    /// One Paxos machine per coordinator, which decides its non-blocking transactions. It is created on first use.
+    /// One Paxos machine per coordinator, which decides that coordinator's non-blocking transactions. Each machine is
+    /// created on first use.
     consensus: BTreeMap<NodeId, Consensus>,
-    /// The machine passes work on to participants and resources, but never stores it.
+    /// Only marks the type `W`: the machine passes work on to participants and resources, but never stores it.
     work: PhantomData<fn(W)>,
 }
 
@@ -348,7 +349,8 @@ impl<W: Work> Machine for Commit<W> {
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
         match message {
             Message::Prepare { txn, .. } => txn.epoch <= sender.epoch,
-            // The sender has voted yes or durably refused the transaction, and both raise its mark.
+            // A node sends these messages only after it has voted yes on the transaction or durably refused it. In both
+            // cases, the mark on its disk must cover the transaction.
             Message::Voted {
                 txn,
                 vote: Vote::Yes,
@@ -377,8 +379,9 @@ impl<W: Work> Machine for Commit<W> {
         }
     }
 
-    /// No other node has this node's votes and decisions, so a damaged log cannot be repaired. The exception is a group
-    /// in which no node has an intact record, which is taken to have never run a transaction.
+    /// A log with gaps cannot be repaired, because no other node has this node's votes and decisions. There is one
+    /// exception: if no member has any intact record, the cluster is assumed never to have run a transaction, and the
+    /// node restarts with an empty log.
     fn repair(
         _config: &Config,
         own: Remains<'_, Record>,

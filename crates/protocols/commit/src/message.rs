@@ -28,10 +28,11 @@ pub enum Message<W> {
     /// An uncertain participant asks another participant for the decision. A member that has
     /// [inherited](crate::external) a transaction asks all members, and the coordinator answers with `Decided`.
     Inquire { txn: TxnId },
-    /// The answer to an inquiry, from a participant that knows the decision or forces an abort by refusing to vote yes.
+    /// The answer to an inquiry, from another participant. The sender either knows the decision, or has not voted yes
+    /// and therefore aborts.
     Answered { txn: TxnId, decision: Decision },
-    /// The coordinator has no open transaction before `below`. A participant that is uncertain of such a transaction
-    /// may abort it.
+    /// The coordinator has no open transaction before `below`. A participant that is uncertain of one of the
+    /// coordinator's transactions before `below` may abort it.
     Release {
         /// The earliest transaction that may still be open.
         below: TxnId,
@@ -62,8 +63,8 @@ impl<W> Message<W> {
 pub enum Command<W> {
     /// A caller begins a transaction.
     ///
-    /// If the request is repeated while its transaction is open, or committed and still remembered, it refers to that
-    /// transaction. If the transaction was aborted, the request begins a new one.
+    /// Repeating a request id does not begin a second transaction while the first one is open, or is committed and
+    /// still remembered. If the first one was aborted, the repeated request begins a new transaction.
     Begin {
         /// The caller's request id.
         request: RequestId,
@@ -72,7 +73,8 @@ pub enum Command<W> {
         /// Each participant's share of the work, in any order.
         work: Vec<(NodeId, W)>,
     },
-    /// A caller asks for the outcome of a transaction. The answer does not wait for the transaction to be decided.
+    /// A caller asks for the outcome of a transaction. If the transaction is not decided yet, the node does not wait
+    /// for the decision, and answers `Outcome::Unknown`.
     Ask {
         /// The caller's request id.
         request: RequestId,
@@ -120,9 +122,9 @@ pub enum Output<W> {
     /// Instructs the resource to commit, and to answer with [`Command::Done`]. The output is repeated until that answer
     /// arrives, and again after a restart.
     Commit { txn: TxnId },
-    /// Instructs the resource to abort, and to answer with [`Command::Done`]. The resource may not know the
-    /// transaction, and then has nothing to undo. If the node has voted yes, the output is repeated like
-    /// [`Output::Commit`]. Otherwise it is repeated whenever the resource reports the transaction as prepared.
+    /// Instructs the resource to abort, and to answer with [`Command::Done`]. If the resource does not know the
+    /// transaction, it has nothing to undo. If the node has voted yes, the output is repeated like [`Output::Commit`].
+    /// Otherwise it is repeated whenever the resource reports the transaction as prepared.
     Abort { txn: TxnId },
 }
 

@@ -27,8 +27,8 @@ pub struct Part {
     pub participants: Vec<NodeId>,
     /// The phase at this node.
     pub phase: Phase,
-    /// The other participants that are known to have reached this phase. The set is used only if the coordinator is no
-    /// longer a member.
+    /// The other participants that are known to have got as far as this node: they are uncertain too, or have also
+    /// decided. The set is used only to finish a transaction whose coordinator is no longer a member.
     pub as_far: BTreeSet<NodeId>,
 }
 
@@ -214,7 +214,8 @@ impl<W: Work> Commit<W> {
                 self.participant.joined.remove(&txn);
                 notify_resource(txn, decision, fx);
             }
-            // A commit is impossible without this node's yes vote, and a decision never changes.
+            // Ignore the decision in both cases. A commit is invalid while this node has not voted yes, and a node that
+            // has decided never changes its decision.
             (Phase::Preparing, Decision::Commit) | (Phase::Decided { .. }, _) => {}
         }
     }
@@ -236,8 +237,10 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Drops a transaction that all participants have committed. After a restart, the node ignores `Forget` until its
-    /// resource has confirmed the commit again. Its next acknowledgement then prompts another `Forget`.
+    /// Handles `Forget`: drops a transaction that all participants have committed.
+    ///
+    /// After a restart, the node ignores `Forget` until its resource has confirmed the commit again. The node then
+    /// sends a new acknowledgement, which the coordinator answers with another `Forget`.
     pub(crate) fn on_forget(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         let done = Phase::Decided {
             decision: Decision::Commit,
@@ -286,8 +289,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Handles a participant's timeout: asks for the decision, or repeats the acknowledgement or the output to the
-    /// resource.
+    /// Handles a participant's timeout. An uncertain participant asks for the decision. A participant that has decided
+    /// repeats the decision to its resource, or repeats its acknowledgement if the resource has already committed.
     pub(crate) fn on_participant_timeout(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         if !config.is_member(txn.coordinator) {
             self.on_termination_timeout(config, txn, fx);
@@ -337,7 +340,8 @@ impl<W: Work> Commit<W> {
 }
 
 impl Part {
-    /// How long this node waits before it asks again or starts the termination protocol.
+    /// Returns the duration of `Timer::Waiting` in the current phase. When the timer fires, an uncertain node asks for
+    /// the decision, and a node that has decided repeats its last message or output.
     fn timeout_ticks(&self, config: &Config) -> Ticks {
         match self.phase {
             Phase::Preparing | Phase::Uncertain => config.patience_ticks.clone(),
@@ -354,9 +358,11 @@ pub(crate) struct PrepareRequest<W> {
     pub(crate) work: W,
 }
 
-/// Passes a decision to the resource without waiting for the disk. Prepare requests do not wait either, so the resource
-/// receives both in order: a decision precedes the next transaction's request, and an abort precedes a duplicate
-/// request.
+/// Passes a decision to the resource without waiting for the disk.
+///
+/// Prepare requests do not wait for the disk either, so a decision that waited could be overtaken by one. The resource
+/// must receive a decision before the next transaction's prepare request, and an abort before a duplicate prepare
+/// request for the same transaction.
 pub(crate) fn notify_resource<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
     fx.output_before_sync(match decision {
         Decision::Commit => Output::Commit { txn },

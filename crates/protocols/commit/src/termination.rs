@@ -1,15 +1,16 @@
 //! The termination protocol of participants whose coordinator is no longer a member.
 //!
-//! A non-blocking transaction is still decided by consensus. The decision on a blocking transaction was on the
-//! coordinator's disk, so it survives only at the participants that received it. The participants therefore ask each
-//! other. One that has decided reports the decision, and one that has not voted yes aborts.
+//! A non-blocking transaction is still decided by consensus. The decision on a blocking transaction was on the coordinator's
+//! disk, so it survives only at the participants that received it. The participants therefore ask each other. A participant
+//! that has decided answers with the decision. A participant that has not voted yes aborts the transaction.
 //!
 //! If all remaining participants are uncertain, the decision cannot be recovered. They then **commit**, because the
 //! coordinator may already have reported a commit to its caller. This is a risk: the coordinator may instead have
 //! aborted just before its removal, because a vote was late or because another removed participant voted no. The
 //! machine in [`external`](crate::external) does not take this risk.
 //!
-//! Without the coordinator, only the participants remember a commit. So each keeps it until all others have decided.
+//! Without the coordinator, only the participants remember a commit. So each participant keeps a committed transaction
+//! until all the others have decided.
 
 use crate::participant::notify_resource;
 use crate::{Commit, Config, Decision, Message, Mode, Phase, TxnId, Vote, Work};
@@ -55,8 +56,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Answers an inquiry while this node is uncertain. If the coordinator was removed, the node repeats its yes vote
-    /// to the asker.
+    /// Handles an inquiry while this node is uncertain. If the coordinator was removed, the node sends its yes vote to
+    /// the asker, to report that it is uncertain too. Otherwise it does not answer.
     pub(crate) fn report_uncertain(&self, config: &Config, to: NodeId, txn: TxnId, fx: &mut Fx<W>) {
         if !config.is_member(txn.coordinator) {
             let vote = Vote::Yes;
@@ -77,8 +78,8 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Handles the answer to an inquiry. The sender knows the decision, or has no record of the transaction and reports
-    /// an abort.
+    /// Handles the answer to an inquiry. The answer is the decision that the sender knows, or an abort if the sender
+    /// has no record of the transaction.
     pub(crate) fn on_answered(
         &mut self,
         config: &Config,
@@ -104,8 +105,9 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Once all other participants have reached this node's phase, commits an uncertain blocking transaction, or
-    /// forgets a transaction that the resource has committed.
+    /// Takes the next step once all other remaining participants have reached this node's phase. If all are uncertain
+    /// of a blocking transaction, the node commits it. If all have decided and this node's resource has committed, the
+    /// node forgets the transaction.
     fn continue_termination(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;
@@ -139,7 +141,7 @@ mod tests {
         number: 1,
     };
 
-    /// A participant that has voted yes. Its coordinator has left.
+    /// Returns a participant that has voted yes on `TXN`, whose coordinator is no longer a member.
     fn uncertain(id: u32) -> (Config, Commit<()>) {
         let mut durable = Durable::default();
         let voted = Record::Voted {

@@ -58,7 +58,7 @@ fn mode(non_blocking: bool) -> Mode {
     }
 }
 
-/// Transaction ids are encoded as the keys of Paxos.
+/// A transaction id needs its own encoding, because it is the key in Paxos messages and records.
 impl Wire for TxnId {
     fn encode(&self, out: &mut BytesMut) {
         write(&format::Txn::from(*self), out);
@@ -69,7 +69,7 @@ impl Wire for TxnId {
     }
 }
 
-/// Decisions are encoded as the values of Paxos.
+/// A decision needs its own encoding, because it is the value in Paxos messages and records.
 impl Wire for Decision {
     fn encode(&self, out: &mut BytesMut) {
         (*self == Decision::Commit).encode(out);
@@ -263,7 +263,8 @@ impl Wire for Timer {
     }
 }
 
-/// Commands are encoded only for event logs. Between nodes, work travels in `Message::Prepare`.
+/// Commands are encoded only for event logs, which record a node's inputs for replay. Nodes never send commands to each
+/// other: a participant receives its work in `Message::Prepare`.
 impl<W: Wire + Work> Wire for Command<W> {
     fn encode(&self, out: &mut BytesMut) {
         use format::command::Kind;
@@ -322,8 +323,8 @@ impl<W: Wire + Work> Wire for Command<W> {
     }
 }
 
-/// Commands are encoded only for event logs. A command of the wrapped machine has the same encoding as without the
-/// wrapper.
+/// Commands are encoded only for event logs, which record a node's inputs for replay. `external::Command::Commit` has
+/// the same encoding as the command that it wraps.
 impl<W: Wire + Work> Wire for external::Command<W> {
     fn encode(&self, out: &mut BytesMut) {
         match self {
@@ -498,7 +499,7 @@ mod tests {
             let _ = Timer::decode(bytes);
         }
 
-        /// Decodes valid messages that are truncated or have one byte changed.
+        /// Decoding must not panic on an encoded message that was truncated or had one byte changed.
         #[test]
         fn damaged_messages_do_not_panic(message in messages(), at: prop::sample::Index, byte: u8) {
             let mut bytes = encode(&message).to_vec();

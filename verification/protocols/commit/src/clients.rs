@@ -40,7 +40,8 @@ pub struct Answers {
 pub struct Resource {
     /// Whether the resource received a prepare request.
     pub asked: bool,
-    /// The resource's vote. A new prepare request clears it after a no vote or an abort.
+    /// The resource's vote. If the resource has voted no or received an abort, a new prepare request clears the vote,
+    /// so that the resource can vote again.
     pub voted: Option<Vote>,
     /// The first decision that the resource received.
     pub told: Option<Decision>,
@@ -53,7 +54,7 @@ pub struct Resource {
 }
 
 impl Surroundings {
-    /// An environment with this number of callers, none of which has begun.
+    /// Creates an environment with `callers` callers, none of which has begun its transaction.
     pub fn new(callers: usize) -> Self {
         Surroundings {
             callers: vec![Caller::default(); callers],
@@ -210,8 +211,8 @@ impl Answers {
 }
 
 impl Resource {
-    /// Returns the commands that the resource may submit now. `crashed` allows it to repeat a yes vote, `refuses`
-    /// allows a no vote, and `awaited` means that its node is waiting for `Done`.
+    /// Returns the commands that the resource may submit now. It may repeat a yes vote only if `crashed` is set, and
+    /// may vote no only if `refuses` is set. `awaited` means that the resource's node is waiting for `Done`.
     pub(super) fn commands(
         self,
         txn: TxnId,
@@ -221,10 +222,11 @@ impl Resource {
     ) -> impl Iterator<Item = Command<()>> {
         let vote = |vote| Command::Prepared { txn, vote };
         let open = self.asked && self.voted.is_none() && self.told != Some(Decision::Commit);
-        // After a crash, the resource may repeat its yes vote until it has applied the decision, even if it has
-        // received it.
+        // After a crash, the resource may repeat its yes vote until it has reported `Done`, even if it has already
+        // received the decision.
         let doubts = crashed && self.voted == Some(Vote::Yes) && !self.done;
-        // The resource repeats `Done` if its node is waiting for it again.
+        // The resource reports `Done` once it has received a decision. It repeats `Done` if its node waits for it
+        // again, as the node does after a restart.
         let done = self.told.is_some() && (awaited || !self.done);
         [
             (open || doubts).then(|| vote(Vote::Yes)),

@@ -1,4 +1,4 @@
-//! Descriptions of a node's state, for counterexamples and the explorer.
+//! Descriptions of a node's state, for counterexamples and for the interactive state explorer.
 
 use quorate_commit::{Decision, Phase, Stage, TxnId};
 use quorate_model::Field;
@@ -57,7 +57,8 @@ pub(crate) fn line(node: &Node) -> String {
     }
 }
 
-/// The explorer's columns for a node: one for each transaction in each role.
+/// Returns the fields that the state explorer shows for a node: its transactions as a coordinator, and its transactions
+/// as a participant.
 pub(crate) fn columns(node: &Node) -> Vec<Field> {
     let role = |name, transactions: Vec<(TxnId, String)>| {
         let parts = transactions

@@ -1,12 +1,13 @@
-//! The entry of two-phase commit in the table of protocols. It instantiates the verification engines, so unit tests do
-//! not compile it.
+//! Registers two-phase commit in the table of protocols that the verification commands use. The module instantiates the
+//! generic model checker and simulator, so it is left out of unit test builds.
 
 use crate::{liveness, replacement, simulation};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
 use quorate_simulator::{Simulated, run_encoded};
 
-/// The entry through which engines and commands find the protocol.
+/// Lists the model configurations, liveness checks, simulations and refinement check of two-phase commit, so that the
+/// verification commands can run them.
 pub static ENTRY: Entry = Entry {
     name: "commit",
     promise: "a transaction takes effect at every participant or at none, despite crashes",

@@ -1,18 +1,18 @@
 //! The model of two-phase commit for the model checker and the simulator.
 //!
-//! The nodes run the production code, [`quorate_commit::Commit`]. Callers begin transactions and query their outcomes.
-//! Each node has a resource, which votes either way, applies a decision at any time, and repeats its vote on in-doubt
-//! transactions after a crash. Callers and resources survive crashes, so the properties AC1 to AC5 (Bernstein,
-//! Hadzilacos and Goodman, 1987, section 7.3) can refer to the outputs that they received.
+//! The nodes run the production code, [`quorate_commit::Commit`]. Callers begin transactions and query their outcomes. Each
+//! node has a resource, which may vote yes or no, and may take any time to apply a decision. After a crash, the resource
+//! repeats its yes vote on each transaction whose decision it has not applied. Callers and resources survive crashes, so the
+//! properties AC1 to AC5 (Bernstein, Hadzilacos and Goodman, 1987, section 7.3) can refer to the outputs that they received.
 //!
 //! Some configurations demonstrate the known limit of plain two-phase commit: the checker must find a state in which it
 //! blocks. [`liveness`] checks that the non-blocking mode decides in the same situation.
 //!
 //! [`replacement`] is a second model, in which a resource outlives its member.
 //!
-//! In this model and in the specification, a resource can vote again on a transaction that it has undone. Without that
-//! behaviour, the mutants `a-vote-that-a-crash-took-is-not-refused` and
-//! `the-resource-hears-of-a-refusal-before-the-disk` would violate no property.
+//! In this model and in the TLA+ specification, a resource that has undone a transaction can vote on it again if it
+//! receives another prepare request. The checker needs that behaviour to detect two mutants (deliberately injected
+//! bugs): `a-vote-that-a-crash-took-is-not-refused` and `the-resource-hears-of-a-refusal-before-the-disk`.
 
 mod clients;
 mod display;
@@ -66,7 +66,7 @@ pub struct CommitModel {
 }
 
 impl CommitModel {
-    /// A model with these limits.
+    /// Creates a model named `name` from `limits`.
     pub fn new(name: impl Into<String>, limits: Limits) -> Self {
         let nodes: Vec<NodeId> = (1..=limits.nodes).map(NodeId).collect();
         let config = |id: &NodeId| Config {
@@ -91,7 +91,7 @@ impl CommitModel {
         self
     }
 
-    /// Returns the commit mode of this caller's transaction.
+    /// Returns the commit mode of the transaction that the caller with index `caller` begins.
     fn mode(&self, caller: u64) -> Mode {
         match (self.limits.mode, self.limits.mixes && caller % 2 == 1) {
             (Mode::Blocking, false) | (Mode::NonBlocking, true) => Mode::Blocking,
@@ -99,7 +99,8 @@ impl CommitModel {
         }
     }
 
-    /// Returns the transactions that have already begun in the initial state. Each is the first of its coordinator.
+    /// Returns the transactions that have already begun in the initial state. Each gets the first id of its
+    /// coordinator: number 1 in epoch 1.
     fn begun(&self) -> impl Iterator<Item = (RequestId, TxnId, &Vec<NodeId>)> {
         let planned = self
             .planned
@@ -118,7 +119,7 @@ impl CommitModel {
             })
     }
 
-    /// Returns the participants of `txn`, or none if no caller has received that id yet.
+    /// Returns the participants of `txn`, or an empty slice if no caller has received that id yet.
     fn participants(&self, surroundings: &Surroundings, txn: TxnId) -> &[NodeId] {
         let mut callers = self.planned.iter().zip(surroundings.callers());
         let own = callers.find(|(_, caller)| caller.txn == Some(txn));
@@ -130,7 +131,7 @@ impl CommitModel {
     }
 }
 
-/// The client number that all callers share. A resource uses the number of its node.
+/// The value of `Request::client` for all callers. A resource uses its node's id as that value.
 const CALLERS: u8 = 0;
 
 fn planned(limits: &Limits) -> impl Iterator<Item = (NodeId, Vec<NodeId>)> {
@@ -216,7 +217,8 @@ impl Protocol for CommitModel {
         !self.limits.away.contains(&node.0)
     }
 
-    /// Returns whether a node with the disk `receiver` will always ignore `message`.
+    /// Returns whether a node whose durable state is `receiver` will always ignore `message`. The checker drops such
+    /// messages to reduce the number of states.
     fn is_dead(&self, message: &Message<()>, receiver: &Durable) -> bool {
         let is_over = |txn: &TxnId| {
             let settled = receiver.latest.get(&txn.coordinator) >= Some(txn);
@@ -323,15 +325,16 @@ impl Protocol for CommitModel {
         up.any(|up| {
             let machine = &up.machine;
             match timer {
-                // Without `impatience`, the coordinator does not time out on votes. The timer also repeats a proposal,
-                // but that has no effect unless Paxos has refused the proposal as busy or full.
+                // Unless `limits.impatience` is set, the coordinator does not time out on votes. This also disables repeated
+                // proposals, which use the same timer. They matter only if Paxos has rejected a proposal as busy or full.
                 Timer::Votes(_) if !self.limits.impatience => false,
-                // Paxos retransmits only when no message is in flight and no sync is pending.
+                // Let Paxos retransmit only when no message is in flight and no sync is pending.
                 Timer::Consensus { .. } => quorate_model::liveness::is_quiet(self, state),
-                // The previous retransmission may still be waiting for the disk, and another copy would add nothing.
+                // Do not fire while messages or outputs wait for the disk. The previous retransmission may be among
+                // them, and another copy would add nothing.
                 Timer::Waiting(_) if up.gate().waiting().len() > 0 => false,
-                // An uncertain participant has a longer timeout than its coordinator, so it times out only if a node is
-                // or was down.
+                // Do not let an uncertain participant time out as long as no node has been down. Its timeout is longer
+                // than the coordinator's, so a running coordinator decides first.
                 Timer::Waiting(txn)
                     if !self.limits.impatience
                         && self.limits.away.is_empty()
@@ -498,7 +501,7 @@ impl Protocol for CommitModel {
     }
 }
 
-/// Returns the highest round that a member has promised for an undecided transaction.
+/// Returns the highest Paxos ballot round that the acceptor state `known` has promised for an undecided transaction.
 fn highest_round(known: &paxos::Durable<TxnId, Decision>) -> u64 {
     let open = known
         .instances

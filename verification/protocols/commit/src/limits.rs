@@ -12,7 +12,7 @@ pub struct Limits {
     pub transactions: Vec<(u32, Vec<u32>)>,
     /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// Whether every second transaction is decided in the other mode.
+    /// Whether the transactions alternate between blocking and non-blocking mode. The first one uses `mode`.
     pub mixes: bool,
     /// The maximum number of no votes, summed over all resources.
     pub refusals: u8,
@@ -32,19 +32,19 @@ pub struct Limits {
     pub duplications: u8,
     /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// The maximum number of steps per node whose records are not durable yet.
+    /// The maximum number of steps that one node may have taken whose records are not durable yet.
     pub unsynced: usize,
     /// The maximum number of messages and outputs per node that wait for its disk.
     pub promises: usize,
     /// The highest round that a Paxos ballot may have.
     pub rounds: u64,
-    /// The stage in which every transaction begins.
+    /// How far every transaction has progressed in the model's initial state.
     pub begun: Begun,
-    /// Nodes that are down at first, and never restart.
+    /// Nodes that are down in the initial state, and never restart.
     pub away: Vec<u32>,
 }
 
-/// The stage in which a transaction begins, given by the initial contents of the disks.
+/// How far a transaction has progressed in the model's initial state. The model fills the nodes' disks accordingly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
     /// No node knows of the transaction.

@@ -12,14 +12,14 @@ use quorate_model::{Fairness, Liveness, Pattern, Scope, State};
 
 type Found = State<CommitModel>;
 
-/// AC5, for all participants.
+/// The name of the property that every participant that has voted yes eventually decides (AC5).
 pub const DECIDES: &str = "AC5: every participant that has voted decides";
-/// AC5, for the participants that are up.
+/// The name of the property that every running participant eventually decides, even if other nodes never restart.
 pub const DECIDES_ALONE: &str = "every running participant decides, even if other nodes stay down";
 /// A committed transaction eventually ends everywhere, so that the nodes can drop its records.
 pub const ENDS: &str = "a committed transaction takes effect everywhere, and is forgotten";
 
-/// The liveness configurations of a scope.
+/// Returns the model configurations whose liveness is checked in `scope`.
 pub fn scope(scope: Scope) -> Vec<CommitModel> {
     let mut all = vec![recovering("coordinator and participant", two()), blocking()];
     if scope != Scope::Quick {
@@ -32,7 +32,8 @@ pub fn scope(scope: Scope) -> Vec<CommitModel> {
     all
 }
 
-/// A bound on the messages in flight that is high enough never to force a loss.
+/// The maximum number of messages in flight. It is high enough that the checker never has to drop a message to stay
+/// within it.
 const IN_FLIGHT_MAX: usize = 24;
 
 fn two() -> Limits {
@@ -69,15 +70,17 @@ fn is_running_participant_uncertain(state: &Found) -> bool {
     })
 }
 
-/// Whether a participant holds a transaction that it knows to be committed.
+/// Returns whether some participant's disk still holds a committed transaction, which it has yet to forget.
 fn is_unfinished(state: &Found) -> bool {
     let disks = state.nodes().map(quorate_model::Node::durable);
     let mut votes = disks.flat_map(|disk| disk.votes.values());
     votes.any(|joined| joined.decision == Some(Decision::Commit))
 }
 
-/// The properties that hold if every crashed node restarts. The model's restrictions on when timers fire count as
-/// timing assumptions.
+/// Returns the liveness properties that hold if every crashed node restarts.
+///
+/// `CommitModel::fires` keeps timers from firing in some states. The checker treats that as an assumption about timing
+/// and not as a bound, so it still checks the executions in which such a timer never fires.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
         .assume_held_back(Pattern::timers())
@@ -85,7 +88,8 @@ pub(super) fn promises() -> Liveness<CommitModel> {
         .leads_to(ENDS, |s, _| is_unfinished(s), |s, _| !is_unfinished(s))
 }
 
-/// A configuration in which every crashed node restarts.
+/// Returns a configuration in which every crashed node restarts. Each `without` drops one assumption, and requires the
+/// checker to find a violation of the named property.
 fn recovering(name: &str, limits: Limits) -> CommitModel {
     let silent = |kind: &str| Pattern::deliveries_of(kind);
     let liveness = promises()
@@ -125,8 +129,8 @@ fn recovering(name: &str, limits: Limits) -> CommitModel {
     CommitModel::new(format!("{name}, one crash and one loss"), limits).with_liveness(liveness)
 }
 
-/// A configuration in which the coordinator never restarts. `bad` limits both the lost messages and the premature
-/// timeouts.
+/// Returns a model and its liveness checks for a coordinator that never restarts. At most `bad` messages are lost, and
+/// at most `bad` timers fire prematurely, that is, while messages or syncs are still pending.
 fn without_coordinator(
     name: String,
     limits: Limits,

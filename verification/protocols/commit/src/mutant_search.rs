@@ -1,4 +1,5 @@
-//! Searches for the counterexample to a mutant of two-phase commit. See `quorate_model::search_mutant`.
+//! Searches for an execution that exposes a mutant, which is a bug deliberately injected into two-phase commit. See
+//! `quorate_model::search_mutant`.
 
 use quorate_model::{Protocol, Scope, search_mutant};
 use quorate_verify_commit::replacement;

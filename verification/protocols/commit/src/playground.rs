@@ -1,11 +1,11 @@
-//! The configuration with which the explorer opens.
+//! The model configuration that the interactive state explorer shows when it starts.
 
 use crate::scopes::base;
 use crate::{CommitModel, Limits};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
-/// Two transactions in which any participant may vote no. The bounds allow crashes.
+/// Returns a configuration with two transactions, in which any participant may vote no and nodes may crash.
 pub fn playground() -> Box<dyn Configuration> {
     let limits = Limits {
         transactions: vec![(1, vec![2, 3]); 2],

@@ -107,8 +107,8 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     all.push(Property::no_deadlock(|state: &Found, _| {
         let mut resources = state.clients().resources();
         let is_lost = state.spent().lost_disks > 0;
-        // A resource that has voted yes keeps its locks until it learns the decision. States with a lost disk are
-        // exempt, because they need an operator.
+        // A final state is a deadlock if a resource has voted yes and has not received the decision, because that resource
+        // keeps its locks forever. States with a lost disk are exempt, because only an operator can resolve them.
         is_lost || resources.all(|(_, _, one)| one.voted != Some(Vote::Yes) || one.told.is_some())
     }));
     if limits.refusals == 0 && limits.crashes == 0 && !limits.impatience {
@@ -122,7 +122,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     all
 }
 
-/// Returns the running nodes, each with its index.
+/// Returns the running nodes, each with its index in the model's list of nodes.
 fn running(state: &Found) -> impl Iterator<Item = (&Up<Node>, usize)> {
     let nodes = state.nodes().zip(0..);
     nodes.filter_map(|(node, at)| Some((node.up()?, at)))
@@ -147,8 +147,8 @@ fn check_committed_participants(
     })
 }
 
-/// Returns whether a timer is armed for each transaction that the node has voted yes on, or coordinates and has not
-/// decided.
+/// Returns whether the node has armed all the timers that it needs. A participant needs `Waiting` for each transaction
+/// that it has voted yes on. A coordinator needs `Votes` for each transaction that is not decided yet.
 fn has_armed_timers(up: &Up<Node>) -> bool {
     use quorate_commit::Timer;
     let armed = |timer| up.timers.contains(&timer);
@@ -160,7 +160,7 @@ fn has_armed_timers(up: &Up<Node>) -> bool {
         })
 }
 
-/// Returns whether a message that satisfies `is` is in flight.
+/// Returns whether any message in flight satisfies the predicate `is`.
 fn in_flight(state: &Found, is: impl Fn(&Message<()>) -> bool) -> bool {
     state.network().any(|envelope| is(&envelope.message))
 }
@@ -186,7 +186,8 @@ pub(super) fn is_blocked(state: &Found, model: &CommitModel) -> bool {
     })
 }
 
-/// Reachability properties, which show that the bounds allow the situations that a configuration is meant to check.
+/// Returns the properties that must each hold in at least one reachable state. They show that the bounds are wide
+/// enough for the situations that the configuration is meant to check.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
     let mut all = vec![
         Property::sometimes("a transaction commits", |s: &Found, _| {
@@ -266,8 +267,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
         all.push(Property::sometimes(
             "a prepare request leaves while records wait for the disk",
             |s: &Found, _| {
-                // `Begun` waits for the disk, so a prepare request whose transaction id no caller has received must
-                // have been sent without waiting.
+                // The caller learns the transaction id from `Output::Begun`, which waits for the disk. So if a prepare
+                // request is in flight before any caller knows its id, the request was sent without waiting.
                 let told = |txn| {
                     let mut callers = s.clients().callers().iter();
                     callers.any(|one| one.txn == Some(txn))
@@ -412,8 +413,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
     all
 }
 
-/// The errors that `quorate_commit::invariants` can return for a step. A test compares this list with that module's
-/// source.
+/// The errors that `quorate_commit::invariants::step` can return. A test compares this list with that module's source.
 pub(crate) const OF_STEPS: &[&str] = &[
     "a participant stays uncertain until it learns the decision",
     "AC2: a decision is not undone",

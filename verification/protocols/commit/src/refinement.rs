@@ -1,17 +1,18 @@
 //! The refinement mapping from the Rust machine to `MCCommit.tla`.
 //!
-//! The nodes run [`quorate_commit::Commit`] in the model checker's [`System`]. The environment follows the
-//! specification: the network is the set of all messages ever sent, and a bound disables the actions that would exceed
-//! it. [`Surroundings`] holds the callers and resources of `Commit.tla`, as it does for the model checker. Here they
-//! are history variables, derived from the nodes' commands and outputs.
+//! The nodes run [`quorate_commit::Commit`] in the model checker's [`System`]. As in the specification, the network is
+//! the set of all messages ever sent, and an action is disabled if it would exceed a bound.
 //!
-//! The mapping numbers each transaction by the request that began it. It omits the id that is reported to a caller, as
-//! the specification does. The comparison has two restrictions:
+//! [`Surroundings`] holds the callers and resources of `Commit.tla`. Here they are history variables: they record the
+//! nodes' commands and outputs, and are kept outside the model checker's state.
+//!
+//! The specification identifies a transaction by a number, which the mapping derives from the caller's request id. The
+//! mapping omits `Output::Begun`, because the specification has no such output. The comparison has two restrictions:
 //!
 //! - The coordinator must not be a participant. The machine handles messages to itself at once, but the specification
 //!   sends them through the network.
-//! - Only the blocking mode is compared. The specification replaces Paxos with a write-once value, and Paxos has its
-//!   own comparison.
+//! - Only the blocking mode is compared. The specification replaces Paxos with a write-once value. The Paxos machine is
+//!   compared with its own specification separately.
 
 use crate::{Resource, Surroundings};
 use quorate_commit::{
@@ -30,7 +31,7 @@ use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The comparison with `specs/commit`.
+/// Describes how to compare the Rust machine with the TLA+ specification in `specs/commit`.
 pub static COMPARED: Compared = Compared {
     folder: "commit",
     ci: &["MCCommitCrash"],
@@ -86,17 +87,18 @@ impl Bounds {
     }
 }
 
-/// The history variables: the state of callers and resources, and the counters for the bounds.
+/// The state that the comparison keeps besides the nodes: the callers and resources, the transaction numbers, and the
+/// counts of no votes and of coordinator timeouts. The specification bounds both counts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     surroundings: Surroundings,
-    /// The number of each transaction in the specification.
+    /// Maps each transaction id to the number that identifies the transaction in the specification.
     numbers: BTreeMap<TxnId, u64>,
     refusals: u8,
     impatience: u8,
 }
 
-/// Translates Rust values into the terms of the specification, using these transaction numbers.
+/// Translates Rust values into TLA+ values. Each transaction id is replaced by its entry in `numbers`.
 struct Named<'a> {
     bounds: &'a Bounds,
     numbers: &'a BTreeMap<TxnId, u64>,
@@ -119,8 +121,8 @@ impl Named<'_> {
         (1..=self.bounds.nodes.len() as u32).map(NodeId)
     }
 
-    /// Builds a TLA+ function over all transaction numbers. `of` receives the transaction's id, if it has begun, and
-    /// its number.
+    /// Builds a TLA+ function over all transaction numbers. `of` computes the value for one transaction from its id and
+    /// its number. The id is `None` if the transaction has not begun.
     fn each(&self, of: impl Fn(Option<TxnId>, u64) -> Value) -> Value {
         let numbers = 1..=self.bounds.count as u64;
         Value::function(numbers.map(|number| {
@@ -289,7 +291,7 @@ impl Terms for Named<'_> {
     }
 }
 
-/// Two-phase commit, to be compared with `MCCommit.tla`.
+/// The Rust side of the comparison with `MCCommit.tla`: the nodes, and the bounds of one TLC configuration.
 pub struct CommitSubject {
     bounds: Bounds,
     system: System<Members<Member>>,
@@ -300,7 +302,8 @@ impl CommitSubject {
     ///
     /// # Errors
     ///
-    /// If the configuration has no counterpart in Rust.
+    /// Fails if a constant is missing or invalid, or if the configuration uses an option that the comparison does not
+    /// support, such as the non-blocking mode.
     pub fn new(text: &str) -> Result<Self, BoundsError> {
         let bounds = Bounds::parse(text)?;
         let ids: Vec<NodeId> = (1..=bounds.nodes.len() as u32).map(NodeId).collect();
@@ -325,8 +328,9 @@ impl CommitSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => receives(&envelope.message),
-            // The specification never removes a message, so only `Duplicate` delivers one. The method `requests`
-            // generates the clients' requests separately.
+            // The specification never removes a message from the network. So only `Duplicate`, which delivers a message
+            // and keeps it in flight, has a counterpart there. Client requests are skipped here because the method
+            // `requests` generates them.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(_, Timer::Votes(_)) => {
                 (history.impatience < self.bounds.max_impatience).then_some("LosesPatience")
@@ -341,7 +345,7 @@ impl CommitSubject {
             Action::Sync(_) => Some("Syncs"),
             Action::Crash(_) => Some("Crashes"),
             Action::Recover(_) => Some("Recovers"),
-            // Disks are not lost in the specification.
+            // The specification does not model the loss of a disk, or the recovery from that loss.
             Action::LoseDisk(_) | Action::Readmit { .. } | Action::Restore { .. } => None,
         }
     }
@@ -478,8 +482,8 @@ impl Subject for CommitSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Messages and outputs that wait for the same sync are released together into sets, so their order and
-            // duplicates do not matter.
+            // Hash the messages and outputs that wait for the same sync as a set. They are released together, and the
+            // specification stores them in sets, so their order and duplicates do not matter.
             let steps = up.unsynced.iter().map(Vec::len);
             mapping::waiting(&named, NodeId(at as u32 + 1), up.gate(), steps).hash(hasher);
         }

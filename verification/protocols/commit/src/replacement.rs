@@ -2,8 +2,8 @@
 //!
 //! Nodes 1 and 2 are the initial members, and node 1 coordinates one transaction. At any moment, one of them may be
 //! lost. Node 3 then replaces it and takes over its resource. The nodes run [`External`] within [`Views`], as in
-//! production. An operator decides the transactions that the nodes report as unresolved, and commits only if the caller
-//! or a resource has received a commit.
+//! production. An operator decides the transactions that the nodes report as unresolved. The operator commits if the
+//! caller or a resource has received a commit, and aborts otherwise.
 
 use crate::{CALLERS, Surroundings, resource_of};
 use quorate_commit::external::{self, External};
@@ -24,14 +24,15 @@ const OTHER: NodeId = NodeId(2);
 const SUCCESSOR: NodeId = NodeId(3);
 const NODES: [NodeId; 3] = [COORDINATOR, OTHER, SUCCESSOR];
 
-/// The client number of the operator, after those of the resources.
+/// The value of `Request::client` for the operator. The caller uses 0, and 1 to 3 are reserved for the resources.
 const OPERATOR: u8 = 4;
 
-/// The name of a bound that keeps members from learning, through the message `Entered`, that all of them have entered
-/// the new view (membership). Only a further membership change would need that, and the model has none.
+/// The name of the bound that excludes settled views. A view (a set of members) is settled once `Entered` messages show
+/// that a majority of its members has entered it. Only a second membership change would need a settled view, and the
+/// model has just one change.
 const SETTLED: &str = "settled views";
 
-/// The role of the lost member in the transaction.
+/// The role that the member to be replaced has in the transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Participant,
@@ -39,7 +40,7 @@ enum Role {
     Both,
 }
 
-/// The choices of one configuration.
+/// The parameters of one model configuration.
 #[derive(Clone, Copy)]
 struct Plan {
     lost: Role,
@@ -51,7 +52,7 @@ struct Plan {
     duplications: u8,
 }
 
-/// The configurations of a scope.
+/// Returns the model configurations to check in `scope`.
 pub fn scope(scope: Scope) -> Vec<ReplacementModel> {
     let calm = |lost| Plan {
         lost,
@@ -118,11 +119,11 @@ pub struct ReplacementModel {
 pub struct World {
     surroundings: Surroundings,
     is_replaced: bool,
-    /// The members that have reported the transaction as unresolved, and have not instructed their resource since.
+    /// The members that have reported the transaction as unresolved, and have not yet passed a decision to their resource.
     unresolved: BTreeSet<(NodeId, TxnId)>,
     has_resolved: bool,
     has_settled: bool,
-    /// The decision that the successor has passed to its resource.
+    /// The decision that node 3, which replaces the lost member, has passed to the resource that it took over.
     inherited: Option<Decision>,
 }
 
@@ -161,7 +162,8 @@ impl ReplacementModel {
                 crashes: plan.crashes,
                 duplications: plan.duplications,
                 in_flight: 2,
-                // A node handles no external event during a sync, but its messages to itself can add batches.
+                // Allow several steps with unsynced records per node. A node handles no external event during a sync,
+                // but it still handles its messages to itself, and each of them can write more records.
                 unsynced: 6,
                 own,
             },
@@ -192,9 +194,11 @@ impl ReplacementModel {
         if node == SUCCESSOR { self.lost() } else { node }
     }
 
-    /// Returns the next step of the replacement. The lost member leaves first, which erases its state and so reduces
-    /// the state space. Then the successor enters, and the remaining member learns of the new view from the successor's
-    /// request for records.
+    /// Returns the operator's next command for replacing the member, if any.
+    ///
+    /// The first command makes the lost member leave, which erases its state and so reduces the state space. The second
+    /// makes the successor enter the new view (the new set of members). The remaining member needs no command: it
+    /// learns of the new view when the successor asks it for records.
     fn next_change(&self, state: &Found) -> Option<Request<Member>> {
         let (lost, kept) = self.lost_and_kept();
         let has_heard = |id| node(state, id).durable().heard_of() > 0;
@@ -264,7 +268,7 @@ fn machine(state: &Found, id: NodeId) -> Option<&External<()>> {
     node(state, id).machine()?.machine()
 }
 
-/// Whether the replacement is complete.
+/// Returns whether the successor has durably entered the new view, which completes the replacement.
 fn has_successor(state: &Found) -> bool {
     node(state, SUCCESSOR).durable().number() > 0
 }
@@ -341,7 +345,8 @@ impl Protocol for ReplacementModel {
             return;
         }
         self.resource_requests(state, out);
-        // The operator waits as long as a coordinator or consensus can still decide.
+        // The operator decides only a blocking transaction whose coordinator is lost. In all other cases, the
+        // coordinator or Paxos can still decide.
         if self.lost() == COORDINATOR && self.plan.mode == Mode::Blocking {
             let decision = match is_committed(world) {
                 true => Decision::Commit,

@@ -4,7 +4,7 @@ use super::{Begun, CommitModel, Limits};
 use quorate_commit::Mode;
 use quorate_model::Scope;
 
-/// The configurations of a scope.
+/// Returns the model configurations to check in `scope`.
 pub fn scope(scope: Scope) -> Vec<CommitModel> {
     let configurations = match scope {
         Scope::Quick => quick(),
@@ -17,7 +17,7 @@ pub fn scope(scope: Scope) -> Vec<CommitModel> {
         .collect()
 }
 
-/// A coordinator that is not a participant, and two participants.
+/// The default limits: one transaction with two participants, and a coordinator on a third node.
 pub(super) fn base() -> Limits {
     Limits {
         nodes: 3,
@@ -41,7 +41,7 @@ pub(super) fn base() -> Limits {
     }
 }
 
-/// A coordinator that is also a participant, and one other participant.
+/// Limits for one transaction on two nodes. Both nodes are participants, and node 1 is also the coordinator.
 fn pair() -> Limits {
     Limits {
         nodes: 2,
@@ -50,7 +50,7 @@ fn pair() -> Limits {
     }
 }
 
-/// Two transactions with the same participants.
+/// Limits for two transactions with the same coordinator and the same participants.
 fn sharing() -> Limits {
     Limits {
         transactions: vec![(1, vec![1, 2]), (1, vec![1, 2])],
@@ -60,7 +60,7 @@ fn sharing() -> Limits {
     }
 }
 
-/// A non-blocking transaction, which the three nodes decide by consensus.
+/// Limits for one non-blocking transaction, which the three nodes decide by consensus.
 fn agreed() -> Limits {
     Limits {
         mode: Mode::NonBlocking,

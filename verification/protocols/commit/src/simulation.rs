@@ -1,8 +1,8 @@
 //! The simulation of two-phase commit, which uses the model's callers, resources and properties with many concurrent
 //! transactions.
 //!
-//! A run has two to five nodes, each of which can be a coordinator, a participant and a Paxos member. Transactions have
-//! random participants, and each run uses both modes.
+//! A simulation run has two to five nodes, each of which can be a coordinator, a participant and a Paxos member.
+//! Transactions have random participants, and alternate between blocking and non-blocking mode.
 
 use crate::{CommitModel, Limits, Node, liveness, scopes};
 use quorate_check::{RunEvent, SimulatedModel};
@@ -10,7 +10,7 @@ use quorate_commit::{Command, Outcome, Output, Phase, Vote};
 use quorate_model::State;
 use quorate_simulator::{Random, Time};
 
-/// A group with random size, timeouts and callers.
+/// Returns a simulated cluster with a random number of nodes, random timeouts and random transactions.
 pub fn drawn(random: &mut Random) -> SimulatedModel<CommitModel> {
     let nodes = random.within(2..=5) as u32;
     let votes = random.within(5..=100) as u32;
@@ -37,8 +37,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<CommitModel> {
         config.max_coordinated = max_coordinated;
     });
     let termination_time = Time::millis(400 * u64::from(timeout_ticks + votes));
-    // A lost disk blocks transactions until its member is removed, so this run does not check liveness. The simulation
-    // of `views` covers the removal.
+    // Do not check liveness if a disk may be lost. A lost disk blocks transactions until its member is removed, and
+    // only the simulation of `quorate-views` removes members.
     let model = match loses_a_disk {
         true => model,
         false => model.with_liveness(liveness::promises()),
@@ -100,7 +100,8 @@ fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
                 .nodes()
                 .flat_map(|node| node.durable().consensus.values());
             let instances: usize = disks.map(|disk| disk.instances.len()).sum();
-            // The counter adds up the returned values, so returning each increase makes it report the maximum.
+            // Report the maximum of `instances`. The counter sums the returned values, so return only the amount by
+            // which `instances` exceeds the previous maximum.
             let more = (instances as u64).saturating_sub(highest);
             highest += more;
             more
@@ -108,7 +109,7 @@ fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
     )
 }
 
-/// Returns a filter for the outputs that report an outcome that satisfies `like`.
+/// Returns an event filter that matches each `Output::Finished` whose outcome satisfies the predicate `like`.
 fn outcomes(
     like: fn(&Outcome) -> bool,
 ) -> impl Fn(&State<CommitModel>, &CommitModel, &RunEvent<'_, Node>) -> bool {
@@ -118,7 +119,7 @@ fn outcomes(
     }
 }
 
-/// Draws the coordinator and the participants of a transaction.
+/// Picks a random coordinator and random participants for a transaction.
 fn transaction(random: &mut Random, nodes: u32) -> (u32, Vec<u32>) {
     let mut participants: Vec<u32> = (1..=nodes).collect();
     random.shuffle(&mut participants);

@@ -1,14 +1,16 @@
-//! The parts from which the command `four-protocols tour` builds its small configurations.
+//! Limits and models of two-phase commit, from which the command `four-protocols tour` builds its examples.
 
 use crate::{CommitModel, Limits};
 use quorate_model::{Fairness, Pattern};
 
-/// One transaction of a coordinator and two participants, without faults.
+/// Returns the limits for one transaction with a coordinator and two participants. No node crashes, and every resource
+/// votes yes.
 pub fn limits() -> Limits {
     crate::scopes::base()
 }
 
-/// A model with the liveness properties, in which resources answer, crashed nodes restart and no message is lost.
+/// Returns a model that also checks liveness. It assumes that resources answer, crashed nodes restart and no message is
+/// lost.
 pub fn liveness_model(name: &str, limits: Limits) -> CommitModel {
     CommitModel {
         liveness: crate::liveness::promises().fair(Pattern::requests(), Fairness::Weak),

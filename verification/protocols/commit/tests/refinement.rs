@@ -1,6 +1,8 @@
-//! Tests that the Rust machine and the TLA+ specification have the same state graph in a configuration with one crash,
-//! and that the comparison detects a change to either of them or to the mapping. `specs/check` downloads TLC, and
-//! `quorate-refinement` compares larger graphs.
+//! Tests that the Rust machine and the TLA+ specification have the same state graph in a configuration with one crash.
+//! Further tests change the machine, the specification or the mapping between them, and expect the comparison to fail.
+//!
+//! Most tests need the model checker TLC, which the script `specs/check` downloads. `quorate-refinement` compares
+//! larger graphs.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
@@ -83,7 +85,7 @@ fn a_specification_without_an_action_is_found_out() {
 fn sending_before_the_sync_is_found_out() {
     let from = "    IF u.records = <<>> THEN [u EXCEPT !.before = @ \\cup messages]\n";
     let to = "    IF TRUE THEN [u EXCEPT !.before = @ \\cup messages]\n";
-    // Use the configuration without crashes, because with a crash this change adds far more states.
+    // Use the configuration without crashes. With a crash, the modified specification would have far more states.
     let calm = COMMIT.configuration("MCCommitCalm");
     let report = within(&calm, "Commit.tla", from, to);
     assert_eq!(

@@ -44,7 +44,7 @@ pub(crate) mod message {
         /// Whether to commit.
         #[prost(bool, tag = "8")]
         Answered(bool),
-        /// The field `txn` of the message is the earliest transaction that may still be open.
+        /// For a `Release`, the field `txn` of the enclosing `Message` is the earliest transaction that may still be open.
         #[prost(message, tag = "9")]
         Release(super::Nothing),
         /// An encoded Paxos message, whose key is the transaction and whose value is whether to commit.
@@ -115,7 +115,7 @@ pub(crate) struct Committed {
 pub(crate) struct Ended {
     #[prost(message, optional, tag = "1")]
     pub(crate) txn: Option<Txn>,
-    /// Absent if nothing is forgotten.
+    /// The ended transaction that the coordinator forgets to make room. The field is absent if it forgets none.
     #[prost(message, optional, tag = "2")]
     pub(crate) forgets: Option<Txn>,
 }
@@ -138,7 +138,7 @@ pub(crate) struct Decided {
     pub(crate) commit: bool,
 }
 
-/// Only event logs contain timers.
+/// A timer. Timers are encoded only for event logs, which record a node's inputs for replay.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Timer {
     #[prost(oneof = "timer::Kind", tags = "1, 2, 3")]
@@ -166,15 +166,15 @@ pub(crate) struct Consensus {
     pub(crate) timer: Bytes,
 }
 
-/// Only event logs contain commands.
+/// A command. Commands are encoded only for event logs, which record a node's inputs for replay.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Command {
     #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4")]
     pub(crate) kind: Option<command::Kind>,
 }
 
-/// An operator's command in an event log. Its tag follows those of [`Command`], so that a decoder can distinguish the
-/// two.
+/// An operator's `Resolve` command in an event log. Its field has a tag that [`Command`] does not use, so that a
+/// decoder can distinguish the two types.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Resolution {
     #[prost(message, optional, tag = "5")]

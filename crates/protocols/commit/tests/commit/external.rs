@@ -56,8 +56,8 @@ fn output(output: Output<()>) -> Promise<Node> {
     Promise::Output(external::Output::Commit(output))
 }
 
-/// A coordinator of release 0.5 replies to an inquiry with `Answered` and a presumed abort, which the successor must
-/// ignore.
+/// A member that has inherited a transaction may abort it only on `Decided` from the coordinator. It must ignore an
+/// abort in `Answered`, which a coordinator that runs version 0.5 sends as a mere presumption.
 #[test]
 fn only_the_coordinators_decision_aborts_an_inherited_transaction() {
     let (txn, decision) = (TXN, Decision::Abort);

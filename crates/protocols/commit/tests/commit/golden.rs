@@ -1,4 +1,4 @@
-//! Scenarios of two-phase commit as scripts with their transcripts, one file each in `scripts/`.
+//! Scenario tests of two-phase commit. Each file in `scripts/` holds the commands of one scenario and their expected output.
 //!
 //! Scripts can use the commands of `quorate_scripts`, and the following ones:
 //!
@@ -81,14 +81,14 @@ impl Scripted for CommitScript {
     }
 }
 
-/// Parses `r1`.
+/// Parses a request id such as `r1`.
 fn request(word: &str) -> Result<RequestId> {
     let id = word.strip_prefix('r');
     let id = id.ok_or_else(|| format!("`{word}` is not a request, such as r1"))?;
     Ok(RequestId(number(id)?))
 }
 
-/// Parses `n1.2.3`, which is transaction 3 in epoch 2 of the coordinator `n1`.
+/// Parses a transaction id such as `n1.2.3`, which is transaction 3 in epoch 2 of the coordinator `n1`.
 fn transaction(word: &str) -> Result<TxnId> {
     let [coordinator, epoch, count] = Vec::from_iter(word.split('.'))[..] else {
         return Err(format!("`{word}` is not a transaction, such as n1.1.1").into());

@@ -1,4 +1,4 @@
-//! Golden scripts and random runs of two-phase commit.
+//! Tests of two-phase commit: scripted scenarios, random sequences of events, and inherited transactions.
 
 mod external;
 mod golden;

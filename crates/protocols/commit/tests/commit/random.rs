@@ -140,7 +140,8 @@ impl SyncedNode {
     }
 }
 
-/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+/// Returns `full` if the environment variable `QUORATE_TEST_SCALE` is above 1, and `default` otherwise. The script
+/// `.ci/release` sets the variable.
 fn scaled<T>(default: T, full: T) -> T {
     let scale = std::env::var("QUORATE_TEST_SCALE").ok();
     match scale.and_then(|it| it.parse::<u64>().ok()) {
@@ -152,8 +153,8 @@ fn scaled<T>(default: T, full: T) -> T {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(scaled(64, 256)))]
 
-    /// Each `None` in `events` writes the next records of a compaction, so compaction is interleaved with arbitrary
-    /// steps.
+    /// The log must match the node's memory even if the node handles events during a compaction. Each `Some` in
+    /// `events` steps the node, and each `None` writes the next records of the compaction.
     #[test]
     fn compacted_records_replace_all_earlier_records(
         events in proptest::collection::vec(proptest::option::weighted(0.6, events().boxed()), 0..120),
