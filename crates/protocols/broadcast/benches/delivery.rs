@@ -112,7 +112,8 @@ fn deliveries(bencher: Bencher<'_, '_>, (size, messages): (u32, usize)) {
     assert!(group.delivered > 0, "nothing was measured");
 }
 
-/// Delivers one message while `pending` others wait for a cause. The time should not depend on `pending`.
+/// Measures the delivery of one message while `pending` other messages wait for a cause. The time should not depend on
+/// `pending`.
 #[divan::bench(args = [0, 100, 10_000])]
 fn beside_pending(bencher: Bencher<'_, '_>, pending: u64) {
     let batch = |sender: u32, first: u64, after: &[(u32, u64)]| {

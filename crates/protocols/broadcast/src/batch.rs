@@ -8,7 +8,8 @@ use std::sync::Arc;
 /// A vector clock that counts the messages of each member.
 pub type Clock = VectorClock<NodeId>;
 
-/// The content of a broadcast message. The protocol does not interpret it, but counts its size against the limits.
+/// The content of a broadcast message. The protocol does not interpret it, but counts its size against the byte limits in
+/// `Config`.
 pub trait Payload: Value {
     /// The approximate size in memory, in bytes.
     fn size_bytes(&self) -> usize {
@@ -31,8 +32,8 @@ impl Payload for Arc<[u8]> {
     }
 }
 
-/// Messages that one member broadcast together. They have the same causes among other members' messages. They are
-/// stored atomically, and delivered consecutively.
+/// Messages that one member broadcast together. They all depend on the same messages of other members. They are stored
+/// atomically, and delivered consecutively.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Batch<P> {
     /// The member that broadcast the batch.

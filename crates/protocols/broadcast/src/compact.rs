@@ -1,23 +1,25 @@
 //! Log compaction: a short list of records that produces the same ledger as the whole log.
 //!
-//! The order of the records determines the order of delivery, so a compaction is written in one step, with no other
-//! record in between. That step is usually small, because stable and consumed messages are discarded. If a member has
-//! to keep many messages, a compaction gains little, because they make up most of its log.
+//! The order of the records determines the order of delivery, so all records of a compaction are written in one step,
+//! with no other record in between. They are usually small, because they omit the messages that are stable and consumed.
+//! If a member has to keep many messages, a compaction saves little space, because those messages make up most of its
+//! log.
 
 use crate::{Batch, Clock, Ledger, Payload, Record};
 use quorate_machine::NodeId;
 use std::sync::Arc;
 
-/// The payload size at which a compaction begins a new record. The last batch of a record may take it beyond this size.
+/// A compaction begins a new record once the payloads in the current one have reached this size. Batches are not split,
+/// so a record can be larger.
 const RECORD_BYTES: usize = 1 << 20;
 
 impl<P: Payload> Ledger<P> {
-    /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns all records, or only those after `last` for
-    /// a peer that has fetched a part of them. If `last` is no longer one of the records, the peer receives all of them
-    /// again.
+    /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns the records of a compaction. `last` is the
+    /// last record that the caller already has, and only the records after it are returned. If the ledger has changed so
+    /// that `last` is no longer one of its records, all records are returned.
     pub(crate) fn compacted_after(&self, last: Option<&Record<P>>) -> Vec<Record<P>> {
         if last.is_some_and(|last| last.batches.is_empty() && last.causes.is_empty()) {
-            // Only the final record has neither batches nor causes.
+            // The caller already has all records, because only the final one has neither batches nor causes.
             return Vec::new();
         }
         let mut records = self.compact();
@@ -30,7 +32,7 @@ impl<P: Payload> Ledger<P> {
     fn compact(&self) -> Vec<Record<P>> {
         let senders: Vec<NodeId> = self.received().iter().map(|(sender, _)| sender).collect();
         if senders.is_empty() {
-            // A restored member has a position before it has any message.
+            // Keep the delivery position: after a restore, it can be nonzero without any messages.
             let position = Some(self.position()).filter(|position| *position > 0);
             return Vec::from_iter(
                 position.map(|position| Record::without_batches(self.stable(), position)),
@@ -46,8 +48,9 @@ impl<P: Payload> Ledger<P> {
             batch.first > delivered
         };
         let consumed: Vec<_> = kept().filter(is_consumed).collect();
-        // Applying the records delivers the consumed batches again. The first record lowers the position by their
-        // number of messages, so that the unconsumed batches get their old positions.
+        // Consumed batches that are not stable yet are still kept, and replaying them advances the delivery position. To
+        // compensate, the first record lowers the position by their number of messages. The unconsumed batches then get
+        // the same positions as before.
         let again = consumed.iter().map(|batch| batch.payloads.len() as u64);
         let again: u64 = again.sum();
         let forgotten = self.discarded();
@@ -59,8 +62,8 @@ impl<P: Payload> Ledger<P> {
             lost: self.lost().clone(),
             ..Record::without_batches(&forgotten, self.consumed().saturating_sub(again))
         }];
-        // The order of the batches reproduces the delivery order of the unconsumed ones. The order among the consumed
-        // batches does not matter, because the application never sees them again.
+        // Write the consumed batches, then the unconsumed ones in their delivery order, and then the pending ones. The
+        // order among the consumed batches does not matter, because the application never sees them again.
         let delivered = self.unconsumed().map(|delivery| &delivery.batch);
         let mut bytes = RECORD_BYTES;
         for batch in consumed
@@ -81,15 +84,15 @@ impl<P: Payload> Ledger<P> {
         records
     }
 
-    /// Returns the accumulated causes of the batches of `sender`, up to its first unconsumed batch.
+    /// Returns the causes of all delivered batches of `sender` before its first unconsumed one, merged into one clock.
     fn causes_before(&self, sender: NodeId) -> Clock {
         let mut unconsumed = self.unconsumed();
         let first = unconsumed.find(|delivery| delivery.batch.sender == sender);
         let Some(first) = first else {
             return self.causes(sender);
         };
-        // This clock includes the causes of the unconsumed batch itself. That is harmless, because its delivery adds
-        // them anyway.
+        // `first.clock` also includes the causes of the unconsumed batch itself. That is harmless, because delivering the
+        // batch adds them anyway.
         let mut causes = first.clock.clone();
         causes.set(sender, 0);
         causes

@@ -19,8 +19,8 @@ pub struct Config {
     pub batch_messages: usize,
     /// The maximum total size of the payloads in a batch, in bytes.
     pub batch_bytes: usize,
-    /// The size of the window: the maximum number of this node's messages that some member still lacks, or that the
-    /// local application has not consumed. Further broadcasts are refused.
+    /// The size of the window: the maximum number of this node's own messages that are not yet both stable and consumed.
+    /// The node refuses broadcasts that would exceed it.
     pub window_messages: usize,
     /// The maximum total size of the payloads in the window, in bytes.
     pub window_bytes: usize,
@@ -44,7 +44,8 @@ impl Config {
         }
     }
 
-    /// This configuration after `changes` membership changes.
+    /// Returns this configuration for a group whose membership has changed `changes` times. After any change, the group
+    /// may have former members.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -70,13 +71,15 @@ impl Config {
         self.has_former || self.slot(node).is_some()
     }
 
-    /// The maximum number of messages of one sender that a node keeps. This is two windows, because the sender may
-    /// learn that one window is stable, and send the next, before this node learns it.
+    /// The maximum number of messages of one sender that a node keeps. The limit is two windows, because the sender may
+    /// learn before this node does that a full window of messages is stable. The sender then broadcasts a second window
+    /// of messages while this node still keeps the first.
     pub fn hold_messages(&self) -> usize {
         self.window_messages.saturating_mul(2)
     }
 
-    /// The maximum total size of one sender's payloads that a node keeps, in bytes. This is two windows.
+    /// The maximum total size of one sender's payloads that a node keeps, in bytes. The limit is twice `window_bytes`,
+    /// for the same reason as in `hold_messages`.
     pub fn hold_bytes(&self) -> usize {
         self.window_bytes.saturating_mul(2)
     }

@@ -59,8 +59,8 @@ pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(
     Ok(())
 }
 
-/// Checks a step against the limits on stored messages. A member broadcasts only within its window, and accepts a
-/// peer's messages only within the limit for one sender.
+/// Checks that a step respects the limits on kept messages. A member's own messages must fit into its window, and the
+/// messages of each peer must fit into `hold_messages` and `hold_bytes`.
 ///
 /// A member that was restored after a lost disk may already exceed these limits, because it copies the messages of all
 /// peers. So the check only forbids growth beyond a limit.
@@ -117,7 +117,8 @@ pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> O
     })
 }
 
-/// Returns a member whose disk lacks the message `number` of `sender`. The message is stable only if there is none.
+/// Returns a member whose disk lacks the message of `sender` with the sequence number `number`. The message is stable
+/// only if the result is `None`.
 pub fn member_without<'a, P: Payload>(
     sender: NodeId,
     number: u64,
@@ -153,8 +154,9 @@ pub enum Misdelivery {
     OrderChanged,
 }
 
-/// Checks the delivery of `message` at index `at` against an application's `history`, and returns the violations. A new
-/// message at the next index is appended to `history`.
+/// Checks the delivery of `message` to an application, and returns the violations. `history` lists the messages that the
+/// application has received so far, and `at` is the index that this delivery claims in it. If the message is new and `at`
+/// is the next index, the message is appended to `history`.
 ///
 /// `is_later` must be true for the messages that the same sender broadcast after `message`.
 pub fn delivery<N: PartialEq>(

@@ -1,8 +1,8 @@
 //! A member's ledger: the messages that it keeps of each sender, and the order in which it has delivered them.
 //!
-//! The same type is the state in memory and the durable state. Records list the accepted batches, and the ledger derives
-//! the deliveries from them deterministically, in [`Ledger::take`]. So replaying the records gives the same deliveries
-//! at the same positions, and a delivery needs no record of its own.
+//! `Ledger` is both the state in memory and the durable state. Records list the accepted batches, and the ledger derives
+//! the deliveries from them deterministically, in [`Ledger::take`]. So replaying the records gives the same deliveries at
+//! the same positions, and a delivery needs no record of its own.
 //!
 //! ```text
 //! the messages of one sender, by sequence number
@@ -53,7 +53,7 @@ impl<P> Stream<P> {
 /// The messages that a member has received and their delivery state, in memory or on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ledger<P> {
-    /// The streams are sorted by sender. A member that has never broadcast has no stream.
+    /// The kept messages, as one stream per sender, sorted by sender. A member that has never broadcast has no stream.
     streams: Vec<Stream<P>>,
     /// The number of messages received from each member.
     holds: Clock,
@@ -88,7 +88,8 @@ impl<P> Default for Ledger<P> {
 }
 
 impl<P: Payload> Ledger<P> {
-    /// The number of messages received from each member, without gaps, including those discarded since.
+    /// The number of messages received from each member. The count includes messages that have since been discarded. A
+    /// sender's messages are accepted without gaps, so the count is also the sequence number of the last one.
     pub fn received(&self) -> &Clock {
         &self.holds
     }
@@ -177,8 +178,8 @@ impl<P: Payload> Ledger<P> {
         })
     }
 
-    /// Returns [`Batch::after`] for the next batch of `sender`, which is this member: the entries of the vector clock
-    /// for other members that have grown since its previous batch.
+    /// Returns [`Batch::after`] for this member's next batch; `sender` must be this member's id. The result has the
+    /// vector clock's entries for other members, but only those that have grown since this member's previous batch.
     pub(crate) fn causes_since_last(&self, sender: NodeId) -> Clock {
         let mut news = self.delivered.clone();
         news.set(sender, 0);
@@ -211,8 +212,8 @@ impl<P: Payload> Ledger<P> {
         true
     }
 
-    /// Marks the deliveries up to `position` as consumed. A batch counts only if `position` covers all its messages. A
-    /// position beyond the last delivery has no effect on later deliveries.
+    /// Marks the deliveries up to `position` as consumed. A batch is consumed only if `position` covers all its messages.
+    /// If `position` is beyond the last delivery, future deliveries are not consumed in advance.
     pub fn consume(&mut self, position: u64) {
         while let Some(first) = self.unconsumed.front()
             && first.last() <= position
@@ -225,9 +226,10 @@ impl<P: Payload> Ledger<P> {
         self.discard();
     }
 
-    /// Skips the messages up to `floor` that this ledger has not received, and raises the last position to `position`.
+    /// Skips the messages up to `floor` that this ledger has not received: they count as received, delivered and
+    /// consumed. Also raises the last delivery position to `position`.
     ///
-    /// A member that has lost its disk needs this, because it cannot fetch messages that all peers have discarded. It
+    /// A member that has lost its disk skips the messages that all peers have discarded, because it cannot fetch them. It
     /// passes a position that is higher than any that it has used before. The first record of a compacted log skips the
     /// discarded messages in the same way.
     pub(crate) fn skip_to(&mut self, floor: &Clock, position: u64) {
@@ -250,8 +252,8 @@ impl<P: Payload> Ledger<P> {
         self.deliver_ready();
     }
 
-    /// Restores the causes of messages that a compacted log omits. Later batches carry only the entries that have
-    /// changed, so their vector timestamps depend on these.
+    /// Restores the causes of the discarded messages, which a compacted log omits. A batch carries only the clock entries
+    /// that have changed, so the full timestamps of later batches are computed from these causes.
     pub(crate) fn restore_causes(&mut self, causes: &[(NodeId, Clock)]) {
         for (sender, causes) in causes {
             let at = self.stream_or_new(*sender);
@@ -259,13 +261,13 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// The number of the first lost message of each former member.
+    /// The sequence number of the first lost message of each former member.
     pub(crate) fn lost(&self) -> &Clock {
         &self.lost
     }
 
-    /// Marks the messages of each sender as lost, from its sequence number in `lost` on. Pending batches stop waiting
-    /// for them.
+    /// Marks messages as lost, so that pending batches stop waiting for them. For each sender, `lost` has the sequence
+    /// number of the first lost message; all later messages of that sender are lost too.
     pub(crate) fn mark_lost(&mut self, lost: &Clock) {
         if lost.is_empty() {
             return;

@@ -50,9 +50,10 @@
 //! | Any member retransmits the messages that a peer lacks. | A message that one member has delivered must reach the others, even if its sender never recovers. | [`on_repair`](Broadcast::on_repair), after [`Timer::Repair`]; [`on_ask`](Broadcast::on_ask) | `Repair`; `Receive`, with `OnAsk` | every member delivers every message |
 //! | A restarted member delivers its unconsumed messages again. | The application may have crashed before it processed them. | [`Machine::start`] | `Recover`, `Consumes` | redelivery keeps the order |
 //!
-//! To save writes and bytes, the unit of the protocol is a [`Batch`] of messages with one timestamp. That timestamp has
-//! only the entries that have changed since the sender's previous batch. Messages are queued until [`Timer::Flush`]
-//! fires, at the end of the driver's turn. They then become one batch, one record, and one update for each peer.
+//! To save writes and bytes, the protocol stores and sends messages in batches. All messages of a [`Batch`] share one
+//! timestamp, which has only the entries that have changed since the sender's previous batch. Messages are queued until
+//! [`Timer::Flush`] fires, at the end of the driver's turn. They then become one batch, one record, and one update for
+//! each peer.
 //!
 //! The paper's totally ordered multicast (ABCAST) and its overlapping groups are not implemented.
 //!
@@ -72,11 +73,12 @@
 //! time table of Wuu and Bernstein (1984), except that members do not forward each other's rows. A member periodically
 //! sends an [offer](Message::Offer) to each peer whose row shows that it lacks messages.
 //!
-//! **Flow control.** A member keeps a message until it is both stable and consumed. It refuses further broadcasts while
-//! its own kept messages fill its [window](Config::window_messages). It also [limits](Config::hold_messages) the messages
-//! that it keeps of each peer. It neither accepts nor acknowledges a batch beyond that limit, so the batch is
-//! retransmitted later. As a result, **a member that stays down stops the group** once all windows are full, and
-//! [`Refusal::Full`] names that member. An application that never consumes its messages eventually stops the group too.
+//! **Flow control.** A member keeps a message until it is both stable and consumed. Its
+//! [*window*](Config::window_messages) is the limit on the number of its own messages that it keeps. The member refuses
+//! further broadcasts while its window is full. It also [limits](Config::hold_messages) the messages that it keeps of
+//! each peer. It neither accepts nor acknowledges a batch beyond that limit, so the batch is retransmitted later. As a
+//! result, **a member that stays down stops the group** once all windows are full, and [`Refusal::Full`] names that
+//! member. An application that never consumes its messages eventually stops the group too.
 //!
 //! **Membership changes.** The crate `quorate-views` adds and removes members. Any member that has messages of a former
 //! member relays them to the peers that lack them. If a pending message waits for one that no member has, the missing
@@ -122,8 +124,8 @@ pub struct Broadcast<P> {
     id: NodeId,
     /// The messages that this member has received or broadcast, including those that are not durable yet.
     ledger: Ledger<P>,
-    /// The matrix clock: the messages that each member is known to have on its disk, in the order of
-    /// [`Config::members`]. This member's own row stays empty.
+    /// The matrix clock, with one row per member in the order of [`Config::members`]. A row counts the messages that its
+    /// member is known to have on disk. This member's own row stays empty.
     rows: Vec<Clock>,
     /// The messages that the next [`Timer::Flush`] broadcasts.
     outbox: spread::Outbox<P>,
@@ -131,7 +133,7 @@ pub struct Broadcast<P> {
     untold: bool,
     /// Whether a request for missing batches is outstanding.
     asking: bool,
-    /// Whether [`Ledger::stable`] or [`Ledger::consumed`] has grown since the last record.
+    /// Whether [`Ledger::stable`] or [`Ledger::consumed`] has grown since this member last wrote a record.
     unrecorded: bool,
 }
 
@@ -155,7 +157,8 @@ impl<P: Payload> Broadcast<P> {
         &self.ledger
     }
 
-    /// The matrix clock: the messages that each member is known to have on disk, in the order of [`Config::members`].
+    /// The matrix clock, with one row per member in the order of [`Config::members`]. A row counts the messages that its
+    /// member is known to have on disk.
     pub fn matrix_clock(&self) -> &[Clock] {
         &self.rows
     }
@@ -185,7 +188,7 @@ impl<P: Payload> Broadcast<P> {
         self.asking
     }
 
-    /// Whether more messages have become stable or were consumed since the last record.
+    /// Whether more messages have become stable or were consumed since this member last wrote a record.
     pub fn is_unrecorded(&self) -> bool {
         self.unrecorded
     }
@@ -285,8 +288,9 @@ impl<P: Payload> Machine for Broadcast<P> {
         self.compact(config, last)
     }
 
-    /// A peer repeats its request at each repair interval. All replies begin with the same batch of each sender, but a
-    /// later reply may add further batches. So only the first batch of each sender identifies a retransmission.
+    /// Lets the driver recognise a repeated `Supply`, and drop it while the original may still be in transit. A peer
+    /// repeats its `Ask` at each `Timer::Repair`. All replies begin with the same batch of each sender, but a later reply
+    /// may have additional batches. So the hash covers only the first batch of each sender.
     fn hash_retransmitted(message: &Message<P>, hasher: &mut impl Hasher) -> bool {
         let Message::Supply { batches, .. } = message else {
             return false;

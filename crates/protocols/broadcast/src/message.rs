@@ -19,8 +19,8 @@ pub enum Command<P> {
         /// The messages. The list must not be empty.
         payloads: Vec<P>,
     },
-    /// Reports that the application has finished with the messages up to `position`. A batch counts once all its
-    /// messages are consumed.
+    /// Reports that the application has finished with the messages up to `position`. A batch counts as consumed only once
+    /// `position` covers all its messages.
     ///
     /// The position is persisted by the next [`Timer::Repair`] at the latest. Once it is durable, a restart does not
     /// deliver these messages again. If the application never consumes, the node reaches its limits on kept messages,
@@ -170,19 +170,21 @@ impl<P: fmt::Debug> fmt::Debug for Message<P> {
     }
 }
 
-/// One durable write: the batches that a step accepted, and which messages are stable and consumed by then.
+/// One durable write. It has the batches that a step accepted, and says which messages were stable and consumed at the
+/// time of the write.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Record<P> {
     /// The accepted batches, in the order of their acceptance. A member's own batch must be durable before it is sent
     /// or delivered.
     pub batches: Vec<Arc<Batch<P>>>,
-    /// The stable messages: every member has them, so they can be discarded once they are consumed.
+    /// The number of stable messages of each member. A stable message can be discarded once it is consumed.
     pub floor: Clock,
-    /// The position up to which the application has consumed.
+    /// The position of the last message that the application has consumed.
     pub consumed: u64,
-    /// The causes of discarded messages, by sender. Only the first record of a compacted log has them.
+    /// For each sender, the causes of its discarded messages. This list is empty except in the first record of a
+    /// compacted log.
     pub causes: Vec<(NodeId, Clock)>,
-    /// The number of the first lost message of each former member.
+    /// The sequence number of the first lost message of each former member.
     pub lost: Clock,
 }
 
@@ -222,6 +224,6 @@ pub enum Timer {
     /// A timer of zero ticks, which fires at the end of the driver's turn. The member puts the queued messages into one
     /// batch, and sends one update to each peer.
     Flush,
-    /// The periodic check for messages that peers lack.
+    /// A periodic timer. When it fires, the member sends an offer to each peer that has not acknowledged all messages.
     Repair,
 }

@@ -1,13 +1,13 @@
 //! Repair of a member's damaged log from the logs of its peers, which may be damaged too.
 //!
-//! A *gap* is a place in a log where records are lost. The [outline](Machine::outline) is a summary of the ledger that
-//! the runtime stores apart from the records. It describes the log up to some record, so a gap is either before or
-//! after the outline.
+//! A *gap* is a place in a log where records are lost. The [*outline*](Machine::outline) is a summary of the ledger that
+//! the runtime stores apart from the records. It describes the log up to some record, so a gap is either before or after
+//! the outline. A repair reads a log as a sequence of *pieces*: intact records, gaps and the outline.
 //!
 //! A batch is the same on every member, so any intact copy can replace a lost one. But each member has its own order of
-//! delivery, which no other log records. If there is one gap, and it held batches of only one sender, the order follows
-//! from the rest of the log, and the outline confirms it. Otherwise the member delivers its messages again at new
-//! positions, as after a lost disk.
+//! delivery, which no other log records. The repair can reconstruct that order if the log has only one gap, and the gap
+//! held batches of only one sender. It checks the result against the outline. In all other cases, the member delivers its
+//! messages again at new positions, as after a lost disk.
 //!
 //! A sender's sequence numbers must be consecutive, so the member cannot continue if one of its own messages has no copy.
 //!
@@ -16,7 +16,7 @@
 //! | one gap before the outline, with messages of at most one sender | The member keeps all positions. Only a peer with a copy of those messages has to answer. |
 //! | any other gap | The member uses new positions, and may deliver consumed messages again. All peers have to answer, unless the outline shows which messages the member had. |
 //! | a message without any intact copy | The repair reports the sender and the sequence numbers, and the member does not start. |
-//! | the same, but the message is stable and some member has consumed it | The member skips that message and the earlier ones of its sender, and continues. |
+//! | a message without any intact copy, which is stable and which some member has consumed | The member skips that message and the earlier ones of its sender, and continues. |
 //!
 //! A gap after the outline can hide the member's own last messages. If they had reached no other member, nothing shows that
 //! they existed. They are lost, and their sequence numbers are used again, as after a lost disk.
@@ -29,9 +29,9 @@ use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// See [`Machine::outline`]. The numbers are the total of received messages, a hash of their counts by sender, the last
-/// position, and the count of messages of `own`. The fifth number is left at zero, because it is reserved for
-/// `quorate-views`.
+/// See [`Machine::outline`]. The first four numbers are: the total number of received messages, a hash of the received
+/// count of each sender, the last delivery position, and the number of messages that the member `own` has broadcast. The
+/// fifth number is left at zero, because it is reserved for `quorate-views`.
 pub(crate) fn outline<P: Payload>(own: NodeId, ledger: &Ledger<P>) -> Outline {
     let received = ledger.received();
     let (position, own) = (ledger.position(), received.get(own));
@@ -64,14 +64,15 @@ fn begins_compaction<P>(record: &Record<P>) -> bool {
     !record.causes.is_empty()
 }
 
-/// Whether a log whose oldest record is `record` is complete. Otherwise it begins with leftovers from before a
-/// compaction, whose earlier records were already deleted.
+/// Whether `record` can be the first record of a complete log. If the oldest record of a log fails this test, it is left
+/// over from before a compaction, and the records before it were already deleted.
 fn begins_log<P>(record: &Record<P>) -> bool {
     let is_first = record.batches.first().is_some_and(|batch| batch.first == 1);
     begins_compaction(record) || (is_first && record.consumed == 0)
 }
 
-/// The intact contents of the logs of all members that have answered.
+/// The data from the intact records of all logs that the repair can read: this member's, and those of the peers that have
+/// answered.
 struct Pool<P> {
     /// The batches, indexed by their sender and their first sequence number.
     batches: BTreeMap<(NodeId, u64), Arc<Batch<P>>>,
@@ -81,12 +82,13 @@ struct Pool<P> {
     lost: Clock,
 }
 
-/// The facts about one member that follow from the intact pieces of its log.
+/// What the intact parts of one member's log show about that member's state before the damage.
 #[derive(Default)]
 struct Evidence {
     /// A lower bound for the messages that the member had received.
     received: Clock,
-    /// Whether `received` is exact. This is known if an outline after the last gap matches it.
+    /// Whether `received` is known to be exact, and not only a lower bound. This is true if the log has an outline after
+    /// its last gap, and the outline's counts match `received`.
     is_exact: bool,
     /// The messages that the member had discarded before its first gap.
     forgotten: Clock,
@@ -156,8 +158,9 @@ impl<P: Payload> Pool<P> {
     ) -> Evidence {
         let (mut evidence, mut prefix, mut has_gaps) =
             (Evidence::default(), Ledger::default(), false);
-        // For the records after the first gap, `later` holds the total of messages received before the record, the
-        // sender of its first batch, and that sender's previous sequence number.
+        // `later` has one entry for each record with batches after the first gap. An entry holds the total number of
+        // messages received before the record, the sender of the record's first batch, and the sequence number just
+        // before that batch. It is used below to find out which messages were consumed.
         let (mut later, mut consumed, mut offset) = (Vec::new(), 0, None);
         for piece in pieces {
             match piece {
@@ -189,8 +192,8 @@ impl<P: Payload> Pool<P> {
             }
         }
         self.consumed.merge(prefix.consumed_of_each());
-        // A position is the number of delivered messages plus an offset, which is not zero after a restore or an
-        // earlier repair.
+        // Compute the offset that converts a count of delivered messages to a position. It is zero unless a restore or an
+        // earlier repair has skipped positions.
         let offset = offset
             .unwrap_or(0)
             .max(prefix.position().saturating_sub(total(prefix.delivered())));
@@ -204,14 +207,15 @@ impl<P: Payload> Pool<P> {
         evidence
     }
 
-    /// Adds the contents of `record`, and raises `received` to the messages that its writer must have had.
+    /// Adds the contents of `record` to the pool. Also raises `received` to include the messages that the member must
+    /// have had when it wrote the record.
     fn add(&mut self, config: &Config, record: &Record<P>, received: &mut Clock) {
         self.stable.merge(&record.floor);
         self.lost.merge(&record.lost);
         received.merge(&record.floor);
         if begins_compaction(record) {
-            // In the first record of a compaction, `floor` counts the discarded messages, and only consumed messages
-            // are discarded.
+            // In the first record of a compaction, `floor` counts the discarded messages. Count them as consumed, because
+            // only consumed messages are discarded.
             self.consumed.merge(&record.floor);
         }
         for batch in &record.batches {
@@ -237,8 +241,8 @@ impl<P: Payload> Pool<P> {
         self.batches.keys().map(|(sender, _)| *sender).collect()
     }
 
-    /// Reconstructs the ledger that the member had, with the same positions. Tries to fill the gap with the messages of
-    /// each sender in turn, and returns `None` unless the outline confirms one of the results.
+    /// Reconstructs the member's ledger with the original delivery positions. For each sender in turn, tries to fill the
+    /// log's gap with only that sender's messages. Returns `None` if none of the resulting ledgers matches the outline.
     fn replay(&self, config: &Config, pieces: &[Piece<Record<P>>]) -> Option<Ledger<P>> {
         let is_gap = |piece: &Piece<_>| matches!(piece, Piece::Gap);
         let first = pieces.iter().position(is_gap).unwrap_or(pieces.len());
@@ -286,8 +290,8 @@ impl<P: Payload> Pool<P> {
                         batch.first <= ledger.received().get(batch.sender)
                             || ledger.take(batch.clone())
                     });
-                    // If the record's floor or position is beyond the ledger, applying it would skip messages whose
-                    // delivery order is unknown.
+                    // Reject this sender if the record marks messages as stable or consumed that the ledger does not
+                    // have. Applying the record would skip those messages, and their delivery order is unknown.
                     let mut floor = record.floor.iter();
                     let is_within =
                         floor.all(|(sender, number)| number <= ledger.received().get(sender));
@@ -303,8 +307,8 @@ impl<P: Payload> Pool<P> {
             })
     }
 
-    /// Builds a ledger that delivers all available messages at new positions. Also returns descriptions of the required
-    /// messages that have no intact copy.
+    /// Builds a ledger that delivers all available messages at new positions. Also returns descriptions of the messages
+    /// that the member needs, but of which no log has an intact copy.
     fn rebuild(&self, config: &Config, own: &Evidence) -> (Ledger<P>, Vec<String>) {
         let mut senders = self.senders();
         senders.extend(own.received.iter().map(|(sender, _)| sender));
@@ -325,8 +329,8 @@ impl<P: Payload> Pool<P> {
             }
             start.set(sender, first);
             batches.extend(run);
-            // New positions must be above all old ones. The member had delivered at most one window more of this sender
-            // than the logs show.
+            // New positions must be above all old ones, so add an upper bound for the messages of this sender that the
+            // member had delivered. The bound is the count that the logs show, plus one window.
             let delivered = end
                 .max(needed)
                 .saturating_add(config.window_messages as u64);
@@ -355,9 +359,9 @@ impl<P: Payload> Pool<P> {
         (ledger, losses)
     }
 
-    /// Returns a run of consecutive batches of `sender` after `start`, as the sequence number before the run, the
-    /// batches, and the last sequence number. If missing messages are stable and consumed, the run begins after them,
-    /// because members discard such messages.
+    /// Collects consecutive batches of `sender` after the sequence number `start`, until one is missing. Returns the
+    /// sequence number just before the first batch, the batches, and the sequence number of their last message. Missing
+    /// messages that are stable and consumed may simply have been discarded, so the collection starts again after them.
     fn run(&self, sender: NodeId, mut start: u64) -> (u64, Vec<&Arc<Batch<P>>>, u64) {
         let discarded = self.consumed.get(sender).min(self.stable.get(sender));
         let (mut run, mut end) = (Vec::new(), start);

@@ -48,9 +48,9 @@ pub(crate) fn records<P: Payload>(
     records
 }
 
-/// Returns an upper bound for the positions that this member used before it lost its disk. A sender is at most one
-/// window ahead of any member, so this member had delivered at most one window more of each sender than `peer` has
-/// received.
+/// Returns an upper bound for the positions that this member used before it lost its disk. A sender can have at most one
+/// window of messages that `peer` has not received. So the bound is the sum, over all senders, of the messages that
+/// `peer` has received plus one window.
 fn beyond_all_positions<P: Payload>(config: &Config, peer: &Ledger<P>) -> u64 {
     let window = config.window_messages as u64;
     let held = peer.received().iter();

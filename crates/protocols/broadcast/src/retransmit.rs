@@ -77,8 +77,8 @@ impl<P: Payload> Broadcast<P> {
         })
     }
 
-    /// Requests the missing batches from `peer`, unless a request is outstanding. Otherwise, every update after a gap
-    /// would request the same batches again.
+    /// Requests the missing batches from `peer`, unless a request is outstanding. Without that check, every update that
+    /// follows a lost one would trigger another request for the same batches.
     pub(crate) fn ask(&mut self, peer: NodeId, fx: &mut Effects<Self>) {
         if !self.asking {
             self.asking = true;
@@ -97,8 +97,8 @@ impl<P: Payload> Broadcast<P> {
         if self.needs_messages(config, holds) {
             return self.ask(from, fx);
         }
-        // This member needs nothing that it has room for. The peer has probably missed an acknowledgement, so send one
-        // again.
+        // This member already has the offered messages, or has no room for them. The peer has probably missed an
+        // acknowledgement, so send one again.
         let holds = self.ledger.received().clone();
         fx.send(from, Message::Update { holds, news: None });
     }
@@ -126,14 +126,15 @@ impl<P: Payload> Broadcast<P> {
         fx: &mut Effects<Self>,
     ) {
         self.asking = false;
-        // Ask again only after progress, or a batch that is never accepted would be requested forever.
+        // Ask for more only if a batch was accepted. Otherwise, a batch that this member always rejects would be
+        // requested forever.
         if self.accept_batches(config, batches, fx) && self.needs_messages(config, holds) {
             self.ask(from, fx);
         }
     }
 
-    /// Returns batches that are missing at a peer that has received `holds`, until their total size reaches the limit
-    /// for one batch.
+    /// Returns batches that a peer lacks, given its acknowledgement `holds`. Stops adding batches once they reach
+    /// `batch_messages` or `batch_bytes` in total.
     ///
     /// The senders are served round-robin. Serving one sender completely before the next could stall, because the peer
     /// may have no room for more messages of the first sender until it receives their causes from another.
@@ -162,8 +163,9 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    /// Sends an offer to each peer that has not acknowledged all messages that this member has. Also persists new
-    /// counts of stable and consumed messages, and treats an unanswered request as lost.
+    /// Sends an offer to each peer that has not acknowledged all messages that this member has. Also persists the counts
+    /// of stable and consumed messages if they have grown. Any unanswered `Ask` is treated as lost, so that this member
+    /// can send a new one.
     pub(crate) fn on_repair(&mut self, config: &Config, fx: &mut Effects<Self>) {
         self.asking = false;
         self.detect_lost_messages(config, fx);
@@ -181,12 +183,12 @@ impl<P: Payload> Broadcast<P> {
         fx.arm(Timer::Repair, config.repair_ticks..=config.repair_ticks);
     }
 
-    /// Finds the missing causes that only former members had, and marks them as lost, so that pending batches stop
-    /// waiting.
+    /// Finds the messages of former members that pending batches wait for, but that no current member has. Marks them as
+    /// lost, so that the batches stop waiting.
     ///
-    /// A former member no longer broadcasts. So the current members can get its messages only from each other, and the
-    /// highest count among them cannot grow. Once all peers have sent an acknowledgement, this member knows that count,
-    /// and all later messages are lost.
+    /// A former member no longer broadcasts, so the current members can get its messages only from each other. Once all
+    /// peers have sent an acknowledgement, this member knows the last such message that any current member has. All later
+    /// messages of the former member are lost.
     fn detect_lost_messages(&mut self, config: &Config, fx: &mut Effects<Self>) {
         let rows = || {
             let rows = config.members.iter().zip(&self.rows);

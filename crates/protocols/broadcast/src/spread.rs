@@ -5,7 +5,7 @@ use quorate_machine::{Effects, NodeId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The broadcast commands that wait for the next batches, each with its id and its payloads.
+/// The broadcast commands that are queued until a flush puts them into a batch. Each has its id and its payloads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Outbox<P> {
     commands: VecDeque<(u64, Vec<P>)>,
@@ -99,7 +99,8 @@ impl<P: Payload> Broadcast<P> {
         })
     }
 
-    /// Returns the member that keeps this member's window full.
+    /// Returns the member to name when the window is full: the peer that has acknowledged the fewest of this member's
+    /// messages, or this member itself if no peer lacks any.
     fn slowest_member(&self, config: &Config) -> NodeId {
         let mine = self.ledger.stable().get(config.id);
         let lacks = |(_, row): &(&NodeId, &crate::Clock)| row.get(config.id) <= mine;
@@ -112,8 +113,8 @@ impl<P: Payload> Broadcast<P> {
         slowest.map_or(config.id, |(member, _)| *member)
     }
 
-    /// Creates one batch from the outbox, persists it, and sends one update to each peer. Without a batch, the update
-    /// is sent only if received batches still have to be acknowledged.
+    /// Creates one batch from the outbox, persists it, and sends it to each peer in an update. If the outbox is empty,
+    /// sends updates only if received batches still have to be acknowledged.
     pub(crate) fn on_flush(&mut self, config: &Config, fx: &mut Effects<Self>) {
         let news = self.create_batch(config, fx);
         if news.is_some() || self.untold {
@@ -170,15 +171,15 @@ impl<P: Payload> Broadcast<P> {
         fx: &mut Effects<Self>,
     ) {
         self.accept_batches(config, news, fx);
-        // A gap in the peer's own messages means that an update was lost, so request them at once. Missing messages of
-        // other senders are probably still in flight.
+        // If the peer has broadcast messages that this member still lacks, an update was lost, so request them at once.
+        // Missing messages of other senders do not trigger a request, because they are probably still in flight.
         if holds.get(from) > self.ledger.received().get(from) && self.has_room(config, from) {
             self.ask(from, fx);
         }
     }
 
-    /// Accepts each batch that is the next one of its sender and fits within the limits. Returns whether any was
-    /// accepted.
+    /// Accepts each batch that is the next one of its sender, unless this member would then keep too many messages of
+    /// that sender. Returns whether any batch was accepted.
     pub(crate) fn accept_batches(
         &mut self,
         config: &Config,
@@ -203,7 +204,8 @@ impl<P: Payload> Broadcast<P> {
         any
     }
 
-    /// Whether `batch` is well-formed, comes from another member, and fits within the limit for its sender.
+    /// Whether `batch` is well-formed, comes from another member, and fits within the limit on the messages that this
+    /// member keeps of one sender.
     fn can_accept(&self, config: &Config, batch: &Batch<P>) -> bool {
         let mut causes = batch.after.iter();
         let well_formed = batch.sender != config.id

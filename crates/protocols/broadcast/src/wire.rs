@@ -52,7 +52,7 @@ fn encode_payloads<P: Wire>(payloads: &[P]) -> (Vec<u32>, Bytes) {
     for payload in payloads {
         let before = bytes.len();
         payload.encode(&mut bytes);
-        // A payload is far below 4 GiB, because the sender limits the size of a batch.
+        // The size fits into a `u32`, because the limit on the size of a batch keeps a payload far below 4 GiB.
         sizes.push(u32::try_from(bytes.len() - before).unwrap_or(u32::MAX));
     }
     (sizes, bytes.freeze())
@@ -191,8 +191,9 @@ impl Wire for Timer {
     }
 }
 
-/// Commands are encoded only for event logs. `Broadcast` is its id, the number of payloads, and then each payload after
-/// its length. `Consumed` is only its position, so the decoder recognises it by its length.
+/// Commands are encoded only for event logs. `Broadcast` is encoded as its id, the number of payloads, and then the
+/// length and bytes of each payload. `Consumed` is encoded as only its position. There is no tag: the decoder recognises
+/// `Consumed` because it has exactly 8 bytes.
 impl<P: Wire> Wire for Command<P> {
     fn encode(&self, out: &mut BytesMut) {
         match self {

@@ -3,7 +3,7 @@
 use quorate_broadcast::Delivered;
 use quorate_broadcast::invariants::{Misdelivery, delivery};
 
-/// A violation in the outputs to an application.
+/// A violation of the protocol's guarantees, found in the outputs that an application received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Violation {
     Delivery(Misdelivery),
@@ -13,7 +13,7 @@ pub(super) enum Violation {
     NumberReused,
 }
 
-/// A set of messages, as a bit set of their payloads.
+/// A set of messages. Each message of the model has a unique one-byte payload, so the set has one bit per payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Payloads([u64; 4]);
 
@@ -68,12 +68,15 @@ struct Application {
     told: Vec<u8>,
     /// The payloads of `told` as a set. It is cached because properties read it after every step.
     told_set: Payloads,
-    /// Set if the member has lost its disk. The first value is the position after which deliveries have resumed, once
-    /// they have. The second is the set of messages that existed at the time of the loss.
+    /// Set if the member has lost its disk. The first value is the position just before the first delivery after the
+    /// loss, or `None` until that delivery. The second is the set of messages that existed at the time of the loss. The
+    /// member may skip those messages, so the check for missing causes ignores them.
     renewed: Option<(Option<u64>, Payloads)>,
-    /// For each message that this application has broadcast, the messages that had been delivered to it before.
+    /// The causes of each message that this application has broadcast: the messages that the application had received
+    /// before that broadcast.
     causes: Vec<Payloads>,
-    /// The payload for each of this member's sequence numbers, if an output to any application has shown it.
+    /// The payloads of this member's messages, in the order of their sequence numbers. An entry is `None` until some
+    /// application is notified that the message was accepted or delivered.
     numbers: Vec<Option<u8>>,
     /// The highest sequence number that was reported to this application as stable.
     stable: u64,
@@ -101,7 +104,7 @@ impl Applications {
         self.each[slot].causes.len() as u8
     }
 
-    /// The messages delivered to the application at `slot`, by position.
+    /// The payloads that were delivered to the application at `slot`, in the order of delivery.
     pub fn told(&self, slot: usize) -> &[u8] {
         &self.each[slot].told
     }
@@ -116,8 +119,9 @@ impl Applications {
         application.causes.resize(asked, application.told_set);
     }
 
-    /// Handles the refusal of `messages` messages, beginning with the application's `nth`. The application will retry
-    /// them, unless it has broadcast later messages in the meantime.
+    /// Handles a refused broadcast of `messages` messages. `nth` is the index of the first one among the application's
+    /// messages. The broadcast is forgotten so that the application can retry it, unless the application has broadcast
+    /// later messages in the meantime.
     pub(super) fn refused(&mut self, slot: usize, nth: u8, messages: usize) {
         let causes = &mut self.each[slot].causes;
         if usize::from(nth) + messages == causes.len() {
@@ -146,8 +150,8 @@ impl Applications {
         let named = self.each.iter().flat_map(|one| &one.numbers);
         let told = self.each.iter().flat_map(|one| &one.told);
         let existing: Payloads = named.flatten().chain(told).collect();
-        // Include the messages that existed at earlier losses of a disk, which may have removed them from `numbers` and
-        // `told`.
+        // An earlier loss of a disk may have removed messages from `numbers` and `told`. So also include the messages
+        // that were recorded in `renewed` at that time.
         let earlier = self.each.iter().filter_map(|one| one.renewed.as_ref());
         let existed = earlier.fold(existing, |all, (_, existed)| all.union(existed));
         let application = &mut self.each[slot];
@@ -182,8 +186,9 @@ impl Applications {
         }
     }
 
-    /// Checks and records the delivery of `message` to the application at `slot`. `owner` is the slot of the
-    /// application that the payload belongs to, and the payload's index among that application's messages.
+    /// Checks and records the delivery of `message` to the application at `slot`. `owner` says where the payload must
+    /// come from: it has the slot of the only application that may broadcast the payload, and the payload's index among
+    /// that application's messages.
     pub(super) fn delivered(
         &mut self,
         slot: usize,

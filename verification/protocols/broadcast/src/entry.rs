@@ -7,7 +7,7 @@ use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
 use quorate_simulator::{Simulated, run_encoded};
 
-/// The entry through which engines and commands find the protocol.
+/// The entry through which the model checker, the simulator and the command-line tools find this protocol.
 pub static ENTRY: Entry = Entry {
     name: "broadcast",
     promise: "every member delivers every message, each after its causes, despite crashes",

@@ -8,8 +8,8 @@
 //! The properties do not trust the machine's vector clocks. They derive causality from the applications alone: the
 //! causes of a message are all messages that were delivered to its sender's application before the broadcast request.
 //!
-//! Correct members never reach the limit on the messages that are kept for one sender, so this model cannot check that
-//! limit. A test in `quorate-broadcast` checks it with a sender that ignores its window.
+//! A member limits the number of messages that it keeps of each sender. This model cannot check that limit, because
+//! correct senders never reach it. A test in `quorate-broadcast` checks it with a sender that ignores its window.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
@@ -383,8 +383,8 @@ impl Protocol for BroadcastModel {
     }
 }
 
-/// Encodes the consecutive payloads of a request as its id. The lowest byte is the first payload, and the higher bytes
-/// count the payloads after it.
+/// Encodes the payloads of a request in the request's id. The payloads are consecutive numbers, so the lowest byte holds
+/// the first payload, and the higher bytes hold the number of further payloads.
 fn identifier(payloads: &[u8]) -> u64 {
     let first = payloads.first().copied().unwrap_or_default();
     u64::from(first) + 256 * (payloads.len() as u64 - 1)

@@ -16,12 +16,14 @@ pub struct Limits {
     pub batch: usize,
     /// See [`Config::window_messages`](quorate_broadcast::Config::window_messages).
     pub window: usize,
-    /// Whether applications, except the first member's, broadcast only after a message was delivered to them.
+    /// If true, an application may broadcast only after it has received a message. The first member's application is
+    /// exempt, so that it can send the first message.
     pub replies: bool,
-    /// The members whose repair timers fire. A timer fires only while its member has no unsynced writes, and no offer,
-    /// request or supply of that member is in flight.
+    /// The members whose `Timer::Repair` may fire. Unless `repair_freely` is set, a member's timer waits until all its
+    /// writes are synced, and until no `Offer`, `Ask` or `Supply` message that it has sent is still in flight.
     pub repairers: Vec<u32>,
-    /// Whether repair timers also fire while writes are unsynced, or while offers, requests or supplies are in flight.
+    /// Whether a member's `Timer::Repair` may fire even while the member has unsynced writes, or while an `Offer`, `Ask`
+    /// or `Supply` message that it has sent is in flight.
     pub repair_freely: bool,
     /// The maximum number of crashes, for all members together.
     pub crashes: u8,
@@ -35,7 +37,7 @@ pub struct Limits {
     pub in_flight: usize,
     /// The maximum number of steps of one member whose records are not durable yet.
     pub unsynced: usize,
-    /// The maximum number of messages and outputs of one member that wait for its disk.
+    /// The maximum number of messages and outputs that one member holds back until its writes are durable.
     pub waiting: usize,
 }
 

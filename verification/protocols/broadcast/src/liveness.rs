@@ -21,7 +21,8 @@ use super::{BroadcastModel, Limits};
 use quorate_machine::NodeId;
 use quorate_model::{Fairness, Liveness, Pattern, Scope};
 
-/// The number of states within which the search must find a counterexample in a configuration that is expected to fail.
+/// Some configurations are expected to violate the liveness property. The checker must find the violation within this
+/// number of states.
 const LASSO_SEARCH_STATES: usize = 60_000;
 
 /// The name of the liveness property.
@@ -30,8 +31,9 @@ pub const DELIVERED: &str = "every member delivers every message";
 /// The liveness property, which the simulation also uses: whenever some message is not delivered everywhere, a state
 /// follows in which all messages are.
 pub(crate) fn eventual_delivery() -> Liveness<BroadcastModel> {
-    // The configuration chooses the members whose repair timers fire. Declare that as an assumption, so that the
-    // checker does not treat the other members' timers as cut off by a bound.
+    // Only the members in `Limits::repairers` fire their repair timers. Declare this restriction as an assumption of the
+    // property. Otherwise the checker would treat it as a bound of the search, and cut off the runs that wait for another
+    // member's timer.
     let repairs = Liveness::default().assume_held_back(Pattern::timers_of("Repair"));
     repairs.leads_to(
         DELIVERED,
@@ -53,7 +55,7 @@ fn base() -> Limits {
     }
 }
 
-/// The configurations of a scope.
+/// Returns the models whose liveness is checked in `scope`.
 pub fn scope(scope: Scope) -> Vec<BroadcastModel> {
     let configurations = match scope {
         Scope::Quick => quick(),

@@ -1,4 +1,4 @@
-//! The configuration with which the explorer opens.
+//! The model that the interactive explorer shows when it opens.
 
 use crate::{BroadcastModel, Limits};
 use quorate_check::PLAYGROUND;

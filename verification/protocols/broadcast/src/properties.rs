@@ -10,7 +10,8 @@ use quorate_model::{Node, Property, Protocol, State, ensure};
 type ModelState = State<BroadcastModel>;
 
 /// The safety properties. Those about deliveries to applications are from Cachin, Guerraoui and Rodrigues (2011),
-/// modules 3.3 and 3.9. The others check that the disks have what acknowledgements and garbage collection assume.
+/// modules 3.3 and 3.9. The others check the disks: for example, a message must be on every disk before any
+/// member treats it as stable or discards it.
 pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
     let never = |name, wrong| {
         Property::always_because(name, move |state: &ModelState, model| {
@@ -109,8 +110,8 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             |state: &ModelState, model| {
                 let disks = Vec::from_iter(disks(state));
                 model.nodes().iter().try_for_each(|sender| {
-                    // Only stored batches can be compared. The comparison is symmetric, so each pair of disks is checked
-                    // once.
+                    // Skip the disks that keep no batch of this sender, because they have nothing to compare. The
+                    // comparison is symmetric, so each pair of disks is checked once.
                     let mut holders = disks.clone();
                     holders.retain(|(_, disk)| disk.kept_after(*sender, 0).next().is_some());
                     let mut pairs = holders.iter().enumerate().flat_map(|(at, one)| {
@@ -184,8 +185,9 @@ fn matches_disk(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
         && disk.consumed() <= memory.consumed()
 }
 
-/// Checks the running members that have no unsynced writes. Two of them that have received the same messages must have
-/// delivered the same set. If all members have received the same messages, none may be pending.
+/// Checks that members agree on their deliveries. Only running members without unsynced writes are compared. If two of
+/// them have received the same messages, they must have delivered the same set of messages. If all members of the group
+/// have received the same messages, no message may be pending.
 fn agreement(state: &ModelState) -> bool {
     let told = state.clients().delivered_sets().enumerate();
     let settled = state.nodes().zip(told).filter_map(|(node, (slot, told))| {
@@ -321,8 +323,8 @@ fn relayed(state: &ModelState, model: &BroadcastModel) -> bool {
     })
 }
 
-/// The errors that `quorate_broadcast::invariants` can return for a step. A test compares this list with the source
-/// code.
+/// The names of the properties that are checked on every step. They are the errors that `quorate_broadcast::invariants`
+/// can return, and a test checks that this list matches the source code.
 pub(crate) const OF_STEPS: &[&str] = &[
     "the count of received messages never decreases",
     "the count of delivered messages never decreases",

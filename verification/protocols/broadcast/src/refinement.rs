@@ -1,12 +1,13 @@
 //! Compares the state graph of the Rust machine with that of `MCBroadcast.tla`.
 //!
-//! One step of the machine is one step of the specification, so the abstraction omits only three things: the timers,
-//! which follow from the rest of a member's state; the missing cause of a pending batch, which follows from its causes;
-//! and all outputs except deliveries. A vector clock has an entry for every member in the specification, but omits
-//! zeros in Rust.
+//! One step of the machine is one step of the specification. So the mapping from Rust states to TLA+ states omits only
+//! three things. It omits the timers, because they follow from the rest of a member's state. It omits the cause that a
+//! pending batch waits for, because that follows from the batch's timestamp. And it omits all outputs except deliveries.
+//! A vector clock has an entry for every member in the specification, but omits zeros in Rust.
 //!
-//! The specification's history variables `told` and `asked` record the deliveries to applications. Here they are
-//! computed from the outputs, and kept in [`History`].
+//! The specification has two history variables: `told` records the deliveries to each application, and `asked` records
+//! the causes of each broadcast. This module computes both from the machine's commands and outputs, and keeps them in
+//! [`History`].
 
 use quorate_broadcast::{
     Batch, Broadcast, Clock, Command, Config, Delivery, Ledger, Message, Output, Record, Timer,
@@ -21,14 +22,14 @@ use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The comparison with `specs/broadcast`.
+/// Registers the comparison of the Rust machine with the TLA+ specification in `specs/broadcast`.
 pub static COMPARED: Compared = Compared {
     folder: "broadcast",
     ci: &["MCBroadcastRefine", "MCBroadcastRefineRelay"],
     compare: |text, graph| graph.with(&BroadcastSubject::new(Bounds::parse(text)?)),
 };
 
-/// The constants of `MCBroadcast.tla`, by the same names.
+/// The bounds of the comparison. Each field holds the value of one constant of `MCBroadcast.tla`.
 #[derive(Clone, Debug)]
 pub struct Bounds {
     members: u32,
@@ -85,7 +86,8 @@ fn members(read: &Constants, name: &'static str) -> Result<Vec<u32>, BoundsError
         .collect()
 }
 
-/// A model with members, but without requests or properties. [`BroadcastSubject`] chooses the enabled actions.
+/// A model that only runs the members' machines, and has no requests or properties of its own. [`BroadcastSubject`]
+/// chooses the enabled actions.
 pub struct Members {
     nodes: Vec<NodeId>,
     configs: Vec<Config>,
@@ -105,8 +107,9 @@ impl Members {
             nodes,
             bounds: quorate_model::Bounds {
                 crashes: bounds.max_crashes,
-                // The specification never removes a message from the network, so every receipt counts as a duplication.
-                // No path comes near this limit.
+                // The specification never removes a message from the network. To match that, the Rust model receives
+                // every message as a duplicate, which leaves the original in flight. So set a limit that no execution
+                // comes near.
                 duplications: u8::MAX,
                 in_flight: usize::MAX,
                 unsynced: bounds.max_unsynced,
@@ -161,7 +164,8 @@ type Told = (u64, NodeId, u64, u8);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     told: Vec<BTreeSet<Told>>,
-    /// For each broadcast of each member, the messages that had been delivered to it before, as sender and payload.
+    /// For each member, the causes of each of its broadcasts: the messages that it had delivered before that broadcast. A
+    /// message is identified by its sender and its payload.
     asked: Vec<Vec<BTreeSet<(NodeId, u8)>>>,
     repairs: u8,
 }
@@ -191,7 +195,8 @@ impl BroadcastSubject {
                 let lost = self.bounds.lossy.contains(&envelope.to.0) && update && news;
                 (!lost).then(|| receives(&envelope.message))
             }
-            // These actions remove the message from the network, which the specification never does.
+            // Disallow these actions, because they remove the message from the network, and the specification never does
+            // that.
             Action::Deliver(_) | Action::Lose(_) => None,
             Action::Timeout(_, Timer::Flush) => Some("Flushes"),
             Action::Timeout(_, Timer::Repair) => {
@@ -453,8 +458,9 @@ impl Subject for BroadcastSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Messages that wait for the same write are released together, into a network that is a set. So their order
-            // and their duplicates must not affect the hash. Released deliveries are hashed as part of the history.
+            // Messages that wait for the same write are sent together, and the network is a set. So their order and their
+            // duplicates must not affect the hash, and `promised` collects them into sets. Deliveries that no longer wait
+            // for a write are hashed below, as part of `history`.
             self.promised(*id, up).hash(hasher);
         }
         let network = state.network();

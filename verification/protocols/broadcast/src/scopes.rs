@@ -3,7 +3,8 @@
 use super::{BroadcastModel, Limits};
 use quorate_model::Scope;
 
-/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs.
+/// Returns the models whose safety is checked in `scope`. Each model targets one feature of the protocol, with bounds
+/// that are wide enough to expose bugs in that feature.
 ///
 /// All configurations reorder and lose messages. Crashes, retransmission ("repair") and duplication are enabled only in
 /// the configurations that target them.

@@ -9,7 +9,7 @@ use quorate_check::{RunEvent, SimulatedModel};
 use quorate_model::State;
 use quorate_simulator::{Random, Time};
 
-/// A group with a random size and configuration.
+/// Returns the simulation of a group with a random size and configuration.
 pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
     let members = random.within(2..=5) as u32;
     let batch = random.within(1..=8) as usize;
@@ -29,8 +29,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
     let model = BroadcastModel::new("many messages", limits)
         .configured(|config| config.repair_ticks = repair_ticks)
         .with_liveness(liveness::eventual_delivery());
-    // Each member sends up to 40 messages, and each window of them may need several repair intervals and round trips.
-    // So the timeout grows with the repair interval.
+    // Scale the liveness timeout with the repair interval. Each member sends up to 40 messages, one window at a time, and
+    // each window may need several repair intervals and round trips to reach all members.
     let repair_time = Time::millis(4_000 * u64::from(repair_ticks));
     SimulatedModel::new(model)
         .think(Time::millis(random.within(5..=100)))
@@ -56,7 +56,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
         })
 }
 
-/// Counts repeated deliveries of messages if `again` is set, and first deliveries otherwise.
+/// Returns a function that counts the messages that an event delivers. It counts only repeated deliveries if `again` is
+/// true, and only first deliveries otherwise.
 fn deliveries(
     again: bool,
 ) -> impl Fn(&State<BroadcastModel>, &BroadcastModel, &RunEvent<'_, Broadcast<u8>>) -> u64 {

@@ -1,4 +1,5 @@
-//! Members with damaged logs repair them and continue. No message is lost, and no number or position is used twice.
+//! Tests in which members repair their damaged logs and continue. They check that no message with an intact copy is lost,
+//! and that no sequence number or delivery position is used for two messages.
 
 use crate::{Broadcast, Command, Config, Ledger, Output};
 use quorate_machine::{Machine, NodeId, Piece, Repair};
@@ -62,7 +63,7 @@ fn delivered(run: &Group) -> BTreeMap<NodeId, BTreeSet<u64>> {
     delivered
 }
 
-/// Publishes on each member, and checks that all members then have every accepted message.
+/// Lets each member broadcast one more message, and checks that every member then has delivered every accepted message.
 fn finish(mut run: Group) {
     let last = Vec::from_iter(run.ids().into_iter().map(|id| (id, 1000 + u64::from(id.0))));
     publish_in_turn(&mut run, &last);

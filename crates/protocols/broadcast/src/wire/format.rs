@@ -14,7 +14,7 @@ pub(crate) struct Clock {
     pub(crate) counts: Vec<u64>,
 }
 
-/// Messages of one sender, numbered from `first`.
+/// Messages of one sender, with consecutive sequence numbers that begin at `first`.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Batch {
     #[prost(uint32, tag = "1")]
@@ -76,8 +76,8 @@ pub(crate) struct Record {
     pub(crate) floor: Option<Clock>,
     #[prost(uint64, tag = "3")]
     pub(crate) consumed: u64,
-    /// An earlier release that does not know this field ignores it. Its vector timestamps then show some causally
-    /// related messages as concurrent.
+    /// The causes of the messages that a compacted log omits. Releases older than this field ignore it, so their vector
+    /// timestamps show some causally related messages as concurrent.
     #[prost(message, repeated, tag = "4")]
     pub(crate) causes: Vec<Causes>,
     #[prost(message, optional, tag = "5")]

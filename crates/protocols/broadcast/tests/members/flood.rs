@@ -1,4 +1,4 @@
-//! Tests the limit on stored messages against a sender that ignores its window.
+//! Tests that a member keeps only a limited number of messages, even if their sender ignores its window.
 
 use proptest::prelude::*;
 use quorate_broadcast::{Batch, Broadcast, Clock, Command, Config, Ledger, Message};
@@ -12,8 +12,8 @@ const ABSENT: NodeId = NodeId(3);
 
 const WINDOW: usize = 6;
 
-/// Sends batches of the given sizes to a member, and returns the number of messages that it keeps. Asserts that it
-/// never keeps more than two windows.
+/// Sends batches of the given sizes to a member, and returns the number of messages that it keeps. Asserts that it never
+/// keeps more than `2 * WINDOW` messages.
 fn kept_after_flood(batches: &[usize], consumes: bool) -> usize {
     let config = Config {
         batch_messages: 3,
@@ -62,7 +62,8 @@ proptest! {
         batches in proptest::collection::vec(1_usize..=3, 12..64),
         consumes: bool,
     ) {
-        // The member accepts every batch that fits, so the remaining room is smaller than a full batch.
+        // The member accepts every batch that fits, so it must end with room for fewer than 3 messages, the size of the
+        // largest batch.
         prop_assert!(kept_after_flood(&batches, consumes) > 2 * WINDOW - 3);
     }
 }

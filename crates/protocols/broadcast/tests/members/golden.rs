@@ -1,4 +1,5 @@
-//! Scenarios of causal broadcast as scripts with their transcripts, one file each in `../scripts/`.
+//! Golden tests of causal broadcast. Each file in `../scripts/` has the commands of one scenario and their expected
+//! output.
 //!
 //! The commands are those of `quorate_scripts` and of [`crate::group`].
 

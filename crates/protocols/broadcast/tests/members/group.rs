@@ -1,4 +1,5 @@
-//! The applications of a scripted group, which check the messages that are delivered to them.
+//! The applications that run on the members in tests. They check every message that is delivered to them. This module
+//! also adds the following commands to test scripts.
 //!
 //! | command | effect |
 //! |---|---|
@@ -20,7 +21,7 @@ pub(crate) type Group = Cluster<Applications>;
 /// Identifies a message by its sender and its sequence number.
 pub(crate) type Name = (NodeId, u64);
 
-/// The history of the applications, which survives the crashes of their nodes.
+/// The messages that the applications have broadcast and received. This history survives the crashes of their nodes.
 pub(crate) struct Applications {
     /// The configuration of all nodes, except for their ids.
     config: Config,

@@ -13,7 +13,8 @@ use quorate_scripts::{Link, Node, Result};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Runs the steps that `choices` select, and then ends all faults and lets the group finish.
+/// Runs one random step for each number in `choices`. Then restarts the crashed members, and runs the group without
+/// faults so that it can deliver all messages.
 fn run(window: usize, choices: &[u32]) -> Result<Group> {
     let mut group = Group::new(Applications::with_limits(&MEMBERS, 3, window), &MEMBERS)?;
     for choice in choices.iter().map(|choice| *choice as usize) {
@@ -71,8 +72,8 @@ fn heal(group: &mut Group) -> Result {
     Ok(())
 }
 
-/// Checks that the records of a compaction reproduce the member's ledger, whether they are applied to an empty ledger
-/// or after the existing log.
+/// Checks that the records of a compaction reproduce the member's ledger. They must do so both when applied to an empty
+/// ledger, and when appended to the existing log.
 fn check_compacted(node: &Node<Member>) {
     let Some(member) = node.machine() else {
         return;
@@ -96,7 +97,7 @@ fn happened_before(applications: &Applications, first: &Name, second: &Name) -> 
     place(first) < place(second)
 }
 
-/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`.
+/// Returns `full` if `QUORATE_TEST_SCALE` is above 1, as it is in `.ci/release`. Otherwise returns `default`.
 fn scaled<T>(default: T, full: T) -> T {
     let scale = std::env::var("QUORATE_TEST_SCALE").ok();
     match scale.and_then(|it| it.parse::<u64>().ok()) {
