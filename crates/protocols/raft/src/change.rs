@@ -62,8 +62,8 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let members = self.members();
         if members.settled() == target {
-            // An earlier request had the same target. If that change is finished, report the members now. Otherwise
-            // they are reported when it finishes.
+            // An earlier request has already asked for the same members, so start no new change. If the earlier change
+            // is finished, report the members now. Otherwise they are reported when it finishes.
             if members.is_settled() {
                 self.report_members(fx);
             }

@@ -49,8 +49,8 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
-        // Do not let the caller fire the heartbeat timer early while the leader counts heartbeats to measure time. The
-        // leader counts them to measure the speed of its disk, and to decide when to resend a snapshot part.
+        // Return no timer while the leader sends a snapshot or measures the speed of its disk. Both tasks count
+        // heartbeats to measure time, and the caller would distort the count by firing the heartbeat timer early.
         let receives = |flow| matches!(flow, Flow::Snapshot { .. });
         let receives = leader.progress().iter().any(|of| receives(of.flow));
         (!receives && !leader.is_timing_its_disk()).then_some(Timer::Heartbeat)

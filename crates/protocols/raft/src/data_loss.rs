@@ -38,7 +38,8 @@ impl Acknowledged {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Committed {
-    /// The leaders of this term and of all later ones have the entry.
+    /// A term in which the entry was known to be committed. The leaders of this term and of all later terms have the
+    /// entry.
     pub term: Term,
     /// The term and index of the committed entry.
     pub entry: Position,
@@ -97,8 +98,8 @@ impl<S: StateMachine> Raft<S> {
             Message::Install { term, part } => (*term, part.at, &[][..]),
             _ => return None,
         };
-        // Use `earlier` only if this log contains it. A leader can commit an entry before its own disk has it, so a
-        // crash may have lost the entry without any fault of the disk.
+        // Use the committed entry from before the restart (`earlier`) only if this log still contains it. Its absence
+        // does not prove a disk fault: a leader can commit an entry before its own disk has it, and then crash.
         let is_usable = earlier.entry.index > self.commit && self.log.contains(earlier.entry);
         let known = if is_usable { earlier } else { self.committed() };
         if term < self.term.max(known.term) {

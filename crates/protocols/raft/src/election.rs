@@ -183,8 +183,9 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) {
         let granted = term > self.term && !self.has_live_leader() && self.is_up_to_date(last);
-        // A rejection carries the voter's own term, so that a pre-candidate with an older term can adopt it and retry.
-        // Otherwise a node with a higher term and a shorter log would block all elections.
+        // A rejection carries this node's own term, so that a pre-candidate with an older term can adopt it and retry.
+        // Otherwise elections could stall: this node would reject the pre-candidate for its older term, and the
+        // pre-candidate might reject this node for its shorter log.
         let term = if granted { term } else { self.term };
         fx.send(from, Message::PreVoted { term, granted });
     }
@@ -223,9 +224,9 @@ impl<S: StateMachine> Raft<S> {
         last: Position,
         fx: &mut Effects<Self>,
     ) {
-        // A removed member gets no heartbeats, and requests votes until it is stopped. So after a membership change, a
-        // node with a live leader ignores higher terms even without pre-vote and check-quorum (dissertation, section
-        // 4.2.3).
+        // Decide whether a node with a live leader ignores this request if it has a higher term (dissertation, section
+        // 4.2.3). It does so if pre-vote or check-quorum is on. It also does so once the members have changed, because
+        // a removed member gets no heartbeats and keeps requesting votes.
         let protects_leader =
             config.pre_vote || config.check_quorum || self.members_at().0 > Index(0);
         let successor = match &self.role {
@@ -315,8 +316,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Schedules the next quorum check after the longest election timeout. With a shorter interval, the check could
-    /// fail only because the followers' replies still wait for their disks.
+    /// Schedules the next quorum check after the longest election timeout. With a shorter interval, the leader could
+    /// step down while healthy followers are still syncing their disks before they reply.
     fn arm_quorum_timer(config: &Config<S>, fx: &mut Effects<Self>) {
         let timeout = *config.election_ticks.end();
         fx.arm(Timer::Quorum, timeout..=timeout);

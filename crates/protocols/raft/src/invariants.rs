@@ -74,13 +74,15 @@ pub fn log_matching<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> bool {
     }
 }
 
-/// The last index that either log has compacted. Only the entries after it can be compared.
+/// The highest index that a snapshot has replaced in `a` or in `b`. Only the entries after it can be compared.
 fn both_have_after<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> Index {
     a.base().index.max(b.base().index)
 }
 
-/// State-machine safety: two nodes agree on the entries that both have committed. Entries that a snapshot has replaced
-/// cannot be compared. In that case the nodes' states are compared too, provided that their commitIndex is the same.
+/// State-machine safety: two nodes agree on the entries that both have committed.
+///
+/// Entries that a snapshot has replaced cannot be compared. So if either node has a snapshot and both have the same
+/// commitIndex, their replicated states must be equal too.
 pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
     let from = both_have_after(a.log(), b.log());
     let shared = a.commit().min(b.commit()).0.saturating_sub(from.0) as usize;
@@ -178,8 +180,8 @@ impl Mark {
         }
     }
 
-    /// Checks the same rules as [`step`]. `kept` must return whether the step left the log unchanged up to the given
-    /// index.
+    /// Checks the step from this summary to the state `after`, with the same rules as the function [`step`]. The caller
+    /// compares the logs: `kept(index)` must return whether the step left the log unchanged up to `index`.
     pub fn step<S: StateMachine>(
         self,
         after: &Raft<S>,

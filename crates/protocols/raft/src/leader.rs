@@ -43,9 +43,10 @@ pub struct Progress {
     pub round: u64,
     /// Whether the member has replied since the last quorum check.
     pub active: bool,
-    /// The read round in which this leader added the member, or 0 if it was already a member at the election. The
-    /// leader ignores replies with an earlier round. They were sent before the node was removed and added again, and it
-    /// may have lost its disk in between (see the repository drmingdrmer/raft-rejoin-bug).
+    /// The read round in which this leader added the member, or 0 if it was already a member at the election.
+    ///
+    /// The leader ignores replies with an earlier round. A node can have sent those only during an earlier membership,
+    /// and may have lost its disk since then (see the repository drmingdrmer/raft-rejoin-bug).
     pub since: u64,
     /// The number of the last [lease](crate::Lease) request that the member has answered.
     pub promised: u64,
@@ -132,7 +133,7 @@ impl<S: StateMachine> Leader<S> {
         self.reads.all()
     }
 
-    /// The pending reads that have a query, oldest first.
+    /// The pending reads, oldest first, except those that ask only for a read index and have no query.
     pub fn reads(&self) -> impl Iterator<Item = &PendingRead<S::Query>> {
         self.reads.iter()
     }

@@ -7,8 +7,9 @@
 //! The machine reads no clock. The leader arms [`Timer::Lease`] when it sends a lease request, and its lease ends when
 //! that timer fires. A follower arms [`Timer::Promise`] only when it receives the request, so the promise starts after
 //! the lease. While the leader waits for the replies to one request, it still relies on the replies to the previous
-//! one. So a promise must last longer than two leases, plus a margin for the difference between the members' clock
-//! rates. The clocks need not show the same time. Safety also depends on these rules:
+//! one. It can thus rely on one promise for up to two lease periods. A promise must last longer than that, plus a
+//! margin for the difference between the members' clock rates. The clocks need not show the same time. Safety also
+//! depends on these rules:
 //!
 //! - The leader checks its lease only at the end of a turn, when `Timer::Replicate` fires. The driver fires all other
 //!   due timers first, including `Timer::Lease`. At any other moment, the lease could have expired unnoticed while the
@@ -67,7 +68,8 @@ impl Lease {
     }
 
     /// Stops counting all promises received so far. The leader calls this when the lease expires, and when it adds a
-    /// member. A promise from an added member could date from before that node was removed and lost its disk.
+    /// member. The added node may have been a member before, and may since have lost its disk and forgotten its
+    /// promise.
     pub(crate) fn discard_promises(&mut self) {
         self.runs = false;
         self.held = false;
@@ -108,9 +110,10 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Schedules a lease request for the end of the driver's turn, when all due timers have fired. Sending it with the
-    /// heartbeat would be unsafe: after a pause of the process, the heartbeat timer may fire before the overdue lease
-    /// timer, and the request would then extend an expired lease.
+    /// Schedules a lease request for the end of the driver's turn, when all due timers have fired.
+    ///
+    /// Sending the request directly from the heartbeat timer would be unsafe. After a pause of the process, that timer
+    /// may fire before the overdue lease timer, so the request would extend a lease that has already expired.
     pub(crate) fn schedule_lease_request(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && config.lease_ticks > 0
@@ -131,7 +134,8 @@ impl<S: StateMachine> Raft<S> {
             return;
         };
         if leader.holds_lease(&self.members.latest().1, config.id) {
-            // No other leader can have been elected since the pending reads arrived.
+            // The lease proves that no other leader has been elected, so the pending reads need no confirmation from
+            // the followers.
             leader.reads.confirm_all();
         }
         if std::mem::take(&mut leader.lease.asks) {
@@ -203,9 +207,10 @@ impl<S: StateMachine> Raft<S> {
         fx.send_before_sync(from, Message::Promised { term, number });
     }
 
-    /// Records a follower's promise, unless the follower has not acknowledged any entry yet. Such a follower may have
-    /// no term on its disk. After a restart, it would then assume that it has never run, and could break the promise by
-    /// voting at once.
+    /// Records a follower's lease promise.
+    ///
+    /// Ignores the promise if the follower has not acknowledged any entry yet, because its disk may still be empty. A
+    /// node that restarts with an empty disk assumes that it has made no promise, so it could vote at once.
     pub(crate) fn on_promised(&mut self, from: NodeId, term: Term, number: u64) {
         if let Role::Leader(leader) = &mut self.role
             && term == self.term

@@ -29,7 +29,8 @@
 //! Most functions in these tables are private methods of [`Raft`]. The TLA+ column names the action or operator in
 //! `specs/raft/Raft.tla`, where the action `Receive` calls the handlers of messages. The last column names a property
 //! that the model checker tests, and that guards the rule. [`invariants`] defines the properties of Figure 3 and
-//! several others. The rest are in the verification crates; start at `quorate-verify-raft`.
+//! several others. The rest are in the verification crates; start at `quorate-verify-raft`. In these properties, a
+//! message is *released* when the driver sends it, and *backed* if its sender's disk has the state that it reports.
 //!
 //! ## All servers
 //!
@@ -88,13 +89,13 @@
 //! | here | why |
 //! |---|---|
 //! | Requests and replies are separate messages, not RPCs. A reply names the index that it refers to. | Messages may be lost, duplicated and reordered, and the leader keeps no table of open requests. |
-//! | A step does not wait for the disk. Its messages are *released* after the sync. | The node keeps working meanwhile. |
+//! | A step does not wait for the disk. The driver holds the step's messages, and *releases* (sends) them after the sync. | The node handles further events during the sync. |
 //! | A node sends its own vote and its own acknowledgement to itself as messages. | They then count only once they are durable, like those of other nodes. |
 //! | The leader sends AppendEntries before its own disk has the entries. | The leader's and the followers' syncs run in parallel (dissertation, section 10.2.1). |
 //! | The leader queues commands until the end of the turn ([`Timer::Replicate`]), and pipelines AppendEntries up to a limit of unacknowledged entries, the *window* ([`Flow`]). | One record, one sync and one round trip serve many commands (dissertation, section 10.2.2). |
-//! | A rejection of AppendEntries has a hint of where the logs may match. | The leader skips a whole term per round trip, not one entry (an optimization from section 5.3). |
+//! | A rejection of AppendEntries names the follower's last entry that may match the leader's log (the *hint*). | The leader skips a whole term per round trip, not one entry (an optimization from section 5.3). |
 //! | A new leader first appends a no-op entry. | Committing it also commits the entries of earlier terms, which reads must see (section 8). |
-//! | commitIndex advances only as entries are applied. | One index serves as commitIndex and lastApplied. |
+//! | commitIndex advances only as entries are applied. | The node then needs no separate lastApplied. |
 //! | A follower's election timer fires twice. The follower first forgets its leader, and then starts an election. | A node that knows a leader can ignore RequestVote without reading a clock, so a removed member cannot depose that leader (section 6). |
 //! | A candidate waits three election timeouts. | An election needs two syncs in a row, which may take longer than one timeout. |
 //! | A leader that is being removed transfers its leadership before the last step of the change. | A leader is then always a voter, and never has to count majorities without itself. |
@@ -344,9 +345,10 @@ impl<S: StateMachine> Machine for Raft<S> {
                 durable.vote = *vote;
                 durable.saved.begin(*at);
                 if *own && !durable.log.contains(*at) {
-                    // This node took the snapshot from its own log, yet the replayed log lacks the snapshot's last
-                    // entry. So the earlier records were deleted, which happens only after the snapshot is complete.
-                    // Start the log after the snapshot, whose parts follow in later records.
+                    // This node took the snapshot from its own log, so the log had the snapshot's last entry. If the
+                    // replayed log lacks that entry, the records before this one must have been deleted. They are
+                    // deleted only once the snapshot is complete, so all its parts follow in later records. The log can
+                    // therefore start after the snapshot already.
                     durable.log = Log::starting_after(*at);
                 }
             }
@@ -481,8 +483,8 @@ impl<S: StateMachine> Machine for Raft<S> {
     }
 
     fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
-        // A message is backed if the sender's disk has the term, vote or entries that the message reports. A later term
-        // on disk is also enough, because that term may have overwritten the vote or the entries.
+        // A message is backed if the sender's disk has the term, vote or entries that the message reports. It is also
+        // backed if the disk has a later term, because the vote or the entries may have been overwritten in that term.
         let entered = |term: Term| sender.term >= term;
         match *message {
             Message::RequestPreVote { .. }

@@ -57,8 +57,8 @@ pub enum Message<C> {
         /// The `round` of the AppendEntries request that this message answers, or 0 if it answers no such request.
         round: u64,
     },
-    /// A rejection of AppendEntries or InstallSnapshot. Either the sender's log has no matching entry at `refused`, or
-    /// `term` is higher than the leader's.
+    /// A follower's rejection of AppendEntries or InstallSnapshot. Either the follower's log has no matching entry at
+    /// the index `refused`, or the follower's term is higher than the leader's.
     Conflicted {
         /// The sender's term.
         term: Term,
@@ -77,8 +77,8 @@ pub enum Message<C> {
         term: Term,
         part: Box<Part>,
     },
-    /// The reply to InstallSnapshot while the snapshot is incomplete. The parts before `next` were on the sender's disk
-    /// when it replied.
+    /// The reply to InstallSnapshot while the snapshot is incomplete. The follower had the parts before `next` on its
+    /// disk when it replied.
     Installing {
         /// The sender's term.
         term: Term,
@@ -256,8 +256,8 @@ pub enum Record<C> {
     SnapshotBegun {
         /// The term and index of the last entry that the snapshot covers.
         at: Position,
-        /// True if the snapshot is of this node's own state, in which case its log contains `at`. False if the snapshot
-        /// comes from another node, in which case the old log and state stay valid until the snapshot is complete.
+        /// True if this node takes the snapshot of its own state, so its log contains `at`. False if it receives the
+        /// snapshot from another node. The node then keeps its old log and state until the snapshot is complete.
         own: bool,
         /// The node's current term. It is repeated here because the earlier records may be deleted.
         term: Term,

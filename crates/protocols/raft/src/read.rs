@@ -25,8 +25,8 @@ impl<S: StateMachine> Raft<S> {
             id,
             query,
             round: leader.round.saturating_add(1),
-            // Wait at least for the first entry of this term. Until it is committed, the leader does not know what
-            // earlier leaders have committed.
+            // The read index is at least the index of this leader's first entry. Until that entry is committed, the
+            // leader does not know what earlier leaders have committed.
             index: commit.max(leader.first),
         };
         match leader.reads.queue(config, read) {

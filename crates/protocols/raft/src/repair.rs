@@ -6,13 +6,14 @@
 //!
 //! - **Exact repair.** If all three values are known and the log can be rebuilt, the member gets its exact state back.
 //!   It need not wait until all other members have answered.
-//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. The repair must show that this
-//!   log has every committed entry. So each majority must include a member whose last position is known, and whose log
-//!   is not more up to date than the rebuilt one (section 5.4.1).
+//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. That log must have every
+//!   committed entry. To prove this, the repair looks for members whose last position is known and is not more up to
+//!   date than the rebuilt log. Every majority must include one of them (section 5.4.1).
 //! - **Term and vote.** As in a [restore](crate::restore), the member takes the highest known term and votes for
-//!   itself. The repair must show that no leader was elected in a higher term. It is enough that each majority includes
-//!   a member whose term is known. It is also enough that every member's last position is known: the latest leader
-//!   appends only entries of its own term, so its records show that term in a vote or in an entry.
+//!   itself. This is safe only if no leader was elected in a higher term. The repair accepts either of two proofs. The
+//!   first is that every majority includes a member whose term is known. The second is that every member's last
+//!   position is known. That is enough because the latest leader appends only entries of its own term, so its records
+//!   show that term in a vote or in an entry.
 //!
 //! The majorities above are counted among the voters of each of the last two configurations in the rebuilt log. A
 //! repair may drop an entry that only a minority had.
@@ -40,7 +41,7 @@ impl<S: StateMachine> Raft<S> {
 /// The durable state of one member, as far as its intact records show it.
 struct Witness {
     node: NodeId,
-    /// The member's term, from the last intact record or `Outline` that has a term. `vote` is read together with it.
+    /// The member's term, from the last intact record or `Outline` that has a term. `vote` comes from the same source.
     term: Term,
     vote: Option<NodeId>,
     /// Whether `term` and `vote` are certainly the member's latest. False if a later record is damaged, because that
@@ -168,10 +169,13 @@ fn meet_every_quorum(
 /// Returns the sets of voters whose majorities may have committed an entry that `history` lacks. Returns `None` if the
 /// snapshot cannot be read, or if the log of one of these voters has not been read.
 ///
-/// Only the last two configurations in `history` are used. A leader appends a configuration only after the previous one
-/// is committed, and each quorum of the new configuration includes a majority of the previous voters. So even if
-/// `history` lacks a configuration that follows or replaces its last one, each quorum of the missing configuration
-/// includes a majority of one of the returned sets.
+/// The sets are the voters of the last two configurations in `history`. These two are enough even if `history` lacks a
+/// newer configuration:
+///
+/// - A leader appends a configuration only after the previous one is committed. So the first missing configuration
+///   directly follows one of these two.
+/// - Each quorum of a configuration includes a majority of the voters of the previous one. So each quorum of the
+///   missing configuration includes a majority of one of the returned sets.
 fn voters<S: StateMachine>(
     config: &Config<S>,
     history: &History<S::Command>,
@@ -193,7 +197,8 @@ fn voters<S: StateMachine>(
         let committed = state.as_ref().and_then(Replicated::members);
         let first = match committed {
             Some((_, members)) => members.voters.clone(),
-            // A node that joined later does not know the initial members, so it assumes all nodes whose logs were read.
+            // A node that joined the group later does not know the initial members. It treats every node whose log was
+            // read as an initial member.
             None if config.joins => Vec::from_iter(all.iter().map(|of| of.node)),
             None => config.members.clone(),
         };

@@ -116,8 +116,8 @@ impl<S: StateMachine> Raft<S> {
             self.count_snapshot_wait();
             self.send_appends(config, true, fx);
             self.schedule_lease_request(config, fx);
-            // During a leadership transfer, repeat the `HandOver` message. The heartbeat above has made the followers
-            // recognise this leader again, so they would not vote for the successor.
+            // During a leadership transfer, send `HandOver` again after each heartbeat. A heartbeat makes the followers
+            // recognise this leader again, and a follower that knows a leader would not vote for the successor.
             self.send_hand_over_if_ready(config, fx);
             fx.arm(
                 Timer::Heartbeat,
@@ -160,9 +160,9 @@ impl<S: StateMachine> Raft<S> {
             Flow::Stream if progress.next <= last => in_flight_bytes::<S>(&self.log, progress),
             _ => 0,
         };
-        // Limit the unacknowledged bytes to `WINDOW_BATCHES` requests of `batch_bytes` each. Above `full_bytes`,
-        // another full request would not fit, so no more entries are sent. Up to `full_bytes`, the next request is sent
-        // whatever its size.
+        // Limit the unacknowledged data to about `WINDOW_BATCHES` full requests of `batch_bytes` each. `full_bytes` is
+        // one full request below that limit. The leader sends more entries only while at most `full_bytes` are
+        // unacknowledged.
         let full_bytes = config.batch_bytes.saturating_mul(WINDOW_BATCHES - 1);
         loop {
             let in_flight = progress
@@ -222,7 +222,8 @@ impl<S: StateMachine> Raft<S> {
         } = append;
         let well_formed = Log::accepts(prev, &entries, term);
         if !well_formed || from == config.id || (self.is_leader() && term == self.term) {
-            // A correct leader never sends such a request.
+            // Ignore a request that no correct leader sends: one that is malformed, comes from this node itself, or
+            // claims a term in which this node is the leader.
             return;
         }
         if term < self.term {
@@ -279,7 +280,8 @@ impl<S: StateMachine> Raft<S> {
         let message = Message::Conflicted {
             term: self.term,
             refused: prev.index,
-            // The entry at `prev` does not match, so the search starts before it.
+            // The hint is this log's last entry that may match the leader's log. It must be before `prev`, which does
+            // not match, and cannot have a higher term than `prev`.
             hint: self.log.last_at_most(prev.index.previous(), prev.term),
             round,
         };
@@ -327,12 +329,12 @@ impl<S: StateMachine> Raft<S> {
         self.advance_membership_change(config, fx);
     }
 
-    /// Sends an AppendEntries probe to `member` if it is being sent a snapshot, to check whether the snapshot is
-    /// installed.
+    /// If the leader is sending a snapshot to `member`, sends an AppendEntries request to find out whether the member
+    /// has installed it.
     ///
-    /// The leader ignores acknowledgements whose read round is from before the member was added (`Progress::since`).
-    /// The acknowledgement of a snapshot always has round 0, so it is ignored too. The reply to the probe has a current
-    /// round, and therefore counts.
+    /// This is needed for a member that this leader has added. The leader ignores that member's replies if their read
+    /// round is below `Progress::since`. The acknowledgement of a snapshot always has round 0, so the leader ignores
+    /// it. The reply to AppendEntries has a current round, so the leader accepts it.
     fn probe_after_snapshot(&mut self, config: &Config<S>, member: NodeId, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.of_mut(member)
@@ -429,7 +431,8 @@ impl<S: StateMachine> Raft<S> {
     fn commit_to(&mut self, commit: Index, fx: &mut Effects<Self>) {
         let commit = commit.min(self.commit.plus(APPLIED_MAX));
         let count = commit.0.saturating_sub(self.commit.0) as usize;
-        // If the log ends before `commit`, a later call applies the rest.
+        // The log may end before `commit`. The loop then stops at the last entry, and a later call applies the entries
+        // that arrive afterwards.
         for entry in self.log.after(self.commit).take(count) {
             let index = self.commit.next();
             if !fx.has_time_for(Work::Command) {

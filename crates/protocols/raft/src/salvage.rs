@@ -1,5 +1,5 @@
-//! Recovery of the application's state from the disk of a single node. This is a last resort after so many members are
-//! lost that it is unknown which entries are committed.
+//! Recovery of the application's state from the disk of a single node. This is a last resort for a group that has lost
+//! too many members to determine which entries are committed.
 
 use crate::{Durable, Index, Position, Replicated, StateMachine};
 use quorate_machine::Value;

@@ -57,9 +57,9 @@ impl<S: StateMachine> Raft<S> {
                 let heard: Vec<NodeId> = heard.map(|of| of.member).collect();
                 is_decided_by(delayed, &heard, members)
             }
-            // Pause a follower's election timer while its own disk is slow. If it started an election, its requests
-            // would wait for that disk too. The disk may also be writing a vote for another candidate, which needs time
-            // to receive the vote and become the leader.
+            // Pause a follower's election timer while its own disk is slow. An election would not help, because the
+            // requests for votes would wait for the same disk. Also, the disk may be writing a vote for another
+            // candidate, and that candidate needs time to receive the vote and win.
             (Timer::Election, Role::Follower) => own(),
             (Timer::Election, Role::PreCandidate(voters) | Role::Candidate(voters)) => {
                 own() || is_decided_by(delayed, voters, members)

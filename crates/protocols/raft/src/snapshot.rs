@@ -44,9 +44,12 @@ impl<S: StateMachine> Raft<S> {
         incoming.any(|incoming| incoming.leader.is_none_or(|term| term == self.term))
     }
 
-    /// Begins a snapshot of this node's own state. Refuses as busy if the state machine does not support snapshots, if
-    /// no new entry is committed, if a snapshot is being sent or received, or if the entries after the snapshot are too
-    /// many to write again in one step.
+    /// Begins a snapshot of this node's own state. Refuses with `Refusal::Busy` in any of these cases:
+    ///
+    /// - The state machine does not support snapshots.
+    /// - No entry has been committed since the last snapshot.
+    /// - This node is sending or receiving a snapshot.
+    /// - The uncommitted entries, which must be written again, are too much work for one step.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
         let later = || self.log.after(at.index).map(|entry| &entry.payload);
@@ -70,7 +73,8 @@ impl<S: StateMachine> Raft<S> {
             after = next;
         }
         let state = StateCopy(Box::new(self.replicated.clone()));
-        // The copy need not wait for this node's disk, because it has only committed entries.
+        // Pass the copy of the state to the application without waiting for a sync. This is safe because the state
+        // results only from committed entries.
         fx.output_before_sync(Output::Copied { at, state });
     }
 
@@ -155,7 +159,8 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let at = part.at;
         if at.term > term || from == config.id || (self.is_leader() && term == self.term) {
-            // A correct leader never sends such a request.
+            // Ignore a request that no correct leader sends: one that has a snapshot from a later term than its own,
+            // comes from this node itself, or claims a term in which this node is the leader.
             return;
         }
         if term < self.term {
@@ -193,15 +198,17 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// The number of parts that this node has received of the snapshot at `at` from the leader of `term`.
+    /// The number of snapshot parts that this node has received from the leader of `term`, for the snapshot whose last
+    /// entry is `at`.
     fn parts_received(&self, term: Term, at: Position) -> u64 {
         let incoming = self.incoming.as_deref();
         let incoming = incoming.filter(|i| i.leader == Some(term) && i.snapshot.at == at);
         incoming.map_or(0, |incoming| incoming.snapshot.parts.len() as u64)
     }
 
-    /// Sends `peer` the first part of the snapshot if the transfer has not begun. Otherwise sends the current part once
-    /// its `waited` count has reached `RESEND_HEARTBEATS`. If `announce` is set, also sends a heartbeat.
+    /// Sends `peer` the first part of the snapshot if the transfer has not begun. During a transfer, sends the current
+    /// part only if it is due, which means that `waited` in `Flow::Snapshot` has reached `RESEND_HEARTBEATS`. If
+    /// `announce` is set, also sends a heartbeat.
     pub(crate) fn send_snapshot(&mut self, peer: NodeId, announce: bool, fx: &mut Effects<Self>) {
         let (Role::Leader(leader), Some(snapshot)) = (&mut self.role, &self.snapshot) else {
             return;
@@ -240,8 +247,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Handles a follower's reply to InstallSnapshot. Sends the part with the number `next`, which the follower
-    /// requests, unless that part was the last one sent.
+    /// Handles a follower's reply to InstallSnapshot, which asks for the part with the number `next`. Sends that part,
+    /// unless it is the one that the leader sent most recently.
     pub(crate) fn on_installing(
         &mut self,
         config: &Config<S>,

@@ -156,7 +156,8 @@ impl<C: Wire> Wire for Message<C> {
     }
 
     fn repeats(&self, previous: &Self) -> bool {
-        // A leader never changes its own log within a term, so the entries need not be compared.
+        // Compare only the number of entries, not their contents. A leader only appends to its log, so two requests
+        // with the same term, `prev` and number of entries have the same entries.
         let outline = |message: &Self| match message {
             Message::Append {
                 term,

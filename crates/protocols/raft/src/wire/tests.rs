@@ -160,9 +160,11 @@ proptest! {
         }
     }
 
-    /// Encoding must give identical bytes whether the reused buffer holds matching, shifted or conflicting entries. In
-    /// half of the cases, all entries have the same term. Otherwise the encoder would notice a wrong offset by the
-    /// differing terms and encode the entries again, which would hide the bug.
+    /// `encode_from` may copy entries from an already encoded message or record. Its output must equal that of
+    /// `encode`, whether that source has the same entries, another range of the same log, or conflicting entries.
+    ///
+    /// In half of the cases, all entries have the same term. The encoder compares terms before it copies, so differing
+    /// terms could hide a bug that copies from the wrong offset.
     #[test]
     fn copied_entries_have_the_bytes_of_encoded_ones(
         halves in [entries(), entries()], only_term in proptest::option::of(numbers()), ends in [0..4_usize, 0..4, 0..4],

@@ -40,7 +40,8 @@ fn a_granted_vote_is_backed_by_the_vote_on_disk() {
     assert!(!backed(&vote, &disk(3, None, 0)), "not written yet");
     assert!(!backed(&vote, &disk(3, Some(OTHER), 0)), "a second vote");
     assert!(!backed(&vote, &disk(2, Some(CANDIDATE), 0)), "an old vote");
-    // Accept a disk with a later term: the vote may have been durable when it was sent, and overwritten since.
+    // A disk with a later term also backs the vote: the vote may have been on disk when it was sent, before the later
+    // term overwrote it.
     assert!(backed(&vote, &disk(4, None, 0)));
 }
 
@@ -68,7 +69,8 @@ fn an_acknowledgement_is_backed_by_every_entry_up_to_it() {
     assert!(!backed(&acknowledgement, &disk(3, None, 1)));
     // The entries alone are not enough. The term must be on disk too, or a crash would revert it.
     assert!(!backed(&acknowledgement, &disk(2, None, 2)));
-    // Accept a shorter log in a later term, because another leader may have replaced the acknowledged entries.
+    // A disk with a later term backs the acknowledgement even with a shorter log, because a later leader may have
+    // replaced the acknowledged entries.
     assert!(backed(&acknowledgement, &disk(4, None, 1)));
 }
 
@@ -110,8 +112,8 @@ fn pre_vote_messages_need_nothing_on_disk() {
     assert!(backed(&answer, &disk(2, None, 0)));
 }
 
-/// The disk need not have the earlier parts of the snapshot. A member that restarts during a snapshot transfer discards
-/// the parts that it has received, and may begin a snapshot of its own.
+/// A follower may ask for the next part of a snapshot although its disk lacks the earlier parts. A follower that
+/// restarts during the transfer discards those parts, and may begin a snapshot of its own.
 #[test]
 fn a_request_for_a_snapshot_part_is_backed_by_the_term_alone() {
     let installing = Message::Installing {

@@ -120,7 +120,8 @@ fn catch_up(disk: Durable<usize>) -> (Sent, Sent) {
     let mut to_leader = VecDeque::new();
     let (mut all, mut most) = (Sent::default(), Sent::default());
     loop {
-        // Deliver to the leader first. This models a slow follower, and keeps the leader's window full.
+        // Deliver the follower's replies before the leader's requests. Requests then pile up as they would at a slow
+        // follower, so the leader reaches its limit of unacknowledged data.
         if let Some(message) = to_leader.pop_front() {
             let sent = leader.receive(2, message);
             sent.iter().for_each(|message| all.add(message));

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `disk n1 term=6 vote=n2 log=1,1,4` | restarts a node from this disk; `log` lists the term of each entry |
 //! | `join n4` | starts a node with an empty disk that is not a member yet |
-//! | `members n1 [after 0] n1 n2 n4` | asks `n1` to change to these voters; `after` is the index of the configuration that the request is based on |
+//! | `members n1 [after 0] n1 n2 n4` | asks `n1` to change to these voters; `after` is the log index of the configuration to replace (by default, the latest in `n1`'s log) |
 //! | `inject n2->n1 append term=5 prev=1@1` | delivers an arbitrary message; `parse.rs` has the syntax |
 //! | `expect n1 vote=n2 last=3@2 disk=2@1 members=…` | checks a node; `last` and `disk` are its last entries in memory and on disk |
 
@@ -31,7 +31,8 @@ pub(crate) struct RaftScript {
 impl ScriptedConsensus for RaftScript {
     type Machine = Member;
 
-    /// A script fires the timer `Replicate` explicitly, so that it controls when a leader replicates.
+    /// The script command `run` does not fire timers of zero ticks. A script must fire `Timer::Replicate` explicitly,
+    /// so it controls when a leader sends entries.
     const RUN_FIRES_IMMEDIATE_TIMERS: bool = false;
 
     fn new(members: &[NodeId]) -> Self {
@@ -151,7 +152,7 @@ fn check_compacted(raft: &Member, node: &Node<Member>) {
         Member::apply(&mut all, record);
         Member::apply(&mut alone, record);
     }
-    // Ignore an incomplete snapshot, because a restart discards it.
+    // Leave any incomplete snapshot out of the comparison, because a restart discards it.
     let known = |durable: &Durable<Op>| {
         let snapshot = durable.saved.snapshot.clone();
         (durable.term, durable.vote, durable.log.clone(), snapshot)

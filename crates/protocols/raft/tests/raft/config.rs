@@ -75,8 +75,8 @@ fn count_limits_must_not_be_zero() {
     assert_eq!(validate_with(|config| config.max_waiting_bytes = 0), Ok(()));
 }
 
-/// A state machine need not report the size of its commands. The default size lets the byte limits still apply
-/// approximately.
+/// A state machine need not implement `size_bytes`. The default is a command's size in memory, so that limits such as
+/// `batch_bytes` still apply approximately.
 #[test]
 fn the_default_size_of_a_command_is_its_size_in_memory() {
     assert_eq!(Nothing::size_bytes(&7), 8);

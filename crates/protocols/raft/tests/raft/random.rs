@@ -59,8 +59,8 @@ fn command() -> impl Strategy<Value = Command<Register>> {
         2 => any::<u64>().prop_map(|id| Command::Read { id, query: () }),
         2 => Just(Command::Snapshot),
         2 => voters().prop_map(|voters| Command::ChangeMembers {
-            // This index is a placeholder. `perform` replaces it with the index of the receiving node's latest
-            // membership entry.
+            // `after` must name the latest membership entry in the receiving node's log. The 0 is a placeholder, which
+            // `perform` replaces with that entry's index.
             after: Index(0),
             voters,
             context: Default::default(),
@@ -70,7 +70,8 @@ fn command() -> impl Strategy<Value = Command<Register>> {
 
 fn action() -> impl Strategy<Value = Action> {
     let pick = any::<usize>;
-    // Most messages are delivered in order, and some are reordered.
+    // Choose which of a link's messages in flight to act on. It is usually the oldest, and sometimes a later one, which
+    // reorders the messages.
     let nth = || prop_oneof![5 => Just(0), 1 => 0..9usize];
     let deliver = (pick(), nth(), prop::bool::weighted(0.1));
     prop_oneof![

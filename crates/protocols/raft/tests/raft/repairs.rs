@@ -26,8 +26,8 @@ fn noop(after: u64, term: u64) -> Piece<Record<Op>> {
     append(after, term, Payload::Noop)
 }
 
-/// Repairs `n1` from `logs`, which are the logs of `n1`, `n2` and so on. The first `founders` nodes are the initial
-/// members.
+/// Repairs node 1, and returns the result. `logs` has the records on the disks of node 1, node 2 and so on. The nodes 1
+/// to `founders` are the group's initial members.
 fn repair(founders: u32, logs: &[Pieces]) -> Repair<Record<Op>> {
     let config = Config::new(NodeId(1), (1..=founders).map(NodeId), Register(0));
     let mut logs = (1..)
@@ -82,8 +82,9 @@ fn logs_without_outlines_are_repaired_if_each_has_appended_after_its_gap() {
     assert_eq!(what, "the latest term and vote");
 }
 
-/// Two nodes have lost the entry at index 1, and the third node has an entry of term 1 there. The repair must not use
-/// that entry, because the lost one may have been an entry of term 2 that a majority acknowledged.
+/// Two nodes have lost the entry at index 1, but still have an entry of term 3 at index 2. The third node has an entry
+/// of term 1 at index 1. The repair must not fill the gap with that entry, because the lost entry may have been a
+/// committed one of term 2.
 #[test]
 fn an_old_entry_does_not_replace_an_unknown_predecessor() {
     let damaged = vec![Piece::Gap, vote(3, 1), noop(1, 3)];

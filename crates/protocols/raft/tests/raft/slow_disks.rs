@@ -60,15 +60,15 @@ struct Member {
     /// The end time of the sync in progress, and the number of records that it covers.
     syncing: Option<(Time, u64)>,
     delays: Delays<Duration>,
-    /// The notices in which other members reported that their disks are slow, each as its arrival time and sender.
+    /// Each notice that this member has received about another member's slow disk, as its arrival time and its sender.
     notices: Vec<(Duration, NodeId)>,
 }
 
 impl Member {
     fn new(id: NodeId, seed: u64, sync: Time) -> Self {
         let config = Config::new(id, (1..=3).map(NodeId), Nothing);
-        // Scramble the seed, so that two members sometimes draw the same timeout. That would never happen if their
-        // random generators always started the same distance apart.
+        // Scramble the seed, so that two members sometimes draw the same election timeout. With consecutive seeds,
+        // their random numbers would be correlated, and such ties would never be tested.
         let random = (seed * 1_000 + u64::from(id.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut env = NodeEnvironment {
             now: 0,
@@ -232,7 +232,7 @@ impl Group {
     }
 }
 
-/// Sync times in milliseconds, from fast to ten times the election timeout of one second.
+/// The sync durations to test, in milliseconds. The longest is ten times the election timeout, which is one second.
 const SLOW: [Time; 7] = [5, 900, 1_100, 1_500, 2_500, 5_000, 10_000];
 
 /// Asserts that a group whose members have these sync durations begins to answer requests, and keeps its first leader.
@@ -241,7 +241,8 @@ fn serves_under_one_leader(syncs: [Time; 3]) {
     for seed in 0..crate::scaled(1, 5) {
         let mut group = Group::new(seed, syncs);
         let (begin, first) = group.run_until_answer();
-        // The election takes two syncs, and committing the first entry takes two more.
+        // The first answer needs four syncs: two for the election, and two to commit the first entry. The deadline
+        // allows six syncs and five more seconds.
         assert!(
             begin < 5_000 + 6 * sync,
             "{sync} ms: nothing before {begin}"
