@@ -45,7 +45,8 @@ pub trait Names {
         Value::model(session.to_string())
     }
 
-    /// The element of `Session` that represents the entry which opens a session with this nonce.
+    /// The extra element of `Session` for the log entry that opens a session with this nonce. The specification has no
+    /// such entries, so each is mapped to the first write of an extra session.
     fn opening(&self, nonce: u64) -> Value {
         Value::model(format!("open{nonce}"))
     }
@@ -168,8 +169,9 @@ impl<N: Names> Abstraction<N> {
         Value::sequence(batches.into_iter().map(batch))
     }
 
-    /// The value of `promised[s]`: the messages in `gate` that wait for a sync. Waiting outputs are omitted. `batches` has
-    /// one item for each step that is not durable yet, oldest first. Each item is the number of records that the step wrote.
+    /// The value of `promised[s]`: the messages that `gate` holds back until the node's disk has synced. Outputs in
+    /// `gate` are omitted. `batches` gives the number of records written by each step that is not durable yet, oldest
+    /// first.
     pub fn promised<S: StateMachine>(
         &self,
         node: NodeId,
@@ -256,8 +258,8 @@ impl<N: Names> Abstraction<N> {
         }
     }
 
-    /// Returns the specification's value for a record. A `SnapshotComplete` record does not store the position of its
-    /// snapshot, so the caller passes the position from the step's latest snapshot part as `written`.
+    /// Returns the specification's value for a record. `written` is the log position of the snapshot that the step is
+    /// writing. It is needed for a `SnapshotComplete` record, which does not store that position.
     fn record<C>(&self, record: &Record<C>, written: Position) -> Value {
         match record {
             Record::Vote { term: at, vote } => Value::record([

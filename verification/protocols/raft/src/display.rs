@@ -90,8 +90,8 @@ pub(super) fn line(raft: &Raft<Digits>, joins: u32, waiting: u64) -> String {
     let mut line = format!("{role} in term {}{}", raft.term(), vote.unwrap_or_default());
     match (raft.role(), raft.leader()) {
         (Role::Follower, Some(leader)) => line += &format!(" · follows {leader}"),
-        // Announce the next election only if it is certain. A joining node, or one that is bound by a lease promise,
-        // starts no election when its timer fires.
+        // Say that the node will become a candidate only if that is certain. A node starts no election while it is
+        // still joining the group, or while it has promised not to vote during a leader's lease.
         (Role::Follower, None) if joins == 0 && raft.promise().is_none() => {
             line += " · no leader, a candidate when Election fires next";
         }

@@ -1,5 +1,5 @@
-//! Raft's entry in the table of protocols. This module compiles the checkers and the simulator for Raft's types. Unit
-//! tests do not need them, and are built without this module.
+//! Registers Raft with the checking tools. This instantiates the generic checkers and the simulator for Raft's types.
+//! Unit tests do not need them, and are built without this module.
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
@@ -11,7 +11,7 @@ pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "a command and two leaders",
-    // Raft has the largest searches, so `Typed` compiles the search for Raft's own types to make it faster.
+    // Raft has the largest searches. Wrapping a model in `Typed` compiles a faster search, specialised for Raft.
     configurations: |scope| {
         let models = crate::scope(scope).into_iter();
         Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn Configuration>))

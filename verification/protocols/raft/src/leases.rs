@@ -9,8 +9,8 @@ use quorate_machine::NodeId;
 use quorate_model::{Property, Protocol, State};
 use quorate_raft::{Leader, Lease, Message, Progress, Raft, Role, StateMachine, Term, Timer};
 
-/// Whether a leader's lease relies on a promise of `node`, including a promise that is still in flight. A lease counts
-/// only while its timer is armed, even if a faulty leader still considers it valid.
+/// Whether some leader's lease relies on `node`'s promise not to vote for another node. A promise that is still in
+/// flight counts too. A lease ends when its timer fires, even if a buggy leader still considers it valid.
 pub(super) fn is_promise_relied_on<P, S>(state: &State<P>, node: NodeId) -> bool
 where
     P: Protocol<Machine = Raft<S>>,
@@ -51,9 +51,11 @@ pub(super) fn may_request_lease<S: StateMachine>(raft: &Raft<S>, times: u64) -> 
     asked < times && !asks && is_idle && is_answered
 }
 
-/// Returns the invariant that no later leader is elected while a node holds a lease, if the configuration has leases
-/// but no reads. A lease bug violates this invariant many steps before a client could read a stale value. Omitting the
-/// reads keeps the configuration small enough to include a fault.
+/// Returns the invariant that no leader of a later term is elected while a node holds a lease. Returns `None` unless
+/// the configuration has leases and no reads.
+///
+/// A lease bug violates this invariant many steps before a client could read a stale value. A configuration can
+/// therefore omit reads, which keeps it small enough to include a fault.
 pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     let exclusive = |state: &State<RaftModel>, model: &RaftModel| {
         let leading = || {
@@ -82,8 +84,8 @@ pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     (limits.leases > 0 && !has_reads(limits)).then(|| property.given(is_held))
 }
 
-/// The number of lease requests that the leader of `term` may send. It is 0 in the last term of a configuration without
-/// reads, because neither a read nor a later election could test the lease.
+/// The number of lease requests that the leader of `term` may send. Only a read or a later election can expose a lease
+/// bug. So if the configuration has no reads, the leader of the last allowed term sends no requests.
 pub(super) fn requests(limits: &Limits, term: Term) -> u64 {
     match term < Term(limits.terms) || has_reads(limits) {
         true => limits.leases,

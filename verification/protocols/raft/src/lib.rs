@@ -16,11 +16,11 @@
 //!
 //! | bug | configuration or property that detects it |
 //! |---|---|
-//! | Logs are compared by length only. | a longer log of an older term |
-//! | A follower truncates its log on every AppendEntries request. | two clients, so that two requests are in flight; a single client sends its second command only after the first is committed, and a follower never truncates committed entries |
+//! | Logs are compared by length only. | a configuration in which the longest log ends in an older term |
+//! | A follower truncates its log on every AppendEntries request. | Two clients, so that two requests are in flight. One client is not enough: its first command is committed before it sends the second, and a follower never truncates committed entries. |
 //! | The matchIndex values are sorted in the wrong order, half of an even group elects a leader, or a duplicated vote counts twice. | groups of two and four nodes; with three nodes, these changes are harmless |
 //! | Sessions are handled wrongly. | a retry, and a retry after the session has expired |
-//! | A truncated tail stays on disk. | "memory and disk agree once synced" |
+//! | Truncated entries stay on disk. | "memory and disk agree once synced" |
 //! | The log is dropped when a snapshot begins, or a snapshot transfer from an earlier term continues. | a snapshot with several parts |
 //! | Entries or the vote are deleted together with the records before a snapshot. | "recovery needs no record from before a snapshot" |
 //! | A pre-vote increments the term, or a node votes against a live leader. | "a term begins with a candidate", "asking for pre-votes enters no term" and "a node that hears its leader does not help to depose it" |
@@ -31,8 +31,8 @@
 //! `vote-persisted-with-a-new-term-only`.
 //!
 //! Three mutants make truncated entries reappear after a snapshot. To prevent that bug, recovery reads all records in
-//! the order in which they were written. A crash can interrupt the deletion of the records from before a snapshot.
-//! Recovery ignores an entry in the remaining records if the entry before it is missing.
+//! the order in which they were written. If a crash interrupts the deletion of the records from before a snapshot, the
+//! remaining records can have gaps. Recovery therefore ignores an entry if the entry before it is missing.
 //!
 //! # Bugs that only scripts detect
 //!
@@ -54,9 +54,20 @@
 //! | A node votes although it follows this term's leader. | That leader already has a majority of the term's votes. |
 //! | The leader acts on a late rejection, but keeps nextIndex above matchIndex. | Entries are sent again, which is harmless. |
 //! | A late acknowledgement lowers matchIndex. | Committed entries stay committed, and the next acknowledgement raises matchIndex again. |
-//! | A new leader assumes that all logs match its own. | The leader commits its first entry only after followers acknowledge it, and only a follower with a matching log does so. The change does prevent the repair of a follower's log, so a reachability property detects this mutant. |
-//! | A follower does not limit its commitIndex to the last entry of the request, or acknowledges its whole log. | After a follower accepts a request, any entries beyond that request come from the same leader. There are two reasons: the hint in a rejection never points below the last matching entry, and the leader's next request has entries if there are any to send. Without the hint, the configuration "Figure 8" detects both changes. |
+//! | A new leader assumes that all logs match its own. | The leader's first commit still needs acknowledgements of its own new entry, and only followers with matching logs send those. However, a log that differs is never repaired, so a reachability property detects this mutant. |
+//! | A follower does not limit its commitIndex to the last entry of the request, or acknowledges its whole log. | Both changes do harm only if stale entries remain after an accepted request. In the model, none remain; see below. |
 //! | A follower lets a leader replace committed entries, or a node accepts replies from non-members. | Only a peer that breaks the protocol sends such messages. The script `hostile_messages` detects both changes. |
+//!
+//! A follower's entries are *stale* if they differ from the leader's. In the model, an accepted request removes them all:
+//!
+//! 1. A follower with stale entries rejects the leader's first request, or truncates them when it accepts that request.
+//! 2. A rejection has a hint of where the logs may match. The hint never points below the last matching entry, so the
+//!    leader never goes back further than that entry.
+//! 3. The request that the follower finally accepts therefore starts right after the last matching entry.
+//! 4. That request's first entry conflicts with the first stale entry, so the follower truncates all stale entries.
+//!
+//! Without the hint, step 2 fails, and the configuration "Figure 8" detects both changes. Step 4 relies on the model's
+//! small entries: a leader repeats a large request without its entries, so production needs the unchanged rules.
 
 #[cfg(feature = "abstraction")]
 pub mod abstraction;

@@ -38,7 +38,7 @@ pub struct Limits {
     pub batch: usize,
     /// The initial contents of the disks, if they are not empty.
     pub disks: Vec<Durable<u8>>,
-    /// For each initial disk, the index up to which a snapshot replaces its log; 0 for none.
+    /// For each disk in `disks`, the last log index that its initial snapshot covers; 0 if it has no snapshot.
     pub saved: Vec<u64>,
     /// For each entry that is already committed on the initial disks, in log order, the term in which it was committed.
     pub committed: Vec<Term>,
@@ -62,7 +62,7 @@ pub struct Limits {
     pub joins: u32,
     /// The membership changes that an operator requests, in order. Each change lists the ids of the new voters.
     pub changes: Vec<Vec<u32>>,
-    /// Whether a leader may abandon adding new members, at any moment.
+    /// Whether a leader may time out at any moment while it waits for new members, and abandon the membership change.
     pub gives_up: bool,
     /// The maximum number of snapshots. A node may take one at any moment.
     pub snapshots: u8,
@@ -109,7 +109,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Sets the limit that reports call `name`. Returns false if that limit cannot be set to this value.
+    /// Sets the limit called `name` to `limit`. The names are those that reports print. Returns false if the name is
+    /// unknown or the value is not allowed.
     pub(super) fn set(&mut self, name: &str, limit: u64) -> bool {
         let flag = |field: &mut bool| {
             *field = limit == 1;

@@ -43,7 +43,7 @@ use quorate_raft::{
 use quorate_verify_consensus::OPERATOR;
 use quorate_verify_consensus::liveness::{self as shared, Progress, TimerClass};
 
-/// The name of the property that the voters which an operator has requested eventually take effect.
+/// The name of the liveness property that a requested membership change eventually takes effect.
 pub const CHANGED: &str = "a change of members ends";
 
 /// The name of the property that a leadership transfer without faults elects the chosen successor.
@@ -105,8 +105,8 @@ impl Progress for Limits {
 
     fn is_due(moment: &Moment<'_, RaftLiveness>) -> bool {
         match moment.timer {
-            // This timeout makes the leader abandon a membership change. Fire it only if a node is down, because
-            // heartbeats reach every running node long before the timeout.
+            // The `Learners` timeout makes the leader abandon a membership change because the new members do not reply.
+            // Fire it only if a node is down, because a running node would reply long before the timeout.
             Timer::Learners => moment.state.nodes().any(|node| node.up().is_none()),
             _ => all_have_replied(moment) && moment.protocol.is_at_rest(moment.state),
         }
@@ -154,16 +154,16 @@ impl Progress for Limits {
                 .fair(Pattern::timers_of("Promise"), Fairness::Strong);
         }
         if self.hand_overs_fail {
-            // The `HandOver` timer needs strong fairness, because it is enabled only between two heartbeats, not
-            // continuously.
+            // The `HandOver` timer ends a leadership transfer that takes too long. It needs strong fairness, because it
+            // is enabled only between two heartbeats, not continuously.
             liveness = liveness
                 .lossy(Pattern::deliveries_of("HandOver"))
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
         if self.leases || !self.change.is_empty() {
-            // Some runs reach a bound before their goal: each repeated membership change or election adds a log entry,
-            // and each lease renewal has a new number. Accept those runs if a fair continuation beyond the bounds
-            // reaches the goal.
+            // Each repeated membership change or election adds a log entry, and each lease renewal has a new number.
+            // Some runs therefore hit a bound, such as the length of the log, before the awaited progress. Accept such
+            // a run if it can make that progress in a fair continuation beyond the bounds.
             //
             // For example, a leadership transfer repeats if the successor's RequestVote overtakes the `HandOver`
             // message and the old leader is elected again. It repeats for ever only in an unfair run, in which the

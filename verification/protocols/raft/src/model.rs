@@ -1,5 +1,6 @@
-//! The Raft-specific part of the shared safety model: the nodes' configuration, the history variables, the operator's
-//! requests and the bounds.
+//! The Raft-specific part of the safety model that all replicated logs share. This module configures the nodes, records
+//! the history of a run and sets the bounds. It also plays the *operator*, who requests leadership transfers and
+//! membership changes.
 
 use crate::{Digits, Limits, RaftModel, display, leases, limits, members, properties, steps};
 use quorate_machine::NodeId;
@@ -41,7 +42,8 @@ impl<S: StateMachine> Inspect<S> for RaftProtocol {
     }
 }
 
-/// The history of a run that Raft's properties and the operator need, and that the nodes do not store.
+/// Facts about a run that the nodes do not store. The properties check these facts, and the operator uses them to
+/// choose its next request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Observed {
     /// The leader of each term, and the term in which each entry was committed.
@@ -134,7 +136,7 @@ pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool
         | Message::HandOver { term, .. }
         | Message::Lease { term, .. }
         | Message::Promised { term, .. } => term < receiver.term,
-        // A late request still has an effect, because the receiver replies to it.
+        // A request from an earlier term still has an effect, because the receiver replies to it.
         Message::RequestPreVote { .. }
         | Message::RequestVote { .. }
         | Message::Append { .. }
@@ -212,7 +214,7 @@ impl Safety for Limits {
             Timer::Election => {
                 machine.is_some_and(|raft| {
                     let stands = raft.leader().is_none();
-                    // Do not fire the timer in the last allowed term, because the search discards states with a higher term.
+                    // Do not fire the timer in the last allowed term: the search would discard an election's higher term.
                     raft.term() < Term(self.terms) && (!stands || node.0 <= self.candidates)
                 })
             }

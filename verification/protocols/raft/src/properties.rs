@@ -9,7 +9,8 @@ use quorate_raft::{
 
 type Found = State<RaftModel>;
 
-/// Checks that `agree` holds for every pair of running machines. The error describes both machines with `what`.
+/// Checks that `agree` holds for every pair of running nodes. If it fails, `what` describes each of the two nodes for
+/// the error message.
 fn every_pair(
     state: &Found,
     model: &RaftModel,
@@ -92,11 +93,11 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     all
 }
 
-/// Whether some node has voted for itself in the highest term of any node. A node may enter a term only as a candidate,
-/// or after learning of that term from another node. A pre-vote must not begin a term.
+/// Whether some node has voted for itself in the group's highest term, which shows that a candidate began that term.
+/// This fails if a pre-vote raises a node's term.
 fn begun_by_a_candidate(state: &Found, model: &RaftModel) -> bool {
     if state.nodes().any(Node::is_lost) {
-        // The candidate's vote may have been on the lost disk.
+        // Skip the check, because the only record of the candidate's vote may have been on the lost disk.
         return true;
     }
     let nodes = || model.nodes().iter().zip(state.nodes());
@@ -106,8 +107,8 @@ fn begun_by_a_candidate(state: &Found, model: &RaftModel) -> bool {
         let votes = memory.into_iter().chain([(disk.term, disk.vote)]);
         votes.map(move |(term, vote)| (term, vote == Some(id)))
     });
-    // Each item is a term and whether the node voted for itself in it. `true` sorts after `false`, so the maximum shows
-    // whether any node voted for itself in the highest term.
+    // `votes` yields pairs of a term and whether the node voted for itself in that term. `true` sorts after `false`, so
+    // the maximum shows whether any node voted for itself in the highest term.
     let latest = votes.max().unwrap_or_default();
     latest.0 == Term(0) || latest.1
 }
@@ -124,8 +125,8 @@ pub(crate) fn memory_matches_disk<S: StateMachine>(
         && members_match_log(raft)
 }
 
-/// Whether the node uses the members from the last membership entry in its log, or from its snapshot or initial members
-/// if the log has no such entry.
+/// Whether the node's set of members comes from the last membership entry in its log. If the log has no such entry, the
+/// set must come from the snapshot or the initial members.
 fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     let (at, _) = raft.members_at();
     let is_change = |payload: &Payload<_>| matches!(payload, Payload::Members(_));
@@ -138,8 +139,11 @@ fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     is_there && !later.any(|entry| is_change(&entry.payload))
 }
 
-/// Whether a snapshot that an unsynced step begins is self-contained. Completing it must give the same durable state
-/// with and without the records of earlier steps, because production deletes those records.
+/// Whether the node could recover without the records that precede the start of a snapshot. Production deletes those
+/// records once the snapshot is complete.
+///
+/// This finds the first unsynced step that begins a snapshot, and replays the records from that step onto an empty
+/// disk. With the snapshot completed, the result must equal that of keeping all earlier records.
 fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
     let begins = |record: &Record<u8>| matches!(record, Record::SnapshotBegun { .. });
     let Some(first) = up.unsynced.iter().position(|step| step.iter().any(begins)) else {
@@ -159,9 +163,11 @@ fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
     let begun = limits.disks.iter().map(|disk| disk.term.0).max();
-    // The following properties need two terms with a leader. The term on the initial disks does not count, because all
-    // nodes start as followers. Skip groups of two nodes, which never have two leaders at once: the old leader must
-    // step down to give the new leader its vote.
+    // The following properties need leaders in two terms. The term on the initial disks has no leader in the run,
+    // because all nodes start as followers, so two later terms must be allowed.
+    //
+    // Skip groups of two nodes. They never have two leaders at once, because the old leader must step down to vote for
+    // the new one.
     let is_pair = limits.nodes <= 2 && limits.joins == 0;
     if limits.terms > 1 + begun.unwrap_or(0) && !is_pair {
         if limits.candidates > 1 || limits.hand_overs > 0 {

@@ -39,7 +39,7 @@ use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The entry that compares the machine with the specification in `specs/raft`.
+/// Registers Raft's refinement check, which compares the Rust code with the specification in `specs/raft`.
 pub static COMPARED: Compared = Compared {
     folder: "raft",
     ci: &[
@@ -336,8 +336,8 @@ impl RaftSubject {
         take.into_iter().chain(save).collect()
     }
 
-    /// Returns the next part of the snapshot that `raft` is taking of its own state, if any. Like an application, this
-    /// serialises the state from the machine's `Output::Copied`.
+    /// Returns the next part of the snapshot that `raft` is taking of its own state, if any. This plays the
+    /// application's role: it serialises the copy of the state that Raft handed out in `Output::Copied`.
     fn next_part(&self, state: &State<Members>, raft: &Raft<Nothing>) -> Option<Part> {
         let incoming = Some(incoming(raft)).filter(|incoming| incoming.is_own())?;
         let copy = state
@@ -503,10 +503,11 @@ impl Subject for RaftSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Hash the waiting messages as sets, as the specification stores them. Messages that wait for the same step
-            // enter the network together, and the network is a set, so their order and duplicates do not matter. If
-            // duplicates counted, a node with a slow disk could create new states for ever by queuing the same message.
-            // Do not hash the waiting outputs, because the history already has them.
+            // Hash the messages that wait for the disk as sets, as the specification stores them. Their order and
+            // duplicates do not matter, because the network that they enter is also a set. If duplicates counted, a
+            // node with a slow disk could create new states for ever by queuing the same message.
+            //
+            // Outputs that wait for the disk are not hashed, because `history` already records them.
             let steps = up.unsynced.iter().map(Vec::len);
             abstraction.promised(*id, up.gate(), steps).hash(hasher);
         }
@@ -532,8 +533,9 @@ impl Subject for RaftSubject {
             "Reads" => history.spent.reads += 1,
             "HandsOver" => history.spent.hand_overs += 1,
             "ChangesMembers" => history.spent.changes += 1,
-            // Taking a snapshot commits no entry and answers no request, so only the counter changes. Do not call `told` for
-            // this step: it expects outputs in order, but `Output::Copied` overtakes the outputs that wait for the disk.
+            // Taking a snapshot commits no entry and answers no request, so only the counter changes. Return before the
+            // call to `told` below, which assumes that outputs are released in order. `Output::Copied` breaks that
+            // order, because it does not wait for the disk.
             "TakesSnapshot" => {
                 history.spent.snapshots += 1;
                 return history;
@@ -542,7 +544,7 @@ impl Subject for RaftSubject {
         }
         let node = position(&step.action);
         let (Some(_), Some(raft)) = (machine(before, node), machine(after, node)) else {
-            // The step is a crash or a recovery.
+            // The node was down before or after this step, so the step is a crash or a recovery. Neither adds history.
             return history;
         };
         let known = history.decided.len();
@@ -583,8 +585,9 @@ fn disks_are_synced(state: &State<Members>) -> bool {
     up.all(|up| up.unsynced.is_empty())
 }
 
-/// The specification's `InTurn`: the first server is the candidate in odd terms, and the second in even terms. An
-/// election begins only when all disks are synced and, after term 1, while the previous term has a leader.
+/// Whether `node` may start an election for `term` under the specification's rule `InTurn`. The first server is the
+/// candidate in odd terms, and the second in even terms. All disks must be synced. Except for term 1, the previous term
+/// must have a leader.
 fn is_in_turn(state: &State<Members>, node: usize, term: Term) -> bool {
     let leads_before = |raft: &Raft<Nothing>| raft.is_leader() && raft.term().next() == term;
     let is_next = term == Term(1) || state.machines().any(leads_before);

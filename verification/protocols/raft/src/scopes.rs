@@ -9,8 +9,8 @@ use quorate_model::Scope;
 use quorate_raft::{Durable, Entry, Index, Log, Members, Payload, SessionId, Term};
 use std::sync::Arc;
 
-/// A part size that splits a snapshot into two parts if the snapshot contains one client session. A configuration that
-/// uses this size needs a client in `scripts`, so that the session exists.
+/// The size of a snapshot part, in bytes, chosen so that a snapshot with one client session has two parts. A
+/// configuration that uses this size needs a client in `scripts`, so that the session exists.
 const PART_BYTES: usize = 30;
 
 /// Returns the safety configurations of `scope`. Each configuration targets one feature, with bounds that are wide enough to
@@ -127,7 +127,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 ..production()
             },
         ),
-        // The next two configurations are kept small, so that stateright's actor model can check them too.
+        // The next two configurations are kept small, so that another model checker, stateright, can check them too.
         (
             "three nodes, two terms and one message in flight",
             Limits {

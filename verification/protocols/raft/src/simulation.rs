@@ -32,13 +32,13 @@ fn violation(found: invariants::Contradiction) -> Violation {
     Violation::new(name, found.detail)
 }
 
-/// The simulated group of one run. `RaftGroup::drawn` takes a random generator and a [`Mutant`].
+/// The simulated Raft group of one run. Create one with `RaftGroup::drawn`, from a random generator and a [`Mutant`].
 pub type RaftGroup = Group<RaftRun>;
 
 /// The Raft-specific state of a run: the operator, and the history that the paper's invariants need.
 pub struct RaftRun {
     ids: Vec<NodeId>,
-    /// A copy of each node as of its last checked change. The next change is compared with this copy.
+    /// A copy of each node from the last time that its invariants were checked, to compare with its next state.
     before: Vec<Option<Raft<Ledger>>>,
     past: invariants::History<u64>,
     votes: BTreeMap<(usize, Term), NodeId>,
@@ -48,7 +48,7 @@ pub struct RaftRun {
     hand_overs: u64,
     /// Whether an operator changes the members.
     changes_members: bool,
-    /// For each node, the log index of the latest membership entry that the node has reported.
+    /// For each node, the log index in its latest `Output::Members`, which reports a membership change.
     members_at: Vec<Index>,
     /// The number of membership changes that the operator has requested.
     changes: u64,
@@ -69,7 +69,8 @@ impl RaftRun {
         if let Some(before) = &self.before[node] {
             invariants::step(before, raft).map_err(name)?;
         }
-        // Check only for a second leader of a term. The shared simulation already compares the committed entries.
+        // Check only that this term has no other leader. Passing the node's own commit index skips the comparison of
+        // committed entries, which the shared simulation already makes.
         self.past
             .check(who, raft, raft.commit())
             .map_err(violation)?;
@@ -107,7 +108,8 @@ impl RaftRun {
         else {
             return Ok(());
         };
-        // A repaired node that does not know its vote abstains by voting for itself. Do not report that as a changed vote.
+        // If a node cannot recover its vote from damaged records, it votes for itself so that it cannot vote for
+        // another node in that term. Do not report that as a changed vote.
         if vote == self.ids[node] && self.damaged.contains(&node) {
             return Ok(());
         }
@@ -142,7 +144,8 @@ impl Simulate for RaftRun {
         let clients = random.within(2..=6) as usize;
         let election_ticks = random.within(10..=40) as u32;
         let spread = random.within(5..=40) as u32;
-        // A promise must outlast two leases, even on a clock that runs four times as fast as the leader's.
+        // Half of the runs without a mutant use leases. A follower's promise must outlast two leases, even if its clock
+        // runs four times as fast as the leader's. `promise_ticks` below is therefore just over 2 * 4 leases.
         let lease = match mutant == Mutant::None && random.percent(50) {
             true => random.within(1..=u64::from(election_ticks / 3)) as u32,
             false => 0,
@@ -203,9 +206,10 @@ impl Simulate for RaftRun {
             _ => {}
         }
         if view.is_damaged(node) {
-            // Forget the votes for damaged candidates. If the records of a candidate and of its voter are both damaged,
-            // both may forget a term that had no leader. The voter may safely vote again in that term, because the
-            // candidate has stopped and cannot count the old vote.
+            // Remove the votes for candidates with damaged disks from `self.votes`, so that a second vote is not
+            // reported. If a candidate and its voter both have damaged records, both may forget a term that had no
+            // leader. The voter may then safely vote again in that term, because the candidate has stopped and cannot
+            // count the old vote.
             self.votes
                 .retain(|_, vote| !view.is_damaged(vote.0 as usize - 1));
             self.damaged.insert(node);
@@ -245,7 +249,8 @@ impl Simulate for RaftRun {
     }
 
     fn have_converged(one: &Raft<Ledger>, other: &Raft<Ledger>) -> bool {
-        // The logs cannot be compared directly, because they may begin after different snapshots.
+        // Two logs with the same history may begin after different snapshots, so `==` cannot compare them. Compare
+        // their last positions and the entries that both still have.
         let (one, other) = (one.log(), other.log());
         one.last() == other.last() && invariants::log_matching(one, other)
     }

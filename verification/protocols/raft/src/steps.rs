@@ -1,4 +1,4 @@
-//! The properties of single steps.
+//! Properties that are checked on each step of a node, rather than on each state of the group.
 
 use crate::{Digits, Limits};
 use quorate_machine::NodeId;
@@ -71,7 +71,8 @@ pub(crate) fn check_leader(
     if after.is_leader() && !after.members().has_vote(node) {
         return Err(LEADER_VOTES);
     }
-    // Check only for a second leader of a term. The shared model already compares the committed entries.
+    // Check only that this term has no other leader. Passing the node's own commit index skips the comparison of
+    // committed entries, which the shared model already makes.
     let checked = past.check(node, after, after.commit());
     checked.map_err(|_| ONE_LEADER)
 }

@@ -14,9 +14,9 @@ pub struct Limits {
     pub hand_overs: u8,
     /// Whether all `HandOver` messages may be lost, so that the leader must abandon the transfer.
     pub hand_overs_fail: bool,
-    /// Whether the leader requests leases. Only the followers' promises can delay progress, so the model grants the
-    /// leader's lease once and never lets it expire. The model drops the replies to lease renewals, because the request
-    /// numbers that the leader records would otherwise grow without bound.
+    /// Whether the leader requests leases. Leases can delay progress only through the followers' promises not to vote,
+    /// so the model simplifies the leader's side: its lease is granted once and never expires. Replies to renewals are
+    /// dropped, because the leader would otherwise record ever higher request numbers.
     pub leases: bool,
     /// The number of nodes that are not initial members and may join later. They have the highest node ids.
     pub joins: u32,
@@ -26,7 +26,7 @@ pub struct Limits {
     pub crashes: u8,
     /// The maximum number of lost messages.
     pub losses: u8,
-    /// The maximum number of timeouts that fire earlier than the timing assumption allows.
+    /// The maximum number of premature timeouts, such as an election timeout while the leader is working normally.
     pub untimely: u8,
     /// Whether candidates run a pre-vote.
     pub pre_vote: bool,

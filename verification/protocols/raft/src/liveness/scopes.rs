@@ -204,8 +204,8 @@ fn quick() -> Vec<Named> {
     ]
 }
 
-/// Small bounds for configurations that drop an assumption. These configurations only need to find a short
-/// counterexample, and would have too many states with the default bounds.
+/// Small bounds for configurations that drop an assumption, such as fair timers, to show that liveness needs it. They
+/// only have to find a short counterexample, and would have too many states with the default bounds.
 fn small_bounds() -> Limits {
     Limits {
         spread: 2,
@@ -383,8 +383,8 @@ fn deep() -> Vec<Named> {
     ]
 }
 
-/// Returns disks on which the third node was the leader of term 1. Its first entry is on the second and third disks,
-/// but not on the first.
+/// Returns three disks on which the first node's log is behind. The third node was the leader of term 1, and replicated
+/// its only entry to the second node but not to the first.
 fn one_is_behind() -> Vec<Durable<u8>> {
     let disk = |vote: Option<NodeId>, entries: usize| {
         let mut log = Log::default();

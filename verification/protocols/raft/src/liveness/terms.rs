@@ -66,8 +66,8 @@ pub(super) fn canonical_state(
     }
 }
 
-/// A cache of the digests of renumbered nodes and messages, which saves work because many states share the same nodes
-/// and messages. The keys are the renumbering and the hash of the original node or message.
+/// Caches the digests of renumbered nodes and messages, because many states contain the same nodes and messages. A
+/// digest is looked up first by the renumbering, and then by the hash of the original node or message.
 #[derive(Default)]
 pub(super) struct Digests(Mutex<HashMap<Renumbering, Parts>>);
 
@@ -91,8 +91,8 @@ struct Disk {
     log: Vec<Entry<u8>>,
 }
 
-/// The state of a running node, from [`Up`] and [`Raft`], after renumbering. `role` needs no renumbering, because a
-/// leader's state contains no terms.
+/// The state of a running node, copied from [`Up`] and [`Raft`] with its terms renumbered. `role` is copied unchanged,
+/// because it contains no terms.
 #[derive(PartialEq, Eq, Hash)]
 struct Running {
     term: Term,
@@ -109,7 +109,7 @@ struct Running {
     timers: Vec<Timer>,
 }
 
-/// The difference between the highest and the lowest live term.
+/// The difference between the highest and the lowest current term among all nodes, disks and messages.
 pub(super) fn spread(state: &State<RaftLiveness>) -> u64 {
     let mut terms = Vec::new();
     live_terms(state, &mut terms);
@@ -187,7 +187,7 @@ fn of_message(message: &Message<u8>, out: &mut Vec<Term>) {
 /// Maps the terms of one state to their canonical numbers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Renumbering {
-    /// The lowest live term.
+    /// The lowest live term, which is the lowest current term of any node, disk or message.
     low: Term,
     /// The terms below `low` that occur in log entries and positions, in ascending order and without duplicates.
     past: Vec<Term>,
@@ -206,7 +206,7 @@ impl Renumbering {
         Renumbering { low, past }
     }
 
-    /// Renumbers a term, which must occur in the state.
+    /// Returns the canonical number of `term`. The term must occur in the state that this renumbering was built from.
     fn term(&self, term: Term) -> Term {
         let past = self.past.len() as u64;
         match term.0.checked_sub(self.low.0) {
@@ -354,8 +354,9 @@ mod tests {
     use std::collections::{HashSet, VecDeque};
     use std::sync::Arc;
 
-    /// Returns a system of three nodes with different terms and logs. `past` has the terms of the log entries, and
-    /// `live` has the nodes' current terms.
+    /// Returns a system of three nodes with different terms and logs. The first node's log has an entry for each term
+    /// in `past`, the second has only the first entry, and the third is empty. The second node's current term is
+    /// `live[1]`, and that of the others is `live[0]`.
     fn system(past: [u64; 2], live: [u64; 2]) -> System<RaftLiveness> {
         let disk = |term: u64, entries: &[u64]| {
             let mut log = Log::default();
@@ -386,8 +387,8 @@ mod tests {
         System::new(Arc::new(model))
     }
 
-    /// Returns all steps that are possible in `state`. Each item has three parts: a description of the action with
-    /// renumbered terms, the digest of the next state's canonical form, and the next state.
+    /// Returns all steps that are possible in `state`. Each item has a description of the action, a digest of the next
+    /// state, and the next state itself. The description and the digest use renumbered terms.
     fn steps(
         digests: &Digests,
         system: &System<RaftLiveness>,
@@ -456,7 +457,7 @@ mod tests {
         );
     }
 
-    /// Renumbering must preserve the distances between live terms, and the order of the entries' terms.
+    /// Renumbering must preserve the differences between the nodes' current terms, and the order of the entries' terms.
     #[test]
     fn renumbering_keeps_distances_of_live_terms_and_order_of_entries() {
         let digest_of_initial = |system: System<RaftLiveness>| {

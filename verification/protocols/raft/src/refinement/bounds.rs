@@ -3,7 +3,8 @@
 
 use quorate_refinement::{BoundsError, Constants, constants};
 
-/// The constants of `MCRaft.tla`. Each field's comment begins with the name in the specification.
+/// The constants of `MCRaft.tla`. Each field's comment begins with the name in the specification. `A <- B` means that
+/// the `.cfg` file overrides the definition `A` with `B`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// `Server`: the names of all servers.
@@ -40,7 +41,7 @@ pub struct Bounds {
     pub max_changes: u8,
     /// `Founders`: the initial members.
     pub founders: Vec<String>,
-    /// `Wish`: the voters that an operator requests.
+    /// `Wish`: the new set of voters that the operator requests in a membership change.
     pub wish: Vec<String>,
     /// `Leases`: whether leaders use leases.
     pub leases: bool,
@@ -60,8 +61,8 @@ pub struct Bounds {
     /// `MayStand <- InTurn`: whether the first two servers alternate as candidates, and an election begins only when
     /// all disks are synced.
     pub in_turn: bool,
-    /// `Fits <- FitsBesideTheLost`: the maximum number of lost disks. It is 1 if the `.cfg` file has this override, as
-    /// those for `MCRaftRefineLost.tla` do, and 0 otherwise.
+    /// `Fits <- FitsBesideTheLost`: the maximum number of lost disks. It is 1 if the `.cfg` file has this override, and
+    /// 0 otherwise. The `.cfg` files for `MCRaftRefineLost.tla` have it.
     pub lost_disks: u8,
 }
 

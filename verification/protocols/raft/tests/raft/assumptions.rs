@@ -20,7 +20,7 @@ const VALUE_BYTES: usize = 100_000;
 /// The bandwidth of the slow link, 1 Mbit/s.
 const SLOW_BYTES_PER_SECOND: u64 = 125_000;
 
-/// A state machine that counts the bytes written. A command is the length of its value.
+/// A state machine that counts the bytes written. Each command is just a number: the size of the written value in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Stored(usize);
 
@@ -73,10 +73,10 @@ struct Group {
     /// Whether the links to the third node are slow.
     is_slow: bool,
     takes_snapshot: bool,
-    /// The alarm about lost entries that the run must raise. If this is `None`, all nodes must commit the same log.
+    /// The alarm about lost entries that the run must raise. If `None`, all nodes must instead commit the same log.
     expected: Option<Alarm>,
     alarms: BTreeSet<Alarm>,
-    /// For each node, the last entry that it has recorded as committed. The entry is kept when the node restarts.
+    /// For each node, the last entry that it has recorded as committed. This value survives the node's restarts.
     committed: [Committed; 3],
     leader: usize,
     written: u64,
@@ -99,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Returns a group in which each node in `down` is down during the given range of seconds.
+    /// Returns a group with scripted crashes. Each item of `down` is a node and the range of seconds in which it is down.
     fn with_crashes(down: &[(usize, Range<u64>)]) -> Self {
         let crash = |(node, seconds): &(usize, Range<u64>)| {
             let time = Time::seconds(seconds.start)..Time::seconds(seconds.end);
@@ -246,7 +246,7 @@ impl Subject for Group {
 
     fn calm(&mut self, _: Time) {}
 
-    /// The group must catch up in the time that sending all written values takes at 70 % of the slow link's bandwidth.
+    /// The deadline for catching up: the bytes written, divided by 70 % of the slow link's bandwidth.
     fn liveness_timeout(&self) -> Time {
         Time::seconds(WRITES * VALUE_BYTES as u64 * 10 / 7 / SLOW_BYTES_PER_SECOND)
     }

@@ -1,7 +1,9 @@
-//! Tests of the refinement check, within the bounds of one election. The Rust machine and the TLA+ specification must
-//! agree. The check must fail if a test changes the machine, the specification or the mapping between them.
+//! Tests of the refinement check, with bounds that allow one election. Unchanged, the Rust code and the TLA+
+//! specification must agree. When a test alters one of them, or the mapping between them, the check must report a
+//! difference.
 //!
-//! These tests need TLC, which `specs/check` downloads. `quorate-refinement` compares larger graphs.
+//! These tests need the TLA+ model checker TLC, which `specs/check` downloads. `quorate-refinement` makes the same
+//! comparison with larger bounds.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
@@ -82,7 +84,8 @@ fn what_only_the_specification_does_is_counted() {
     assert!(report.states_not_reached > 0);
 }
 
-/// Wraps Raft with a deliberately wrong configuration or abstraction.
+/// Wraps Raft to introduce a mismatch that the refinement check must detect. Either `raft` has other options than the
+/// specification, or `never_commits` makes the abstraction report a commit index of 1 as 0.
 struct Changed {
     raft: RaftSubject,
     never_commits: bool,
