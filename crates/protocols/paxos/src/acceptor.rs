@@ -64,11 +64,10 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.back_off_if_preempted(config, &key, ballot, fx);
     }
 
-    /// Returns the acceptor of `key` if it may promise or accept `ballot`.
+    /// Returns the acceptor of `key` if it may promise or accept `ballot`, and `None` otherwise.
     ///
-    /// Otherwise this function returns `None` and sends the reason to `from`: the key is released, the key is decided,
-    /// or a higher ballot was promised. No reply is sent if the ballot is invalid, or if storing the key would exceed
-    /// `keys_max`.
+    /// If the key is released or decided, or a higher ballot was promised, this function also sends that reason to
+    /// `from`. It sends no reply if the ballot is invalid, or if storing the key would exceed `keys_max`.
     fn acceptor_for(
         &mut self,
         config: &Config,

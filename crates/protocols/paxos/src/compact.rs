@@ -19,7 +19,8 @@ impl<K: Value + Ord, V: Value> Durable<K, V> {
                 }
                 Bound::Unbounded
             }
-            // Released keys have no instances, so continue with the first key that has one.
+            // The previous call returned the `Released` record. Continue with the first stored key: released keys are
+            // no longer stored, so none needs to be skipped.
             Some(Record::Released { .. }) => Bound::Unbounded,
             Some(last) => Bound::Excluded(last.key()),
         };

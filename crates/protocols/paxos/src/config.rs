@@ -25,8 +25,8 @@ pub struct Config {
     /// The maximum number of keys that the node stores. At this limit it refuses requests for new keys, and ignores
     /// messages about them, until some keys are released.
     pub keys_max: usize,
-    /// The rounds of this node's ballots are all greater than this value. Raise the value each time that a member
-    /// rejoins with the same id but without its disk, so that the member never reuses a ballot.
+    /// This node uses only rounds greater than this value. A member that rejoins with the same id but without its disk
+    /// has forgotten its ballots. Raise the value each time that happens, so that no ballot is used twice.
     pub above_round: u64,
 }
 
@@ -49,8 +49,8 @@ impl Config {
         }
     }
 
-    /// Returns the configuration to use after the membership has changed `changes` times. It sets `above_round`, so
-    /// that new ballots are higher than those used under earlier memberships.
+    /// Returns the configuration to use after the membership has changed `changes` times. Ballots then start above
+    /// round `changes * 2^32`, so that they are higher than those used under earlier memberships.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -105,8 +105,8 @@ pub enum ConfigError {
     NotAMember(NodeId),
     /// A member is listed twice or out of order.
     MembersNotAscending,
-    /// The field with this name is an empty range or begins at zero. A timeout of zero could fire before any answer can
-    /// arrive.
+    /// The named timeout setting is invalid: its range is empty or begins at zero. A timeout of zero could fire before
+    /// any answer can arrive.
     Ticks(&'static str),
     /// The named limit is zero, so no request could succeed.
     ZeroLimit(&'static str),

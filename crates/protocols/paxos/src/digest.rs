@@ -11,19 +11,22 @@ use crate::{Ballot, Durable, Instance};
 use quorate_machine::{Outline, Value};
 use std::hash::{Hash, Hasher};
 
-/// A vector of 192 bits. Vectors are added with XOR, so they form a vector space over GF(2).
+/// A vector of 192 bits. Adding two vectors means XORing them, as in linear algebra over GF(2).
 pub(crate) type Vector = [u64; 3];
 
-/// The maximum number of linearly independent vectors that [`is_sum_of_some`] considers. Their subsets give 2^144 of
-/// the 2^192 possible vectors, so the probability of a match by chance is about 2^-48.
+/// The maximum number of linearly independent vectors that [`is_sum_of_some`] considers. XORing subsets of 144 vectors
+/// gives 2^144 results, out of 2^192 possible vectors. So an unrelated target matches with a probability of about
+/// 2^-48.
 pub(crate) const CANDIDATES_MAX: usize = 144;
 
 /// The digest of a [`Durable`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
-    /// The XOR of one vector for each key that has an accepted or decided value, and one for `Durable::released`.
+    /// A hash of the node's values. It is the XOR of one pseudo-random vector per key that has an accepted or decided
+    /// value, and of one more vector for the bound below which keys are released.
     pub(crate) values: Vector,
-    /// The XOR of the hashes of each undecided key's promised and accepted ballots.
+    /// A hash of the node's ballots. Each undecided key is hashed with its promised and accepted ballots, and the
+    /// results are XORed.
     pub(crate) ballots: u64,
 }
 
@@ -57,8 +60,8 @@ impl Digest {
         }
     }
 
-    /// Converts the digest to the form that the log stores. The last word stays zero, because it is reserved for
-    /// `quorate-views`, which wraps this machine to change the members.
+    /// Converts the digest to the five words that the log stores. The last word is left zero for `quorate-views`, the
+    /// crate that adds membership changes to this machine.
     pub(crate) fn to_outline(self) -> Outline {
         let [first, second, third] = self.values;
         [first, second, third, self.ballots, 0]
@@ -107,7 +110,8 @@ pub(crate) fn is_sum_of_some(target: Vector, candidates: impl Iterator<Item = Ve
         for base in basis {
             let mut sum = rest;
             add(&mut sum, *base);
-            // Clear the highest set bit of `base` from `rest`: the XOR is smaller exactly if `rest` has that bit set.
+            // This is one step of Gaussian elimination. If `rest` contains the highest set bit of `base`, the XOR in
+            // `sum` clears that bit and is smaller than `rest`. Otherwise `sum` is larger, and `rest` stays unchanged.
             rest = rest.min(sum);
         }
         rest

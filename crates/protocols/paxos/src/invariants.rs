@@ -142,11 +142,13 @@ pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
     Ok(())
 }
 
-/// Returns whether the disks show that `value` is decided for `key`. There must be a ballot for which a majority of the
-/// disks count. A disk counts if it has accepted `value` under that ballot or a higher one, has recorded `value` as
-/// decided, or has released `key`.
+/// Returns whether the disks show that `value` is decided for `key`. This is the case if, for some ballot `b`, each
+/// disk of a majority meets one of these conditions:
+/// - It has accepted `value` under `b` or a higher ballot.
+/// - It has recorded `value` as decided.
+/// - It has released `key`.
 pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, value: &V) -> bool {
-    // A node that has released the key counts too, because it can never accept another value.
+    // Count a node that has released the key toward the majority, because it can never accept another value.
     let settled = |disk: &Durable<K, V>| {
         let instance = disk.instances.get(key);
         disk.is_released(key) || instance.and_then(Instance::decided) == Some(value)
@@ -159,7 +161,8 @@ pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, va
     };
     let ballots = disks.iter().filter_map(|disk| accepted(disk));
     let mut ballots = ballots.chain([Ballot::NONE]);
-    // Also count disks that accepted the value under a higher ballot, because a disk keeps only its last proposal.
+    // Look for a ballot under which a majority accepted the value. A disk keeps only its last accepted proposal, so
+    // also count a disk that has accepted the same value under a higher ballot.
     ballots.any(|ballot| {
         let holders = disks
             .iter()

@@ -25,7 +25,7 @@
 //! | **Phase 2b.** Unless it has promised a higher ballot, an acceptor accepts the proposal and replies with [`Message::Accepted`]. | [`acceptor_for`](Paxos::acceptor_for) and [`on_accept`](Paxos::on_accept) in `acceptor.rs` | `OnAsked`, `Accepts` | nothing is accepted below a promise |
 //! | A value is decided once a majority has accepted it under one ballot. | [`on_accepted`](Paxos::on_accepted) in `proposer.rs` | `OnAccepted` | a decided value is on a majority of disks |
 //! | A learner learns the value from [`Message::Decided`]. | [`learn`](Paxos::learn) in `learner.rs` | `Learn` | a learner decides once |
-//! | An acceptor writes to stable storage before it replies. The reply is held back, and is released once the record is durable. | [`Effects::persist`], then [`Effects::send`] | `Persist`, `Send`, and the action `Sync` | a released message is backed by its sender's disk |
+//! | An acceptor writes to stable storage before it replies. The reply is held back, and is sent once the record is durable. | [`Effects::persist`], then [`Effects::send`] | `Persist`, `Send`, and the action `Sync` | a released message is backed by its sender's disk |
 //! | A preempted proposer tries again with a higher ballot. | [`on_refused`](Paxos::on_refused) and [`on_retry`](Paxos::on_retry) in `proposer.rs` | `OnRefused`, `OnRetry` | a request is answered |
 //!
 //! # Differences from the paper
@@ -116,7 +116,7 @@ pub struct Paxos<K: Ord, V> {
     state: Durable<K, V>,
     attempts: BTreeMap<K, Attempt<V>>,
     slots: Slots<K>,
-    /// The digest of `state`.
+    /// A hash of `state`, which each step updates. The log stores it, so that a repair can tell what was lost.
     digest: Digest,
 }
 
@@ -142,12 +142,12 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         &self.state
     }
 
-    /// This node's open attempts to decide or to learn a value, by key.
+    /// This node's work in progress: one attempt for each key that it is proposing or reading.
     pub fn attempts(&self) -> &BTreeMap<K, Attempt<V>> {
         &self.attempts
     }
 
-    /// Returns whether `key` already has an instance, or [`Config::keys_max`] allows another one.
+    /// Returns whether the node may store state for `key`: it already does, or it is below [`Config::keys_max`].
     fn has_room(&self, config: &Config, key: &K) -> bool {
         let instances = &self.state.instances;
         instances.len() < config.keys_max || instances.contains_key(key)
@@ -184,8 +184,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.decided(key).is_none().then(|| key.clone())
     }
 
-    /// XORs the instance of `key` into the digest. `step` calls this twice: first to remove the old instance from the
-    /// digest, and after handling the event to add the new one.
+    /// XORs the state of `key` into the digest, the running hash of the node's state. `step` calls this before it
+    /// handles an event, to remove the key's old state, and again afterwards, to add the new state.
     fn toggle_digest(&mut self, key: Option<&K>) {
         if let Some((key, instance)) = key.and_then(|key| self.state.instances.get_key_value(key)) {
             self.digest.toggle(key, instance);
@@ -277,8 +277,9 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
-    /// Returns true for every message, which lets the driver drop copies of a message that is still in transit. This is
-    /// safe because a proposer resends its requests until they are answered, and an acceptor answers each copy.
+    /// Hashes `message` and returns true, which marks every message as one that may be sent again. The driver may then
+    /// drop a copy while the original is still in transit. This is safe, because a proposer resends its requests until
+    /// they are answered, and an acceptor answers each copy.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         message.hash(hasher);
         true
@@ -300,8 +301,8 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
             Message::Prepare { ballot, .. } | Message::Accept { ballot, .. } => {
                 acceptor.promised >= *ballot
             }
-            // The sender's disk must hold the promise and the reported proposal. The proposal may be missing only if
-            // the sender has since accepted another one, with this ballot or a higher one.
+            // The sender's disk must hold the promise. It must also hold the proposal that the message reports, unless
+            // the sender has since replaced it by accepting `ballot` or a higher ballot.
             Message::Promised {
                 ballot,
                 accepted: claimed,

@@ -45,14 +45,15 @@ pub enum Output<K, V> {
         /// The caller's request id.
         request: u64,
     },
-    /// A request was refused. If its value was already proposed, that value may still be decided.
+    /// The node refused a request. If the node had already proposed the request's value, that value may still be
+    /// decided.
     Refused {
         /// The caller's request id.
         request: u64,
         refusal: Refusal,
     },
-    /// This node has learned the decided value of a key, which any node may have proposed. Between two restarts, a node
-    /// produces this output at most once per key.
+    /// This node has learned the decided value of a key. The value may come from any node's proposal. The output
+    /// appears at most once per key, but may appear again after a restart.
     Learned {
         /// The key of the decision.
         key: K,
@@ -90,7 +91,8 @@ pub enum Message<K, V> {
         key: K,
         /// The ballot of the `Prepare` that this message answers.
         ballot: Ballot,
-        /// The sender's last accepted proposal. The proposer uses it only if its ballot is below `ballot`.
+        /// The sender's last accepted proposal, if any. The proposer ignores this proposal unless its ballot is lower
+        /// than the ballot of the `Prepare`.
         accepted: Option<Proposal<V>>,
     },
     /// Phase 2a: asks an acceptor to accept a proposal, unless it has promised a higher ballot.
@@ -146,7 +148,7 @@ impl<K, V> Message<K, V> {
     }
 }
 
-/// The output is compact, to keep counterexamples readable.
+/// Formats the message compactly, to keep the model checker's counterexamples readable.
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Message<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -177,8 +179,8 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Message<K, V> {
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record<K, V> {
-    /// The acceptor promised `ballot`. This record must be durable before the node sends `Promised` for the ballot, or
-    /// `Prepare` if the ballot is its own.
+    /// The acceptor promised `ballot`. The node waits until this record is durable before it sends `Promised` to
+    /// another proposer, or sends `Prepare` for its own ballot.
     Promised {
         /// The key of the decision.
         key: K,
@@ -250,14 +252,15 @@ impl<K: Ord, V> Durable<K, V> {
     }
 }
 
-/// A small number that identifies one of a node's open attempts. Timers contain a slot instead of a key, which can be
-/// large.
+/// A small number that identifies an attempt, which is a node's ongoing work to decide or to read one key. Timers
+/// contain a slot instead of the key, because a key can be large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Slot(pub u32);
 
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// An attempt has timed out: it resends unanswered messages, or tries a higher ballot.
+    /// The retry timer for the key in this slot. When it fires, the proposer resends its unanswered messages. If the
+    /// proposer was backing off, it tries a higher ballot instead.
     Retry(Slot),
 }

@@ -48,7 +48,7 @@ pub enum Phase<V> {
     },
 }
 
-/// A client's request that is answered when the node's attempt for its key has a result.
+/// A client's request that waits while the node runs Paxos for the request's key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Waiting {
     pub(crate) request: u64,
@@ -58,12 +58,12 @@ pub struct Waiting {
 /// The result that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RequestKind {
-    /// A proposal, which waits for the decided value.
+    /// A client's proposal. It is answered once a value is decided.
     Decision,
     /// A read, which waits for the decided value or for proof that none was decided.
     Answer {
-        /// Whether the current phase 1 began after the read arrived. If it began earlier, it must not answer the read
-        /// as undecided, because its promises may predate a decision that the client already knows.
+        /// True if the current phase 1 began after the read arrived. Only then may the read be answered as undecided.
+        /// An earlier phase 1 could miss a value that was decided just before the read arrived.
         covered: bool,
     },
 }
@@ -259,7 +259,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             return;
         };
         if uncovered.is_none() {
-            // No value was decided when phase 1 began. Answer the reads that arrived before it began as undecided.
+            // The promises report no accepted value, so nothing was decided when phase 1 began. Answer `Undecided` to
+            // the reads that were already waiting at that time.
             attempt.waiting.retain(|waiting| {
                 let answered = waiting.kind == RequestKind::Answer { covered: true };
                 if answered {
@@ -371,7 +372,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Pauses the attempt, so that the competing proposer can finish. The next ballot has a round higher than `above`.
+    /// Pauses this node's proposer for `key`, so that a competing proposer can finish. After the pause, it uses a round
+    /// higher than `above`.
     fn back_off(&mut self, config: &Config, key: &K, above: u64, fx: &mut Effects<Self>) {
         let Some(attempt) = self.attempts.get_mut(key) else {
             return;

@@ -2,9 +2,12 @@
 //! where consecutive records are lost.
 //!
 //! The node merges the intact records of all logs, as in `restore.rs`. The merge is safe only if it misses no decided
-//! value. To prove this, the repair shows that every majority contains a member that is *accounted for*, which means
-//! that all values that the member stored are known. A member is accounted for if its log has no gaps, or if its intact
-//! records and values from the other logs together reproduce its stored [digest](crate::digest).
+//! value. A member is *accounted for* if all values that it stored are known. A decided value was stored by a majority,
+//! so no decided value is missing if every majority contains a member that is accounted for.
+//!
+//! A member whose log has no gaps is accounted for. For a log with gaps, the repair uses the [digest](crate::digest), a
+//! hash of the member's state that the log stores. It adds values from the other logs to the intact records. If the
+//! result has the stored digest, those are the lost values, and the member is accounted for.
 //!
 //! Lost promises are harmless once all members have sent their logs. If the proposer's log is intact, it contains the
 //! promised ballot, so the merge restores the promise. If the proposer's log is damaged, the proposer has stopped, so
@@ -34,11 +37,11 @@ const NAMED_KEYS_MAX: usize = 8;
 struct Log<K> {
     node: NodeId,
     has_gaps: bool,
-    /// The hash and the rank of each key that has a value. The hash covers the key and the value. The rank is the key's
-    /// position when the keys are ordered by their first `Accepted` or `Decided` record in this log.
+    /// For each key that has a value, a pair of a hash and a rank. The hash is computed from the key and its value. The
+    /// rank numbers the keys from 0, in the order in which this log first accepted or decided a value for them.
     values: BTreeMap<K, (u64, usize)>,
-    /// How the stored digest differs from the intact records. This is `None` if the log has no gaps, or if no digest
-    /// follows the last gap.
+    /// The difference between the digest stored in the log and the digest computed from its intact records. This is
+    /// `None` if the log has no gaps (lost records), or if no digest is stored after the last gap.
     shortfall: Option<Shortfall<K>>,
 }
 
@@ -51,7 +54,7 @@ struct Shortfall<K> {
     ballots: Vec<(K, u64)>,
 }
 
-/// See [`Machine::repair`].
+/// Rebuilds this node's records from its damaged log, `own`, and the logs of its `peers`. See [`Machine::repair`].
 pub(crate) fn repair<K: Value + Ord, V: Value>(
     config: &Config,
     own: Remains<'_, Record<K, V>>,
@@ -65,8 +68,8 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     own_open.retain(|_, instance| instance.decided().is_none());
     logs.extend(answered.map(|remains| Log::read(remains, &mut all)));
     if logs[0].is_recovered_exactly(&logs, &all) {
-        // Copy only the decided values from the other logs, and keep this node's own state for undecided keys.
-        // `Promised` messages that the node sent earlier may still be in transit, and must match that state.
+        // Copy only the decided values from the other logs. For undecided keys, keep this node's own state: `Promised`
+        // messages that it sent earlier may still be in transit, and its disk must agree with what they report.
         all.instances.retain(|key, instance| {
             instance.decided().is_some()
                 || own_open.remove(key).map(|own| *instance = own).is_some()
@@ -92,8 +95,8 @@ fn describe_loss<K: Value + Ord, V: Value>(
     logs: &[Log<K>],
     all: &Durable<K, V>,
 ) -> Option<String> {
-    // For an undecided key, the merge keeps only the value with the highest ballot. The key's other values are dropped,
-    // so they must not count as recovered.
+    // For an undecided key, the merge keeps only the value with the highest ballot. Any other value of that key is
+    // dropped, so it does not count as recovered even if some log still has it.
     let is_kept = |key: &K, hash: u64| match all.instances.get(key) {
         Some(open @ Instance::Open(_)) => digest::value_hash(key, open) == Some(hash),
         Some(Instance::Decided(_)) | None => true,
@@ -110,9 +113,11 @@ fn describe_loss<K: Value + Ord, V: Value>(
             None => what.to_owned(),
         });
     }
-    // A damaged log may hold a value that the merge dropped in favor of a higher ballot. A lost record may have
-    // accepted that value again under a still higher ballot, and the digest of the values would not show it. So for
-    // that key, count the member as not accounted for.
+    // The digest of the values does not cover ballots, which leaves one more way to lose a decision:
+    // 1. A damaged log holds value A for a key, but the merge keeps value B, which has a higher ballot.
+    // 2. A lost record of that log may have accepted A again, under a ballot higher than B's.
+    // 3. A may then be decided, although the digest of the log's values still matches.
+    // So for such a key, treat that log's member as one whose stored values are unknown.
     let contested = open().filter(|(key, _)| {
         let has_other = |log: &Log<K>| {
             let value = log.values.get(key);
@@ -190,17 +195,17 @@ impl<K: Value + Ord> Log<K> {
             && self.is_accounted_for(logs, |key, _| is_decided(key))
     }
 
-    /// Returns whether every value in this log's lost records can be found in `logs`. A value counts only if `usable`
-    /// returns true for its key and hash.
+    /// Returns whether `logs` contain every value that this log has lost. The search uses only the values for which
+    /// `usable(key, hash)` returns true.
     fn is_accounted_for(&self, logs: &[Log<K>], usable: impl Fn(&K, u64) -> bool) -> bool {
         let Some(shortfall) = &self.shortfall else {
             return !self.has_gaps;
         };
         let changes = Vec::from_iter(logs.iter().map(|log| shortfall.changes(log, &usable)));
         let singly = changes.iter().flatten().map(|(_, change)| *change);
-        // This log may lack more keys than `is_sum_of_some` can consider. But keys that were lost in one gap, or missed
-        // during one outage, are consecutive in another log. So also try each group of consecutive keys as a single
-        // candidate.
+        // This log may lack more keys than the 144 candidates that `is_sum_of_some` considers. To need fewer
+        // candidates, also combine keys that are consecutive in another log into one candidate. This helps because a
+        // damaged region or an outage usually makes a node miss consecutive keys.
         let runs = changes.iter().flat_map(|changes| {
             let runs = changes.chunk_by(|(rank, _), (next, _)| rank + 1 == *next);
             runs.map(|run| sum(run.iter().map(|(_, change)| *change)))
@@ -237,9 +242,10 @@ impl<K: Value + Ord> Shortfall<K> {
         }
     }
 
-    /// Finds the `usable` values that `other` has and this log's intact records lack. For each one, returns its key's
-    /// rank (position) in `other`, and the vector by which storing the value would change this log's digest. The result
-    /// is sorted by rank.
+    /// Finds the values that the log `other` has and this log lacks, skipping those that `usable` rejects. Returns one
+    /// pair per value, sorted by its first part:
+    /// - the position of the value's key among the keys of `other`, in log order;
+    /// - the bits of this log's digest that would flip if this log stored the value.
     fn changes(&self, other: &Log<K>, usable: impl Fn(&K, u64) -> bool) -> Vec<(usize, Vector)> {
         let changes = other.values.iter().filter_map(|(key, (hash, rank))| {
             let own = self.values.get(key);

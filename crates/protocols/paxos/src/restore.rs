@@ -5,8 +5,8 @@
 //! - **The promise.** A proposer makes its ballot durable before it sends `Prepare`. So the highest ballot stored on
 //!   the other nodes is at least as high as any ballot that this node promised to them.
 //! - **The accepted value.** If this node's lost acceptance helped to decide a value, the rest of that majority has
-//!   accepted the value too. So the node adopts the accepted proposal with the highest ballot among the other nodes,
-//!   whose value is the only one that may have been decided.
+//!   accepted the value too. So the node adopts the accepted proposal with the highest ballot among the other nodes.
+//!   Only that proposal's value can have been decided.
 
 use crate::{Durable, Instance, Record};
 use quorate_machine::Value;

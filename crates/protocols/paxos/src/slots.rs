@@ -3,7 +3,7 @@
 use crate::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The key of each slot in use. A new attempt gets the lowest free slot.
+/// Maps each slot in use to the key that the node is proposing or reading. A new key gets the lowest free slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Slots<K> {
     keys: BTreeMap<Slot, K>,

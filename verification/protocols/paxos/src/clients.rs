@@ -65,9 +65,10 @@ impl History {
         self.answered.contains_key(&key)
     }
 
-    /// Records the answer to `op`, and notes whether it violates linearizability. `was_answered` is whether any client
-    /// had received the key's value when `op` was invoked. `is_proposed` is whether any client has proposed the
-    /// returned value by now.
+    /// Records the answer to `op`, and notes whether it violates linearizability.
+    ///
+    /// - `was_answered`: some client had already received the key's value when `op` was invoked.
+    /// - `is_proposed`: some client has proposed the value in `answer`.
     pub(super) fn returned(
         &mut self,
         op: Op,
@@ -100,7 +101,8 @@ pub(super) struct Client {
     /// The answers that the client has received, in order. The length is `invoked - 1` while an operation is
     /// outstanding, and `invoked` otherwise.
     pub(super) answers: Vec<Answer>,
-    /// Whether any client had received the key's value when the outstanding operation was invoked.
+    /// Whether some client had already received the key's decided value when this client invoked its current operation.
+    /// If so, a read must not be answered as undecided.
     pub(super) was_answered: bool,
 }
 

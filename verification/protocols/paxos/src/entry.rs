@@ -1,5 +1,5 @@
-//! Registers Paxos with the verification tools. This module is excluded from unit tests, because it instantiates the
-//! generic model checker and simulator, which would have to be compiled too.
+//! Registers Paxos with the verification tools. Unit tests are built without this module, so that they need not compile
+//! the generic model checker and simulator for Paxos.
 
 use crate::{Key, liveness, simulation};
 use quorate_check::Entry;
@@ -7,7 +7,8 @@ use quorate_model::{boxed, liveness_checks};
 use quorate_paxos::{Durable, Instance};
 use quorate_simulator::{Simulated, run_encoded};
 
-/// A deliberate bug: drops the promises and accepted proposals of a disk, and keeps its decided values.
+/// A deliberate bug that the simulator must detect: a restarting node forgets its promises and accepted proposals, and
+/// keeps only its decided values.
 fn keep_only_decisions(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
     let known = |_: &Key, instance: &mut Instance<u8>| instance.decided().is_some();
     durable.instances.retain(known);

@@ -6,8 +6,8 @@
 //! client and a node without delay. This is the strictest test of linearizability, because delays would make more
 //! operations overlap, and overlapping operations may take effect in either order.
 //!
-//! A *mutant* is a patch with a deliberate bug that the checks must find. Two apparent bugs have no mutant, because
-//! they violate no safety property:
+//! A *mutant* is a patch with a deliberate bug that the checks must find. The following two changes look like bugs,
+//! but have no mutant, because they violate no safety property:
 //!
 //! - A proposer counts its own acceptance before it is durable. This is safe, because every message about the decision
 //!   still waits for that record.
@@ -100,9 +100,10 @@ pub(crate) fn configs(nodes: &[NodeId]) -> Vec<Config> {
     nodes.iter().map(config).collect()
 }
 
-/// Returns whether `message` is an obsolete answer, which a node with the durable state `receiver` will always ignore.
-/// A node ignores all answers for a key whose decided value it knows. It also ignores answers to a ballot below the one
-/// that it has promised, because it no longer proposes with that ballot.
+/// Returns whether `message` is an obsolete answer, which its receiver will always ignore. `receiver` is that node's
+/// durable state. An answer is obsolete in two cases:
+/// - The receiver already knows the key's decided value.
+/// - The receiver has promised a higher ballot, so it has abandoned the ballot that the message answers.
 pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8>) -> bool {
     let below = Acceptor::default();
     let acceptor = match receiver.instances.get(message.key()) {
@@ -189,7 +190,8 @@ impl Protocol for PaxosModel {
             }));
         }
         if clients.releases < self.limits.releases {
-            // `Release` commands come from an extra client, whose number follows those of the clients with scripts.
+            // The next `Release` command drops one more key, starting with key 1. An extra client sends it, and that
+            // client is numbered after the ordinary clients.
             let below = clients.releases + 2;
             let latest = clients.decided.last().map_or(0, |(key, _)| *key);
             let may = below + self.limits.kept <= latest + 2;
@@ -284,8 +286,9 @@ impl Protocol for PaxosModel {
         })
     }
 
-    /// With only one round, a preempted proposer cannot retry, because that needs a higher round. So declare that the
-    /// retry timer is excluded on purpose. Configurations with more rounds cover the timer.
+    /// Lists the actions that this configuration is not expected to exercise. If only one round is allowed, the retry
+    /// timer is listed, because a preempted proposer would need a second round to retry. Configurations with more
+    /// rounds test that timer.
     fn omitted(&self) -> Vec<&'static str> {
         match self.limits.rounds {
             1 => vec!["timer Retry"],

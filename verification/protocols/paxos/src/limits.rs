@@ -17,11 +17,12 @@ pub struct Limits {
     pub rounds: u64,
     /// The maximum number of requests that clients retry at another node.
     pub retries: u32,
-    /// The maximum number of `Release` commands. The first releases key 1 on one node, the second keys 1 and 2, and so
-    /// on.
+    /// The maximum number of `Release` commands. Each goes to one node. The first command releases key 1, the second
+    /// releases keys 1 and 2, and so on.
     pub releases: u8,
-    /// Delays the release of keys: key `k` may be released only once the highest decided key is at least
-    /// `k + kept - 1`. With 0, a key may be released before it is decided.
+    /// How many recent keys are protected from release. Key `k` may be released once the highest decided key is at
+    /// least `k + kept - 1`. For example, with 2, key 1 may be released once key 2 is decided. With 0, a key may be
+    /// released before it is decided.
     pub kept: Key,
     /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
@@ -31,7 +32,7 @@ pub struct Limits {
     pub duplications: u8,
     /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// The maximum number of steps per node whose records are not durable yet.
+    /// The maximum number of steps that a node may have taken whose records still wait for a disk sync.
     pub unsynced: usize,
     /// Whether a proposer resends an unanswered `Prepare` or `Accept`. If false, its retry timer fires only to end a
     /// backoff.

@@ -10,10 +10,10 @@
 //! Safety needs none of the following assumptions, but liveness does:
 //!
 //! - **A majority stays up**, or restarts.
-//! - **A message that is resent for ever eventually arrives.** The checker assumes strong fairness for the deliveries of
-//!   each kind of message on each link. A proposer resends its requests, so it tolerates a bounded number of lost
-//!   messages, and a bounded number of crashes of other nodes.
-//! - **Disks sync and timers fire.** This is weak fairness for the syncs of each node, and for timers.
+//! - **A message that is resent for ever eventually arrives.** If one kind of message can be delivered on a link again
+//!   and again, the checker assumes that one is eventually delivered (strong fairness). A proposer resends its requests,
+//!   so it tolerates a bounded number of lost messages, and a bounded number of crashes of other nodes.
+//! - **Disks sync and timers fire.** A sync or a timer that stays pending eventually happens (weak fairness).
 //! - **Competing proposers eventually stop timing out early.** This is the *timing assumption*: with a bounded number of
 //!   exceptions, a timer fires only when no message is in flight and no sync is pending. In production, randomized
 //!   exponential backoff approximates this assumption.
@@ -69,18 +69,20 @@ pub struct Limits {
     pub crashes: u8,
     /// The maximum number of lost messages.
     pub losses: u8,
-    /// The maximum number of times that a timer fires while a message is in flight or a sync is pending. With `None`,
-    /// there is no limit.
+    /// The maximum number of premature timeouts, or `None` for no limit. A timeout is premature if a message is still
+    /// in flight or a disk sync is pending.
     pub untimely: Option<u8>,
 }
 
-/// The liveness assumption that a configuration drops. With `Timing` or `Majority`, the checker must find an execution
-/// in which a request is never answered.
+/// Selects which assumption, if any, a liveness check leaves out. If `Timing` or `Majority` is left out, the checker
+/// must find an execution in which a request is never answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// The configuration keeps all assumptions. Each list element adds another check, which drops one fairness
-    /// assumption and must find a counterexample. An element holds the assumption's name, and the actions that may be
-    /// postponed for ever without it.
+    /// The configuration keeps all assumptions, so every request must be answered.
+    ///
+    /// The list requests extra checks, each of which shows that one fairness assumption is necessary. An entry gives
+    /// the assumption's name and the actions that it guarantees, such as disk syncs. The extra check lets those actions
+    /// be postponed for ever, and must find a request that is never answered.
     Nothing(Vec<(&'static str, Pattern)>),
     /// Crashed nodes may stay down, but a majority stays up, so every request must still be answered.
     Recovery,
@@ -252,7 +254,7 @@ impl PaxosLiveness {
     }
 }
 
-/// Returns whether `node` is down or has no open attempt.
+/// Returns whether `node` is down, or is neither proposing nor reading any key.
 fn has_no_attempt(state: &State<PaxosLiveness>, node: NodeId) -> bool {
     let node = state.nodes().nth(node.0 as usize - 1);
     let machine = node.and_then(Node::machine);

@@ -110,8 +110,8 @@ fn one_value_a_ballot(
     })
 }
 
-/// Returns the situations that must occur in at least one state. They show that `limits` are not too tight for the
-/// behavior that the configuration is meant to check.
+/// Returns the reachability properties: situations that the checker must find in at least one state. If one is never
+/// found, `limits` are too tight for the behavior that the configuration is meant to check.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
         Property::sometimes("a value is decided", |s: &Found, _| {
@@ -175,15 +175,16 @@ fn reachable_with_competing_proposers(limits: &Limits) -> Vec<Property<PaxosMode
                 .all(|(client, script)| client.answers.len() == script.len())
         }),
     ];
-    // Require this only with more than two nodes. With two, every majority contains both nodes, so two proposers cannot
-    // be in phase 2 at once.
+    // Require the property below only with more than two nodes. With two nodes, every majority contains both, so two
+    // proposers cannot be in phase 2 at once.
     if limits.nodes > 2 {
         all.push(Property::sometimes(
             "two proposers are in phase 2 at once",
             |s: &Found, _| in_phase_2(s) > 1,
         ));
     }
-    // Require this only if several messages may be in flight, because the situation is unreachable with just one.
+    // Require the property below only with more than two nodes and more than one message in flight. Smaller
+    // configurations cannot reach such a state.
     if limits.nodes > 2 && limits.in_flight > 1 {
         all.push(Property::sometimes(
             "two acceptors that promise have accepted different values",

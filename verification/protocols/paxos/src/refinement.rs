@@ -97,7 +97,7 @@ impl Bounds {
     }
 }
 
-/// Translates Rust values into the terms of the specification.
+/// Translates Rust values, such as messages, into the TLA+ values that the specification uses.
 struct Specified;
 
 fn nil() -> Value {
@@ -189,8 +189,8 @@ fn attempt(attempt: &Attempt<u8>) -> Value {
     ])
 }
 
-/// Builds a request id. The high bits hold `number`, which makes the id unique. The low byte holds `must`: the value
-/// that was already decided when a read began, and that the read must therefore return. Zero means no value.
+/// Builds a request id from `number`, which makes it unique, and `must`, which goes into the low byte. For a read,
+/// `must` is the value that was already decided when the read began, so the read must return it. `None` is stored as 0.
 fn identifier(number: u8, must: Option<u8>) -> u64 {
     u64::from(number) << 8 | u64::from(must.unwrap_or(0))
 }
@@ -315,7 +315,8 @@ impl History {
     }
 }
 
-/// The Rust side of the comparison with `MCPaxosRefine.tla`: the Paxos nodes, and the bounds that apply to them.
+/// The Paxos nodes whose behavior is compared with the specification `MCPaxosRefine.tla`, and the bounds of that
+/// comparison.
 pub struct PaxosSubject {
     bounds: Bounds,
     system: System<Members<Member>>,
@@ -365,8 +366,8 @@ impl PaxosSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => Some(receives(&envelope.message)),
-            // Exclude `Deliver` and `Lose`: they remove a message from the network, which the specification never does.
-            // Exclude `Request`, because the method `requests` generates the clients' requests separately.
+            // The specification never removes a message from the network, so it has no counterpart of `Deliver` or
+            // `Lose`. `Request` is skipped here because the method `requests` generates the clients' requests.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(node, _) => {
                 let paxos = &mapping::up(state, *node)?.machine;
@@ -412,7 +413,7 @@ impl PaxosSubject {
     }
 }
 
-/// Returns the round after the one that the node has promised.
+/// Returns the round of the node's promised ballot plus one, or 1 if it stores no promise.
 fn next_round(paxos: &Member) -> u64 {
     let instance = paxos.state().instances.get(&KEY);
     let acceptor = instance.and_then(Instance::acceptor);
@@ -486,9 +487,9 @@ impl Subject for PaxosSubject {
             let attempts = up.machine.attempts().get(&KEY).map(attempt);
             (true, up.machine.state(), attempts).hash(hasher);
             (&up.unsynced, &up.timers).hash(hasher);
-            // Hash the messages that wait for the same sync as a set. Their order and duplicates do not matter, because
-            // they are sent together and the network is a set. Skip waiting outputs, because `history` already records
-            // them.
+            // Hash the messages that the node holds back until its disk syncs. Messages that wait for the same sync are
+            // hashed as a set: they enter the network together, so their order and duplicates do not matter. Outputs
+            // that are held back are not hashed, because `history` already records them.
             let steps = up.unsynced.iter().map(Vec::len);
             let own = NodeId(0); // The sender is always this node, so a placeholder suffices.
             let promised = mapping::promised(up.gate(), steps, |to, message| {

@@ -51,7 +51,7 @@ fn proposers(clients: u8) -> Vec<Vec<Op>> {
 fn quick() -> Configurations {
     vec![
         ("two proposers", base()),
-        // This configuration has few enough states to be checked with stateright's actor model too.
+        // This configuration is small enough to be cross-checked with a second model checker, `stateright`.
         (
             "three nodes and one message in flight",
             Limits {

@@ -48,8 +48,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         config.open_max = open_max;
         config.waiting_max = waiting_max;
     });
-    // A proposer resends its requests within a second, but repeated backoffs can delay it by about 15 seconds. The
-    // liveness timeout of 120 seconds allows for several of these delays.
+    // A request counts as stuck after 120 seconds. Repeated backoffs can delay a correct proposer by about 15 seconds,
+    // and a resend by up to one second, so the timeout leaves room for several such delays.
     SimulatedModel::new(model)
         .think(Time::millis(random.within(10..=200)))
         .liveness_timeout(Time::seconds(120))
@@ -85,7 +85,7 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         })
 }
 
-/// Returns a function that counts the answered operations that satisfy `like`.
+/// Returns a function that counts the answered operations for which `like(operation, answer)` is true.
 fn answers(like: fn(Op, Answer) -> bool) -> impl Fn(&State<PaxosModel>, &PaxosModel) -> u64 {
     move |state, model| {
         let clients = state.clients().clients.iter().zip(&model.limits.scripts);
@@ -101,7 +101,8 @@ fn is_decided(answer: Answer) -> bool {
 /// Generates the operations of one client. All clients advance through the keys at the same rate, so they compete for
 /// the same keys. No two proposals for a key have the same value.
 fn script(random: &mut Random, client: u8, length: u8) -> Vec<Op> {
-    // In some simulations, client 1 only reads. This covers a node that proposes only the values that its reads find.
+    // In some simulations, client 1 only reads. This tests a node that has no value of its own, and runs phase 2 only
+    // for an accepted value that its read finds in phase 1.
     let is_reader = client == 1 && length.is_multiple_of(4);
     let ops = (0..length).map(|number| {
         let key = number / 2 + random.within(1..=WINDOW) as Key;

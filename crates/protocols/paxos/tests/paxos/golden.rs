@@ -22,7 +22,7 @@ use quorate_scripts::{Cluster, Handled, Node, Nodes, Options, Result, Scripted};
 
 type Member = Paxos<String, String>;
 
-/// The configuration of all nodes, except for their ids.
+/// The Paxos adapter for the script runner. It holds the configuration that all nodes share, apart from their ids.
 struct PaxosScript(Config);
 
 impl Scripted for PaxosScript {

@@ -110,8 +110,8 @@ proptest! {
 }
 
 proptest! {
-    /// Replaying the log must give the node's state at every point of a compaction. In `events`, `Some` is an event for
-    /// the node to handle, and `None` advances the compaction.
+    /// Interleaves events with the steps of a log compaction, and checks throughout that replaying the log gives the
+    /// node's state. In `events`, `Some` is an event for the node to handle, and `None` is one step of the compaction.
     #[test]
     fn compacted_records_replace_all_earlier_records(
         events in prop::collection::vec(proptest::option::weighted(0.6, events()), 0..80),

@@ -134,8 +134,8 @@ fn repair_finds_long_gaps_of_members_that_also_missed_many_decisions() {
             &[absent],
         );
     }
-    // Damage each member's log so that it loses 50 keys, each with its promise, acceptance and decision records. One
-    // other member still has each of these keys.
+    // Damage each member's log so that it loses all three records (promise, acceptance and decision) of 50 keys. Each
+    // lost key is still in the log of one other member.
     let damage = [(N1, 150..300), (N2, 150..300), (N3, 360..510)];
     let logs = damage.map(|(id, steps)| (id, run.stopped_log(id, &Vec::from_iter(steps))));
     assert_eq!(run.repair(logs.into(), false), BTreeMap::new());

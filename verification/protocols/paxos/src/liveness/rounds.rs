@@ -19,8 +19,8 @@ use quorate_paxos::{Acceptor, Ballot, Durable, Instance, Message, Phase, Proposa
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
-    /// The hashes of the messages in flight, computed after their rounds are shifted. The hashes are sorted, because
-    /// the original order of the messages depends on the unshifted rounds.
+    /// The hashes of the messages in flight, computed after their rounds are lowered. The hashes are sorted, so that
+    /// two states that differ only in their absolute rounds give the same list.
     network: Vec<u128>,
     clients: super::Clients,
     crashes: u8,
@@ -199,8 +199,8 @@ enum ShiftedNode {
     Failed,
 }
 
-/// The state of a running node ([`Up`] and [`Member`]), with its rounds shifted down. Request ids are omitted, because
-/// each node has only one client.
+/// The state of a running node ([`Up`] and [`Member`]), with all rounds lowered by the same amount so that states can
+/// be compared. Request ids are omitted, because each node has only one client.
 #[derive(Hash)]
 struct Running {
     state: Durable<Key, u8>,
@@ -211,8 +211,8 @@ struct Running {
     timers: Vec<Timer>,
 }
 
-/// A message or an output that is held back until the disk syncs. A message sets the first field to its receiver and
-/// content. An output sets the second field to its debug text.
+/// A message or an output that is held back until the disk syncs. A message is stored as `(Some((receiver, message)),
+/// "")`, and an output as `(None, debug_text)`.
 type WaitingEffect = (Option<(NodeId, Message<Key, u8>)>, String);
 
 fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
@@ -240,8 +240,8 @@ fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
     }
 }
 
-/// Returns the messages and outputs that the node holds back until its records are durable. Each is paired with the
-/// number of disk syncs that it still waits for. One sync writes the records of one step.
+/// Returns the messages and outputs that the node holds back until its records are durable, with the messages' rounds
+/// lowered by `down`. Each is paired with the number of disk syncs that must complete before it is sent.
 fn waiting(up: &Up<Member>, down: u64) -> Vec<(u64, WaitingEffect)> {
     let shifted = |promise: &Promise<Member>| match promise {
         Promise::Send { to, message: sent } => (Some((*to, message(sent, down))), String::new()),
