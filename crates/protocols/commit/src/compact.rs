@@ -29,7 +29,8 @@ const PARTS: [Part; 5] = [
 ];
 
 impl<W: Work> Commit<W> {
-    /// See [`Machine::compact`](quorate_machine::Machine::compact).
+    /// Returns the next records of a log compaction, given the `last` record that the compaction has written. See
+    /// [`Machine::compact`](quorate_machine::Machine::compact).
     pub(crate) fn compacted_after(&self, last: Option<&Record>) -> Vec<Record> {
         let (part, txn) = match last {
             None => (Part::Marks, None),
@@ -39,7 +40,8 @@ impl<W: Work> Commit<W> {
                 (Part::Votes, Some(txn))
             }
             Some(Record::Consensus(_)) => (Part::Consensus, None),
-            // Any other record belongs to `Part::Marks`, which is written in one call. So continue with the next part.
+            // Any other record belongs to `Part::Marks`. One call returns all records of that part, so it is complete,
+            // and `Part::Committed` comes next.
             Some(_) => (Part::Committed, None),
         };
         let parts = PARTS.iter().filter(|one| **one >= part);
@@ -89,8 +91,8 @@ impl<W: Work> Commit<W> {
         let Some((&txn, &request)) = ended.next() else {
             return Vec::new();
         };
-        // The coordinator keeps only the request id of an ended transaction, so the mode and the participants are
-        // placeholders.
+        // A `Committed` record needs a mode and participants, but the coordinator keeps only the request id of an ended
+        // transaction. So use placeholders for both.
         let committed = Record::Committed {
             txn,
             mode: Mode::Blocking,

@@ -4,11 +4,12 @@ use quorate_machine::{NodeId, Ticks};
 use quorate_paxos as paxos;
 use std::collections::BTreeSet;
 
-/// The number of epochs reserved for the time between two membership changes. A coordinator uses up to one epoch per
-/// restart, so it must restart fewer times than this in that period.
+/// The number of epochs reserved for the time between two membership changes. Each restart of a coordinator can use one
+/// epoch, so a coordinator must restart fewer than `EPOCHS_APART` times between two changes.
 const EPOCHS_APART: u64 = 1_000_000;
 
-/// Returns an exclusive lower bound for the epochs of transactions that begin after `changes` membership changes.
+/// Returns the number above which epochs start after `changes` membership changes. Every transaction that begins after
+/// those changes has a higher epoch.
 pub fn epochs_above(changes: u64) -> u64 {
     changes.saturating_mul(EPOCHS_APART)
 }

@@ -22,9 +22,9 @@ pub struct Coordinator {
     begun: u64,
     /// Whether prepare requests are sent without waiting for the disk.
     ///
-    /// The first requests of an incarnation wait until its epoch is durable, and are then sent in order. So once all
-    /// participants have voted yes on the latest request, the epoch is durable, and a new request cannot overtake a
-    /// waiting one.
+    /// After a restart, this is false: requests wait until the new epoch is durable, and are then sent in order. It
+    /// becomes true once all participants have voted yes on the latest transaction. Those votes prove that the epoch is
+    /// durable, and that no earlier request is still waiting.
     prompt: bool,
     open: BTreeMap<TxnId, Open>,
     /// Maps the caller's request id to its transaction, to recognise a repeated `Begin`. The map covers the
@@ -139,8 +139,8 @@ impl Coordinator {
         self.forgotten
     }
 
-    /// Returns whether `txn` may exist: either this incarnation has begun it, or its epoch belongs to an earlier
-    /// incarnation.
+    /// Returns whether this coordinator may have begun `txn`. The answer is exact for the current incarnation's epoch.
+    /// For the epoch of an earlier incarnation it is always true, because no record lists the transactions that began.
     fn was_begun(&self, txn: TxnId) -> bool {
         txn.epoch < self.epoch
             || (txn.epoch == self.epoch && (self.begun == 0 || txn.number <= self.begun))
@@ -182,7 +182,8 @@ impl Coordinator {
         Some((txn, record))
     }
 
-    /// Returns the earliest open transaction, or a lower bound for the next id if none is open.
+    /// Returns the id of the earliest open transaction. If none is open, returns an id that is at most that of the next
+    /// transaction to begin. `id` must be this node's id.
     fn earliest_open(&self, id: NodeId) -> TxnId {
         let next = TxnId {
             coordinator: id,
@@ -378,8 +379,8 @@ impl<W: Work> Commit<W> {
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
             return;
         };
-        // The outcome, the decision and the proposal all wait for this record. Once any of them is sent, a restarted
-        // coordinator must no longer presume an abort.
+        // The outcome for the caller, the decision for the participants and any Paxos proposal all wait until this
+        // record is durable. Otherwise the coordinator could announce a commit, crash, and then presume an abort.
         fx.persist(Record::Committed {
             txn,
             mode: open.mode,
@@ -532,8 +533,8 @@ impl<W: Work> Commit<W> {
         let (mode, participants) = (open.mode, std::mem::take(&mut open.participants));
         let forgets = self.coordinator.end(txn, config.remembered);
         fx.persist(Record::Ended { txn, forgets });
-        // `Forget` waits for the record above. Otherwise a restarted coordinator could wait for an acknowledgement from
-        // a participant that has forgotten the transaction.
+        // `Forget` is sent only once the `Ended` record is durable. Otherwise a restarted coordinator could wait
+        // forever for an acknowledgement from a participant that has forgotten the transaction.
         for node in participants {
             fx.send(node, Message::Forget { txn });
         }

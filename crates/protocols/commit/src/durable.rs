@@ -166,8 +166,8 @@ impl Durable {
         self.latest.get(&txn.coordinator) >= Some(&txn)
     }
 
-    /// Returns whether the participant has logged `decision` for `txn`, or may have done so and forgotten it. A
-    /// transaction may have been forgotten if it has no record and is not later than the participant's mark.
+    /// Returns whether the participant has logged `decision` for `txn`. Also returns true if the participant may have
+    /// forgotten `txn`: it has no record of `txn`, and its mark is at or after `txn`.
     pub(crate) fn has_decided(&self, txn: TxnId, decision: Decision) -> bool {
         match self.votes.get(&txn) {
             Some(joined) => joined.decision == Some(decision),

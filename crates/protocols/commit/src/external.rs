@@ -22,9 +22,11 @@
 //! # Orphaned transactions
 //!
 //! A blocking transaction is *orphaned* if its coordinator is no longer a member. [`Commit`] commits it if all
-//! remaining participants have voted yes. But the coordinator may have aborted the transaction in the coordinator's
-//! resource, which still exists. So [`External`] accepts only a decision that another participant knows. It also keeps
-//! a commit instead of forgetting it, because the member that takes over the coordinator's resource will ask for it.
+//! remaining participants have voted yes. That is unsafe here: the coordinator may have aborted the transaction in its
+//! own resource, and that resource still exists. So [`External`] accepts only a decision that another participant knows.
+//!
+//! [`External`] also keeps the commit of an orphaned transaction instead of forgetting it, because the member that takes
+//! over the coordinator's resource will ask for the decision.
 //!
 //! # Resolution
 //!
@@ -87,8 +89,9 @@ pub enum Output<W> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct External<W> {
     commit: Commit<W>,
-    /// The transactions that this incarnation has asked the resource to prepare, and whose votes are outstanding. They
-    /// do not count as inherited.
+    /// The transactions that the node has asked the resource to prepare since the last restart, and on which the
+    /// resource has not voted yet. A yes vote on one of them is expected, so the node does not treat it as inherited
+    /// from an earlier member.
     awaited: BTreeSet<TxnId>,
     /// The inherited transactions, each with its decision once that is known. They need no record, because the resource
     /// reports them again after a restart.
@@ -103,8 +106,9 @@ impl<W: Work> External<W> {
         &self.commit
     }
 
-    /// Handles an event without presuming the outcome of an inherited or orphaned transaction. Returns the transaction
-    /// to report as unresolved, if any.
+    /// Handles an event like the wrapped machine, except that it never presumes the outcome of an inherited or orphaned
+    /// transaction (see the module's introduction). If the event is a timeout for such a transaction and the decision
+    /// is still unknown, returns the transaction, to be reported as unresolved.
     fn step_without_presumptions(
         &mut self,
         config: &crate::Config,
@@ -151,8 +155,9 @@ impl<W: Work> External<W> {
     ) {
         let txn = message.txn();
         let answer = match message {
-            // Drop these two messages. The wrapped machine would use them to establish that all remaining participants
-            // are uncertain, which makes them commit without knowing the coordinator's decision.
+            // Drop a vote or an inquiry about an orphaned transaction while this node is uncertain. Through these
+            // messages, the wrapped machine finds out whether all remaining participants are uncertain. If they are, it
+            // commits, although the removed coordinator may have aborted.
             Message::Voted { .. } | Message::Inquire { .. }
                 if self.is_uncertain_orphan(config, txn) =>
             {
@@ -174,7 +179,8 @@ impl<W: Work> External<W> {
         }
     }
 
-    /// Handles a prepared transaction that this incarnation did not request, and of which the node has no record.
+    /// Handles an inherited transaction: the resource reports it as prepared, but the node has no record of it and has
+    /// not asked the resource to prepare it since the last restart.
     fn inherit(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
         // Refuse the transaction durably. Otherwise a delayed prepare request could get a yes vote after the resource
         // has undone the work.
@@ -254,9 +260,11 @@ impl<W: Work> External<W> {
         self.orphan_phase(config, txn) == Some(Phase::Uncertain)
     }
 
-    /// Returns whether `txn` is an orphaned transaction that has committed here, and that this node keeps to answer
-    /// later inquiries. The node keeps it only while it takes part in at most `config.remembered` transactions, so that
-    /// kept commits cannot crowd out new transactions.
+    /// Returns whether this node should keep the commit of `txn`, to answer later inquiries. This applies if the
+    /// transaction's coordinator was removed, the mode is blocking, and this node's resource has committed.
+    ///
+    /// Returns false if the node holds more than `config.remembered` transactions as a participant, so that kept
+    /// commits leave room for new transactions.
     fn keeps_commit(&self, config: &crate::Config, txn: TxnId) -> bool {
         let done = Phase::Decided {
             decision: Decision::Commit,
@@ -287,8 +295,8 @@ impl<W: Work> Machine for External<W> {
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         };
-        // Ask the other participants about each uncertain orphaned transaction now. This gives them time to answer
-        // before the first timeout, which reports the transaction as unresolved.
+        // After a restart, ask the other participants at once about each orphaned transaction whose decision is
+        // unknown. They can then answer before the first timeout, which would report the transaction as unresolved.
         for txn in durable.votes.keys() {
             if config.outlives_member && node.is_uncertain_orphan(&config.commit, *txn) {
                 node.ask_participants(&config.commit, *txn, &mut inner);
@@ -318,8 +326,8 @@ impl<W: Work> Machine for External<W> {
         });
         fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
         if let Some(txn) = unresolved {
-            // Report without waiting for the disk. Decisions do not wait either, so a report that waited could arrive
-            // after the decision on the same transaction.
+            // Send `Unresolved` without waiting for the disk. Decisions go to the resource without waiting, so a
+            // delayed `Unresolved` could arrive after the transaction's decision.
             fx.output_before_sync(Output::Unresolved { txn });
         }
     }
@@ -346,8 +354,8 @@ pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Reco
     crate::take_over(&config.commit, durable, peer)
 }
 
-/// `Output::Commit` hashes exactly like the output that it wraps. This lets the plain [`Commit`] machine replay the
-/// event log of a node that ran with `outlives_member` set to false.
+/// The hash of `Output::Commit(output)` equals the hash of `output`. So if a node ran with `outlives_member` set to
+/// false, the plain [`Commit`] machine can replay its event log and get the same hashes.
 impl<W: Hash> Hash for Output<W> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {

@@ -349,8 +349,8 @@ impl<W: Work> Machine for Commit<W> {
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
         match message {
             Message::Prepare { txn, .. } => txn.epoch <= sender.epoch,
-            // A node sends these messages only after it has voted yes on the transaction or durably refused it. In both
-            // cases, the mark on its disk must cover the transaction.
+            // A node sends a yes vote or an inquiry only after it has voted yes on `txn` or durably refused it. Both
+            // raise its mark, so the mark on its disk must be at or after `txn`.
             Message::Voted {
                 txn,
                 vote: Vote::Yes,
@@ -379,9 +379,10 @@ impl<W: Work> Machine for Commit<W> {
         }
     }
 
-    /// A log with gaps cannot be repaired, because no other node has this node's votes and decisions. There is one
-    /// exception: if no member has any intact record, the cluster is assumed never to have run a transaction, and the
-    /// node restarts with an empty log.
+    /// Refuses to repair a log with gaps, because no other node has a copy of this node's votes and decisions.
+    ///
+    /// The exception is a cluster in which no member has any intact record. That cluster is assumed never to have run a
+    /// transaction, and the node restarts with an empty log.
     fn repair(
         _config: &Config,
         own: Remains<'_, Record>,

@@ -25,14 +25,16 @@ pub enum Message<W> {
     Acknowledged { txn: TxnId },
     /// The coordinator reports that all participants have committed, so the receiver can drop the transaction.
     Forget { txn: TxnId },
-    /// An uncertain participant asks another participant for the decision. A member that has
-    /// [inherited](crate::external) a transaction asks all members, and the coordinator answers with `Decided`.
+    /// An uncertain participant asks another participant for the decision.
+    ///
+    /// A member also sends this for an [inherited](crate::external) transaction, which its resource has prepared but of
+    /// which the member has no record. It then asks all members, and the coordinator answers with `Decided`.
     Inquire { txn: TxnId },
     /// The answer to an inquiry, from another participant. The sender either knows the decision, or has not voted yes
     /// and therefore aborts.
     Answered { txn: TxnId, decision: Decision },
-    /// The coordinator has no open transaction before `below`. A participant that is uncertain of one of the
-    /// coordinator's transactions before `below` may abort it.
+    /// Announces that the coordinator has no open transaction with an id less than `below`. The receiver drops the
+    /// Paxos state of those transactions, and aborts any of them in which it is an uncertain participant.
     Release {
         /// The earliest transaction that may still be open.
         below: TxnId,

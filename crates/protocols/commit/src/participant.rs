@@ -14,7 +14,8 @@ use std::ops::Bound;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Participant {
     joined: BTreeMap<TxnId, Part>,
-    /// See [`Durable::latest`].
+    /// The mark for each coordinator: the latest transaction that this node has voted yes on or refused. See
+    /// [`Durable::latest`].
     latest: BTreeMap<NodeId, TxnId>,
 }
 
@@ -27,8 +28,8 @@ pub struct Part {
     pub participants: Vec<NodeId>,
     /// The phase at this node.
     pub phase: Phase,
-    /// The other participants that are known to have got as far as this node: they are uncertain too, or have also
-    /// decided. The set is used only to finish a transaction whose coordinator is no longer a member.
+    /// The other participants that are known to be in the same phase as this node (uncertain or decided). The set is
+    /// used only to finish a transaction whose coordinator is no longer a member.
     pub as_far: BTreeSet<NodeId>,
 }
 
@@ -87,7 +88,8 @@ impl Participant {
         self.joined.get(&txn).map(|part| part.phase)
     }
 
-    /// See [`Durable::latest`].
+    /// The mark for each coordinator: the latest transaction that this node has voted yes on or refused. See
+    /// [`Durable::latest`].
     pub fn latest(&self) -> &BTreeMap<NodeId, TxnId> {
         &self.latest
     }
@@ -167,7 +169,7 @@ impl<W: Work> Commit<W> {
             // undone.
             if vote == Vote::Yes {
                 self.refuse(txn, fx);
-                // The abort waits for the disk, because the `Refused` record is the decision.
+                // This abort waits until the `Refused` record is durable, because no other record holds the decision.
                 fx.output(Output::Abort { txn });
             }
             return;
@@ -360,9 +362,9 @@ pub(crate) struct PrepareRequest<W> {
 
 /// Passes a decision to the resource without waiting for the disk.
 ///
-/// Prepare requests do not wait for the disk either, so a decision that waited could be overtaken by one. The resource
-/// must receive a decision before the next transaction's prepare request, and an abort before a duplicate prepare
-/// request for the same transaction.
+/// Prepare requests reach the resource without waiting, so a delayed decision could arrive after a later prepare
+/// request. That would break two ordering rules. A decision must arrive before the next transaction's prepare request.
+/// An abort must arrive before a duplicate prepare request for the same transaction.
 pub(crate) fn notify_resource<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
     fx.output_before_sync(match decision {
         Decision::Commit => Output::Commit { txn },

@@ -105,9 +105,11 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Takes the next step once all other remaining participants have reached this node's phase. If all are uncertain
-    /// of a blocking transaction, the node commits it. If all have decided and this node's resource has committed, the
-    /// node forgets the transaction.
+    /// Finishes a transaction whose coordinator was removed, once all other remaining participants have reached this
+    /// node's phase.
+    ///
+    /// If all are uncertain and the mode is blocking, the node commits. If all have decided and this node's resource
+    /// has committed, the node forgets the transaction.
     fn continue_termination(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;

@@ -211,8 +211,10 @@ impl Answers {
 }
 
 impl Resource {
-    /// Returns the commands that the resource may submit now. It may repeat a yes vote only if `crashed` is set, and
-    /// may vote no only if `refuses` is set. `awaited` means that the resource's node is waiting for `Done`.
+    /// Returns the commands that the resource may submit now for `txn`.
+    ///
+    /// `crashed` allows the resource to repeat a yes vote, as it does after a crash. `refuses` allows it to vote no.
+    /// `awaited` means that its node is waiting for `Done`, which allows the resource to repeat `Done`.
     pub(super) fn commands(
         self,
         txn: TxnId,
@@ -225,8 +227,8 @@ impl Resource {
         // After a crash, the resource may repeat its yes vote until it has reported `Done`, even if it has already
         // received the decision.
         let doubts = crashed && self.voted == Some(Vote::Yes) && !self.done;
-        // The resource reports `Done` once it has received a decision. It repeats `Done` if its node waits for it
-        // again, as the node does after a restart.
+        // The resource may report `Done` after it has received a decision. It may repeat `Done` if its node is waiting
+        // for that report again, which happens after the node restarts.
         let done = self.told.is_some() && (awaited || !self.done);
         [
             (open || doubts).then(|| vote(Vote::Yes)),

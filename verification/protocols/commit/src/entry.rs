@@ -1,5 +1,6 @@
-//! Registers two-phase commit in the table of protocols that the verification commands use. The module instantiates the
-//! generic model checker and simulator, so it is left out of unit test builds.
+//! Registers two-phase commit in the table of protocols that the verification commands use.
+//!
+//! Unit test builds omit this module, to avoid compiling the generic model checker and simulator for this protocol.
 
 use crate::{liveness, replacement, simulation};
 use quorate_check::Entry;

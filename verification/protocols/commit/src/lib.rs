@@ -119,7 +119,7 @@ impl CommitModel {
             })
     }
 
-    /// Returns the participants of `txn`, or an empty slice if no caller has received that id yet.
+    /// Returns the participants of `txn`, or an empty slice if the id `txn` has not been reported to a caller yet.
     fn participants(&self, surroundings: &Surroundings, txn: TxnId) -> &[NodeId] {
         let mut callers = self.planned.iter().zip(surroundings.callers());
         let own = callers.find(|(_, caller)| caller.txn == Some(txn));
@@ -131,7 +131,7 @@ impl CommitModel {
     }
 }
 
-/// The value of `Request::client` for all callers. A resource uses its node's id as that value.
+/// The client id (`Request::client`) that all callers share. A resource uses the id of its node as its client id.
 const CALLERS: u8 = 0;
 
 fn planned(limits: &Limits) -> impl Iterator<Item = (NodeId, Vec<NodeId>)> {
@@ -325,16 +325,17 @@ impl Protocol for CommitModel {
         up.any(|up| {
             let machine = &up.machine;
             match timer {
-                // Unless `limits.impatience` is set, the coordinator does not time out on votes. This also disables repeated
-                // proposals, which use the same timer. They matter only if Paxos has rejected a proposal as busy or full.
+                // The coordinator's timer fires only if `limits.impatience` is set. Otherwise the coordinator neither
+                // aborts for missing votes nor repeats its proposal to commit. A repeated proposal is needed only if
+                // Paxos has rejected the first one as busy or full.
                 Timer::Votes(_) if !self.limits.impatience => false,
                 // Let Paxos retransmit only when no message is in flight and no sync is pending.
                 Timer::Consensus { .. } => quorate_model::liveness::is_quiet(self, state),
-                // Do not fire while messages or outputs wait for the disk. The previous retransmission may be among
-                // them, and another copy would add nothing.
+                // A participant does not time out while its messages or outputs wait for the disk. The message from its
+                // previous timeout may still be waiting, and a second copy would add nothing.
                 Timer::Waiting(_) if up.gate().waiting().len() > 0 => false,
-                // Do not let an uncertain participant time out as long as no node has been down. Its timeout is longer
-                // than the coordinator's, so a running coordinator decides first.
+                // An uncertain participant may time out only after some node has been down. Its timeout is longer than
+                // the coordinator's, so without a failure the coordinator decides first.
                 Timer::Waiting(txn)
                     if !self.limits.impatience
                         && self.limits.away.is_empty()
@@ -501,7 +502,8 @@ impl Protocol for CommitModel {
     }
 }
 
-/// Returns the highest Paxos ballot round that the acceptor state `known` has promised for an undecided transaction.
+/// Returns the highest ballot round that a Paxos acceptor has promised for any undecided transaction, or 0 if there is
+/// none. `known` is the acceptor's durable state.
 fn highest_round(known: &paxos::Durable<TxnId, Decision>) -> u64 {
     let open = known
         .instances

@@ -32,9 +32,9 @@ pub struct Limits {
     pub duplications: u8,
     /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// The maximum number of steps that one node may have taken whose records are not durable yet.
+    /// The maximum number of steps per node that have written records which are not durable yet.
     pub unsynced: usize,
-    /// The maximum number of messages and outputs per node that wait for its disk.
+    /// The maximum number of messages and outputs that a node may hold back until its records are durable.
     pub promises: usize,
     /// The highest round that a Paxos ballot may have.
     pub rounds: u64,

@@ -79,8 +79,8 @@ fn is_unfinished(state: &Found) -> bool {
 
 /// Returns the liveness properties that hold if every crashed node restarts.
 ///
-/// `CommitModel::fires` keeps timers from firing in some states. The checker treats that as an assumption about timing
-/// and not as a bound, so it still checks the executions in which such a timer never fires.
+/// `CommitModel::fires` disables timers in some states. By default, the checker would skip an execution in which a
+/// timer stays disabled forever. `assume_held_back` makes it check those executions too.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
         .assume_held_back(Pattern::timers())
@@ -88,8 +88,10 @@ pub(super) fn promises() -> Liveness<CommitModel> {
         .leads_to(ENDS, |s, _| is_unfinished(s), |s, _| !is_unfinished(s))
 }
 
-/// Returns a configuration in which every crashed node restarts. Each `without` drops one assumption, and requires the
-/// checker to find a violation of the named property.
+/// Returns a configuration in which every crashed node restarts.
+///
+/// Each call of `without` below shows that one fairness assumption is necessary: with that assumption dropped, the
+/// checker must find a violation of the given property (`DECIDES` or `ENDS`).
 fn recovering(name: &str, limits: Limits) -> CommitModel {
     let silent = |kind: &str| Pattern::deliveries_of(kind);
     let liveness = promises()
@@ -173,7 +175,7 @@ fn blocking() -> CommitModel {
     model.with_liveness(liveness.must_fail(1_000_000))
 }
 
-/// A non-blocking configuration that starts with durable yes votes and a coordinator that is down.
+/// Returns a non-blocking configuration that starts with durable yes votes and a coordinator that is down.
 fn non_blocking(what: &str, begun: Begun) -> CommitModel {
     let limits = Limits {
         mode: Mode::NonBlocking,

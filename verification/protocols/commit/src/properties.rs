@@ -13,7 +13,8 @@ type Found = State<CommitModel>;
 const AC2: &str = "AC2: no decision is changed";
 /// A transaction aborts only after a failure or a no vote.
 const AC4: &str = "AC4: no abort if all vote yes and nothing fails";
-/// The state in which plain two-phase commit must wait for the coordinator to restart.
+/// The name of the reachability property for a blocked transaction, whose participants must wait for the coordinator to
+/// restart.
 const BLOCKED: &str =
     "blocked: the coordinator is down, and all the others that are up are uncertain";
 
@@ -128,8 +129,9 @@ fn running(state: &Found) -> impl Iterator<Item = (&Up<Node>, usize)> {
     nodes.filter_map(|(node, at)| Some((node.up()?, at)))
 }
 
-/// Checks `holds` for every participant of every transaction that was reported as committed, or that a coordinator has
-/// durably committed.
+/// Runs the check `holds` on every participant of every committed transaction. A transaction counts as committed if a
+/// caller or a resource has received a commit. In blocking mode, it also counts if its coordinator has a durable
+/// `Committed` record.
 fn check_committed_participants(
     state: &Found,
     model: &CommitModel,
@@ -267,8 +269,9 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
         all.push(Property::sometimes(
             "a prepare request leaves while records wait for the disk",
             |s: &Found, _| {
-                // The caller learns the transaction id from `Output::Begun`, which waits for the disk. So if a prepare
-                // request is in flight before any caller knows its id, the request was sent without waiting.
+                // Detect a prepare request that did not wait for the disk. `Output::Begun`, which gives the caller the
+                // transaction id, always waits. So look for a prepare request that is in flight before any caller knows
+                // its transaction id.
                 let told = |txn| {
                     let mut callers = s.clients().callers().iter();
                     callers.any(|one| one.txn == Some(txn))

@@ -87,8 +87,8 @@ impl Bounds {
     }
 }
 
-/// The state that the comparison keeps besides the nodes: the callers and resources, the transaction numbers, and the
-/// counts of no votes and of coordinator timeouts. The specification bounds both counts.
+/// The state of the comparison apart from the nodes. It holds the callers and resources, and each transaction's number
+/// in the specification. It also counts no votes and coordinator timeouts, because the specification limits both.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     surroundings: Surroundings,
@@ -98,7 +98,8 @@ pub struct History {
     impatience: u8,
 }
 
-/// Translates Rust values into TLA+ values. Each transaction id is replaced by its entry in `numbers`.
+/// Translates Rust values into TLA+ values. The specification identifies transactions by number, and `numbers` gives
+/// the number for each transaction id.
 struct Named<'a> {
     bounds: &'a Bounds,
     numbers: &'a BTreeMap<TxnId, u64>,
@@ -121,8 +122,8 @@ impl Named<'_> {
         (1..=self.bounds.nodes.len() as u32).map(NodeId)
     }
 
-    /// Builds a TLA+ function over all transaction numbers. `of` computes the value for one transaction from its id and
-    /// its number. The id is `None` if the transaction has not begun.
+    /// Builds a TLA+ function that maps each transaction number to `of(id, number)`. `id` is the transaction's id in
+    /// Rust, or `None` if the transaction has not begun.
     fn each(&self, of: impl Fn(Option<TxnId>, u64) -> Value) -> Value {
         let numbers = 1..=self.bounds.count as u64;
         Value::function(numbers.map(|number| {
@@ -328,9 +329,9 @@ impl CommitSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => receives(&envelope.message),
-            // The specification never removes a message from the network. So only `Duplicate`, which delivers a message
-            // and keeps it in flight, has a counterpart there. Client requests are skipped here because the method
-            // `requests` generates them.
+            // Skip `Deliver` and `Lose`: they remove a message from the network, which the specification never does. A
+            // delivery in the specification corresponds to `Duplicate`, which keeps the message in flight. Skip
+            // `Request` too, because the method `requests` generates the client requests.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(_, Timer::Votes(_)) => {
                 (history.impatience < self.bounds.max_impatience).then_some("LosesPatience")
@@ -482,8 +483,8 @@ impl Subject for CommitSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Hash the messages and outputs that wait for the same sync as a set. They are released together, and the
-            // specification stores them in sets, so their order and duplicates do not matter.
+            // Group the waiting messages and outputs by the sync that they wait for, and hash each group as a set. The
+            // specification stores each group as a set, so order and duplicates must not affect the hash.
             let steps = up.unsynced.iter().map(Vec::len);
             mapping::waiting(&named, NodeId(at as u32 + 1), up.gate(), steps).hash(hasher);
         }

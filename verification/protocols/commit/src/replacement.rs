@@ -27,9 +27,11 @@ const NODES: [NodeId; 3] = [COORDINATOR, OTHER, SUCCESSOR];
 /// The value of `Request::client` for the operator. The caller uses 0, and 1 to 3 are reserved for the resources.
 const OPERATOR: u8 = 4;
 
-/// The name of the bound that excludes settled views. A view (a set of members) is settled once `Entered` messages show
-/// that a majority of its members has entered it. Only a second membership change would need a settled view, and the
-/// model has just one change.
+/// The name of a bound that stops the search at any state in which a view has settled.
+///
+/// A *view* is the set of members between two membership changes. A view has *settled* once a node learns that a
+/// majority of the view's members has switched to it. Settling only permits the next membership change, and this model
+/// has just one change.
 const SETTLED: &str = "settled views";
 
 /// The role that the member to be replaced has in the transaction.
@@ -114,7 +116,8 @@ pub struct ReplacementModel {
     bounds: Bounds,
 }
 
-/// The caller, the resources and the operator. A resource is identified by the member that it first belonged to.
+/// The environment of the nodes: the caller, the resources and the operator. A resource keeps the node id of its
+/// original owner, even after node 3 has taken it over.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     surroundings: Surroundings,
@@ -162,8 +165,8 @@ impl ReplacementModel {
                 crashes: plan.crashes,
                 duplications: plan.duplications,
                 in_flight: 2,
-                // Allow several steps with unsynced records per node. A node handles no external event during a sync,
-                // but it still handles its messages to itself, and each of them can write more records.
+                // This bound must be above 1. A node handles no external event during a sync, but it still handles its
+                // messages to itself, and each of those steps can add records that are not durable yet.
                 unsynced: 6,
                 own,
             },
@@ -189,16 +192,18 @@ impl ReplacementModel {
         }
     }
 
-    /// Returns the member that the resource of `node` first belonged to.
+    /// Returns the original owner of the resource that `node` uses: the lost member if `node` is its successor, and
+    /// otherwise `node` itself.
     fn first_member(&self, node: NodeId) -> NodeId {
         if node == SUCCESSOR { self.lost() } else { node }
     }
 
-    /// Returns the operator's next command for replacing the member, if any.
+    /// Returns the operator's next command for replacing the lost member, if any.
     ///
-    /// The first command makes the lost member leave, which erases its state and so reduces the state space. The second
-    /// makes the successor enter the new view (the new set of members). The remaining member needs no command: it
-    /// learns of the new view when the successor asks it for records.
+    /// The operator announces the new view (the new set of members) to two nodes in turn. The lost member is first: it
+    /// leaves and erases its state, which reduces the number of states to check. Its successor is second, and becomes a
+    /// member. The member that stays needs no command, because it learns of the new view when the successor asks it for
+    /// records.
     fn next_change(&self, state: &Found) -> Option<Request<Member>> {
         let (lost, kept) = self.lost_and_kept();
         let has_heard = |id| node(state, id).durable().heard_of() > 0;
@@ -268,7 +273,7 @@ fn machine(state: &Found, id: NodeId) -> Option<&External<()>> {
     node(state, id).machine()?.machine()
 }
 
-/// Returns whether the successor has durably entered the new view, which completes the replacement.
+/// Returns whether the replacement is complete: node 3, the successor, has durably recorded that it is a member.
 fn has_successor(state: &Found) -> bool {
     node(state, SUCCESSOR).durable().number() > 0
 }
@@ -345,8 +350,8 @@ impl Protocol for ReplacementModel {
             return;
         }
         self.resource_requests(state, out);
-        // The operator decides only a blocking transaction whose coordinator is lost. In all other cases, the
-        // coordinator or Paxos can still decide.
+        // The operator decides a transaction only if it is in blocking mode and its coordinator is lost. In all other
+        // cases, the coordinator or Paxos can still decide.
         if self.lost() == COORDINATOR && self.plan.mode == Mode::Blocking {
             let decision = match is_committed(world) {
                 true => Decision::Commit,

@@ -100,8 +100,8 @@ fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
                 .nodes()
                 .flat_map(|node| node.durable().consensus.values());
             let instances: usize = disks.map(|disk| disk.instances.len()).sum();
-            // Report the maximum of `instances`. The counter sums the returned values, so return only the amount by
-            // which `instances` exceeds the previous maximum.
+            // This statistic is the maximum of `instances` over the run. `count_events` adds up the values that this
+            // closure returns, so return only the increase over the previous maximum.
             let more = (instances as u64).saturating_sub(highest);
             highest += more;
             more

@@ -1,5 +1,6 @@
-//! Tests of the answers that a member accepts for an inherited transaction. The model
-//! `quorate_verify_commit::replacement` covers the other behaviour of `External`.
+//! Tests of the answers that a member accepts for an inherited transaction: one that its resource has prepared, but of
+//! which the member has no record. The model `quorate_verify_commit::replacement` covers the other behaviour of
+//! `External`.
 
 use quorate_commit::external::{self, External};
 use quorate_commit::{
@@ -56,8 +57,9 @@ fn output(output: Output<()>) -> Promise<Node> {
     Promise::Output(external::Output::Commit(output))
 }
 
-/// A member that has inherited a transaction may abort it only on `Decided` from the coordinator. It must ignore an
-/// abort in `Answered`, which a coordinator that runs version 0.5 sends as a mere presumption.
+/// Node 3 inherits a transaction: its resource reports a prepared transaction of which the node has no record. The node
+/// may abort only when the coordinator sends `Decided`. It must ignore an abort in `Answered`, because a coordinator of
+/// version 0.5 sends that answer even if it has forgotten a commit.
 #[test]
 fn only_the_coordinators_decision_aborts_an_inherited_transaction() {
     let (txn, decision) = (TXN, Decision::Abort);

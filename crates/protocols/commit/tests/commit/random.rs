@@ -153,8 +153,8 @@ fn scaled<T>(default: T, full: T) -> T {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(scaled(64, 256)))]
 
-    /// The log must match the node's memory even if the node handles events during a compaction. Each `Some` in
-    /// `events` steps the node, and each `None` writes the next records of the compaction.
+    /// The state recovered from the log must match the node's memory, even if the node handles events during a log
+    /// compaction. In `events`, each `Some` is an event for the node, and each `None` advances the compaction.
     #[test]
     fn compacted_records_replace_all_earlier_records(
         events in proptest::collection::vec(proptest::option::weighted(0.6, events().boxed()), 0..120),
