@@ -14,12 +14,15 @@ use std::sync::Arc;
 const RECORD_BYTES: usize = 1 << 20;
 
 impl<P: Payload> Ledger<P> {
-    /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns the records of a compaction. `last` is the
-    /// last record that the caller already has, and only the records after it are returned. If the ledger has changed so
-    /// that `last` is no longer one of its records, all records are returned.
+    /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns the records of a compacted log.
+    ///
+    /// A caller that already has some of these records passes the last one as `last`, and gets only the remaining ones.
+    /// If the ledger has changed since then, and the compacted log no longer contains `last`, the caller gets all
+    /// records.
     pub(crate) fn compacted_after(&self, last: Option<&Record<P>>) -> Vec<Record<P>> {
         if last.is_some_and(|last| last.batches.is_empty() && last.causes.is_empty()) {
-            // The caller already has all records, because only the final one has neither batches nor causes.
+            // Only the final record of a compaction has neither batches nor causes. So `last` is the final record, and
+            // none remain.
             return Vec::new();
         }
         let mut records = self.compact();
@@ -48,9 +51,9 @@ impl<P: Payload> Ledger<P> {
             batch.first > delivered
         };
         let consumed: Vec<_> = kept().filter(is_consumed).collect();
-        // Consumed batches that are not stable yet are still kept, and replaying them advances the delivery position. To
-        // compensate, the first record lowers the position by their number of messages. The unconsumed batches then get
-        // the same positions as before.
+        // The compacted log includes the batches that are consumed but not yet stable. Replaying the log delivers them
+        // again, which advances the delivery position by `again` messages. So the first record starts `again` positions
+        // before the last consumed position, and the unconsumed batches keep their original positions.
         let again = consumed.iter().map(|batch| batch.payloads.len() as u64);
         let again: u64 = again.sum();
         let forgotten = self.discarded();
@@ -84,15 +87,16 @@ impl<P: Payload> Ledger<P> {
         records
     }
 
-    /// Returns the causes of all delivered batches of `sender` before its first unconsumed one, merged into one clock.
+    /// Returns the vector timestamp of the first unconsumed batch of `sender`, or of its last delivered batch if all are
+    /// consumed. The sender's own entry is left out.
     fn causes_before(&self, sender: NodeId) -> Clock {
         let mut unconsumed = self.unconsumed();
         let first = unconsumed.find(|delivery| delivery.batch.sender == sender);
         let Some(first) = first else {
             return self.causes(sender);
         };
-        // `first.clock` also includes the causes of the unconsumed batch itself. That is harmless, because delivering the
-        // batch adds them anyway.
+        // The compacted log needs only the causes of the batches before `first`, but `first.clock` also has the causes of
+        // `first` itself. The extra entries are harmless, because replaying `first` adds them anyway.
         let mut causes = first.clock.clone();
         causes.set(sender, 0);
         causes

@@ -11,7 +11,8 @@ pub struct Config {
     /// All members including this node, in ascending order and without duplicates. The crate `quorate-views` changes
     /// the membership.
     pub members: Vec<NodeId>,
-    /// Whether the group may have former members. Their messages are still relayed.
+    /// Whether any member may have left the group. If so, this node also accepts and relays messages whose sender is not
+    /// in `members`.
     pub has_former: bool,
     /// The interval between two checks for messages that peers lack, in ticks.
     pub repair_ticks: u32,
@@ -65,8 +66,8 @@ impl Config {
         self.members.binary_search(&node).ok()
     }
 
-    /// Whether `node` can be the sender of a message. Former members are not listed, so this is true of every node if
-    /// the group may have former members.
+    /// Whether `node` may have broadcast messages in this group. The configuration does not list former members, so if
+    /// `has_former` is set, any node may be one and the result is always true.
     pub(crate) fn may_have_sent(&self, node: NodeId) -> bool {
         self.has_former || self.slot(node).is_some()
     }

@@ -117,8 +117,8 @@ pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> O
     })
 }
 
-/// Returns a member whose disk lacks the message of `sender` with the sequence number `number`. The message is stable
-/// only if the result is `None`.
+/// Returns a member whose disk lacks the message of `sender` with the sequence number `number`, or `None` if all `disks`
+/// have received that message.
 pub fn member_without<'a, P: Payload>(
     sender: NodeId,
     number: u64,
@@ -154,9 +154,11 @@ pub enum Misdelivery {
     OrderChanged,
 }
 
-/// Checks the delivery of `message` to an application, and returns the violations. `history` lists the messages that the
-/// application has received so far, and `at` is the index that this delivery claims in it. If the message is new and `at`
-/// is the next index, the message is appended to `history`.
+/// Checks the delivery of `message` to an application, and returns the violations.
+///
+/// `history` lists the messages that the application has received so far. `at` is the index in `history` that corresponds
+/// to the delivery's position: an existing index for a redelivery, or `history.len()` for a new message. A new message is
+/// appended to `history`.
 ///
 /// `is_later` must be true for the messages that the same sender broadcast after `message`.
 pub fn delivery<N: PartialEq>(

@@ -229,16 +229,17 @@ impl<P: Payload> Ledger<P> {
     /// Skips the messages up to `floor` that this ledger has not received: they count as received, delivered and
     /// consumed. Also raises the last delivery position to `position`.
     ///
-    /// A member that has lost its disk skips the messages that all peers have discarded, because it cannot fetch them. It
-    /// passes a position that is higher than any that it has used before. The first record of a compacted log skips the
-    /// discarded messages in the same way.
+    /// A member that has lost its disk skips the messages that all peers have discarded, because it cannot fetch them.
+    /// That member sets `position` at least as high as all its earlier delivery positions, so none is reused.
+    ///
+    /// Applying the first record of a compacted log also calls this function, to skip the messages that the log omits.
     pub(crate) fn skip_to(&mut self, floor: &Clock, position: u64) {
         self.position = self.position.max(position);
         for (sender, number) in floor.iter() {
             if number <= self.holds.get(sender) {
                 continue;
             }
-            // All stored batches of this sender are below `floor`, so they are skipped too.
+            // All stored messages of this sender have sequence numbers below `number`, so remove them as skipped too.
             let at = self.stream_or_new(sender);
             let stream = &mut self.streams[at];
             stream.batches.clear();
@@ -252,8 +253,9 @@ impl<P: Payload> Ledger<P> {
         self.deliver_ready();
     }
 
-    /// Restores the causes of the discarded messages, which a compacted log omits. A batch carries only the clock entries
-    /// that have changed, so the full timestamps of later batches are computed from these causes.
+    /// Restores each sender's vector timestamp from a compacted log. A batch carries only the clock entries that have
+    /// changed since its sender's previous batch. The log omits the discarded batches, so `causes` supplies their
+    /// entries, which are needed to compute the full timestamps of later batches.
     pub(crate) fn restore_causes(&mut self, causes: &[(NodeId, Clock)]) {
         for (sender, causes) in causes {
             let at = self.stream_or_new(*sender);
@@ -323,8 +325,8 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// Delivers batches until no pending batch has all its causes delivered. The sender with the lowest id goes first,
-    /// so that the order is deterministic.
+    /// Delivers every pending batch whose causes are delivered, and repeats until none is left that can be delivered. The
+    /// sender with the lowest id goes first, so that the order is deterministic.
     fn deliver_ready(&mut self) {
         let unchecked = |stream: &Stream<P>| stream.pending > 0 && stream.waits.is_none();
         while let Some(at) = self.streams.iter().position(unchecked) {
@@ -341,8 +343,8 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// Unblocks the streams that waited for a message which the stream at index `at` has now delivered. `deliver_ready`
-    /// then checks them again.
+    /// Call this after a batch of the stream at index `at` is delivered or skipped. Clears `waits` in every stream whose
+    /// missing cause is no longer missing, so that `deliver_ready` checks that stream's first pending batch again.
     fn unblock_waiting(&mut self, at: usize) {
         let sender = self.streams[at].sender;
         for at in 0..self.streams.len() {

@@ -288,9 +288,11 @@ impl<P: Payload> Machine for Broadcast<P> {
         self.compact(config, last)
     }
 
-    /// Lets the driver recognise a repeated `Supply`, and drop it while the original may still be in transit. A peer
-    /// repeats its `Ask` at each `Timer::Repair`. All replies begin with the same batch of each sender, but a later reply
-    /// may have additional batches. So the hash covers only the first batch of each sender.
+    /// Gives a retransmitted `Supply` the same hash as the original, so that the driver can drop the copy while the
+    /// original may still be in transit.
+    ///
+    /// Copies arise because a peer repeats its `Ask` at each `Timer::Repair`. A later reply to the same `Ask` may have
+    /// more batches, but its first batch of each sender is the same. So only those first batches are hashed.
     fn hash_retransmitted(message: &Message<P>, hasher: &mut impl Hasher) -> bool {
         let Message::Supply { batches, .. } = message else {
             return false;

@@ -52,14 +52,14 @@ pub enum Output<P> {
     /// The messages are durable on this node. They will reach every member, unless this node's disk is lost before
     /// another member has them.
     Accepted {
-        /// The caller's id.
+        /// The `id` of the `Command::Broadcast` that this output answers.
         id: u64,
         /// The sequence number of the command's first message.
         first: u64,
     },
     /// The messages are not broadcast.
     Refused {
-        /// The caller's id.
+        /// The `id` of the `Command::Broadcast` that this output answers.
         id: u64,
         refusal: Refusal,
     },
@@ -104,7 +104,7 @@ pub enum Message<P> {
     Update {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
-        /// The sender's own next batch.
+        /// The batch that the sender has just broadcast, or `None` if the update is only an acknowledgement.
         news: Option<Arc<Batch<P>>>,
     },
     /// An offer of messages that the receiver has not acknowledged. The receiver answers with [`Message::Ask`], or with
@@ -122,7 +122,8 @@ pub enum Message<P> {
     Supply {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
-        /// Batches that any member has broadcast. The batches of each sender are in order.
+        /// The retransmitted batches, which may come from several original senders. Each sender's batches are in the
+        /// order of their sequence numbers.
         batches: Vec<Arc<Batch<P>>>,
     },
 }
@@ -181,8 +182,8 @@ pub struct Record<P> {
     pub floor: Clock,
     /// The position of the last message that the application has consumed.
     pub consumed: u64,
-    /// For each sender, the causes of its discarded messages. This list is empty except in the first record of a
-    /// compacted log.
+    /// For each sender, the causes of its discarded messages, from which the full vector timestamps of its later batches
+    /// are computed. This list is empty except in the first record of a compacted log.
     pub causes: Vec<(NodeId, Clock)>,
     /// The sequence number of the first lost message of each former member.
     pub lost: Clock,

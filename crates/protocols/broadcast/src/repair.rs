@@ -29,9 +29,13 @@ use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// See [`Machine::outline`]. The first four numbers are: the total number of received messages, a hash of the received
-/// count of each sender, the last delivery position, and the number of messages that the member `own` has broadcast. The
-/// fifth number is left at zero, because it is reserved for `quorate-views`.
+/// See [`Machine::outline`]. Summarises the ledger of the member `own` in five numbers:
+///
+/// 1. the total number of received messages;
+/// 2. a hash of the number of messages received from each sender;
+/// 3. the last delivery position;
+/// 4. the number of messages that `own` has broadcast;
+/// 5. zero, which is reserved for `quorate-views`.
 pub(crate) fn outline<P: Payload>(own: NodeId, ledger: &Ledger<P>) -> Outline {
     let received = ledger.received();
     let (position, own) = (ledger.position(), received.get(own));
@@ -58,14 +62,15 @@ fn raise(clock: &mut Clock, sender: NodeId, number: u64) {
     clock.set(sender, number.max(clock.get(sender)));
 }
 
-/// Whether `record` is the first record of a compaction. A compaction is written in one step, so all of it is intact if
-/// its first record is, and the log before it is not needed.
+/// Whether `record` is the first record of a compaction. The records of a compaction are written in one step, so they are
+/// all intact if the first one is. They replace all earlier records of the log.
 fn begins_compaction<P>(record: &Record<P>) -> bool {
     !record.causes.is_empty()
 }
 
-/// Whether `record` can be the first record of a complete log. If the oldest record of a log fails this test, it is left
-/// over from before a compaction, and the records before it were already deleted.
+/// Whether `record` can be the first record of a log: it begins a compaction, or it has a sender's first batch and marks
+/// nothing as consumed. If the oldest record of a log is neither, the start of the log is missing, because a later
+/// compaction has deleted it.
 fn begins_log<P>(record: &Record<P>) -> bool {
     let is_first = record.batches.first().is_some_and(|batch| batch.first == 1);
     begins_compaction(record) || (is_first && record.consumed == 0)
@@ -77,20 +82,21 @@ struct Pool<P> {
     /// The batches, indexed by their sender and their first sequence number.
     batches: BTreeMap<(NodeId, u64), Arc<Batch<P>>>,
     stable: Clock,
-    /// The messages that some member's application has consumed.
+    /// For each sender, the number of messages that at least one member's application is known to have consumed.
     consumed: Clock,
     lost: Clock,
 }
 
-/// What the intact parts of one member's log show about that member's state before the damage.
+/// The facts about a member's state before the damage that can be derived from the intact parts of its log.
 #[derive(Default)]
 struct Evidence {
-    /// A lower bound for the messages that the member had received.
+    /// For each sender, a lower bound for the number of messages that the member had received.
     received: Clock,
-    /// Whether `received` is known to be exact, and not only a lower bound. This is true if the log has an outline after
-    /// its last gap, and the outline's counts match `received`.
+    /// Whether `received` is known to be exact, and not only a lower bound. It is exact if it matches the log's outline
+    /// (the stored summary of the ledger), and no records are lost after that outline.
     is_exact: bool,
-    /// The messages that the member had discarded before its first gap.
+    /// For each sender, the number of messages that the member had discarded, according to the records before the first
+    /// damaged place in its log.
     forgotten: Clock,
     /// The highest delivery position that occurs in the log.
     position: u64,
@@ -131,7 +137,8 @@ pub(crate) fn repair<P: Payload>(
         );
     }
     if !pieces.iter().any(|piece| matches!(piece, Piece::Record(_))) {
-        // A member without any intact record skips the messages that all its peers have discarded.
+        // This member's log has no intact record, so it does not show which messages the member had discarded. Skip the
+        // messages that all answering peers have discarded.
         for (sender, _) in pool.stable.iter() {
             let forgotten = peers.iter().map(|peer| peer.forgotten.get(sender));
             evidence.forgotten.set(sender, forgotten.min().unwrap_or(0));
@@ -158,9 +165,10 @@ impl<P: Payload> Pool<P> {
     ) -> Evidence {
         let (mut evidence, mut prefix, mut has_gaps) =
             (Evidence::default(), Ledger::default(), false);
-        // `later` has one entry for each record with batches after the first gap. An entry holds the total number of
-        // messages received before the record, the sender of the record's first batch, and the sequence number just
-        // before that batch. It is used below to find out which messages were consumed.
+        // The records before the first gap in the log are applied to the ledger `prefix`. The records after it cannot be
+        // applied, so `later` summarises those with batches, to work out below which messages were consumed. An entry is
+        // (total number of messages received before the record, sender of the record's first batch, sequence number just
+        // before that batch).
         let (mut later, mut consumed, mut offset) = (Vec::new(), 0, None);
         for piece in pieces {
             match piece {
@@ -192,8 +200,8 @@ impl<P: Payload> Pool<P> {
             }
         }
         self.consumed.merge(prefix.consumed_of_each());
-        // Compute the offset that converts a count of delivered messages to a position. It is zero unless a restore or an
-        // earlier repair has skipped positions.
+        // A delivery's position is the number of messages delivered so far plus `offset`. The offset is zero unless a
+        // restore or an earlier repair has skipped positions.
         let offset = offset
             .unwrap_or(0)
             .max(prefix.position().saturating_sub(total(prefix.delivered())));
@@ -241,8 +249,9 @@ impl<P: Payload> Pool<P> {
         self.batches.keys().map(|(sender, _)| *sender).collect()
     }
 
-    /// Reconstructs the member's ledger with the original delivery positions. For each sender in turn, tries to fill the
-    /// log's gap with only that sender's messages. Returns `None` if none of the resulting ledgers matches the outline.
+    /// Tries to reconstruct the member's ledger with the original delivery positions. For each sender in turn, it assumes
+    /// that the lost records held only that sender's messages, and replays the log with copies of them. Returns the first
+    /// result that matches the log's outline (the stored summary of the ledger), or `None` if there is none.
     fn replay(&self, config: &Config, pieces: &[Piece<Record<P>>]) -> Option<Ledger<P>> {
         let is_gap = |piece: &Piece<_>| matches!(piece, Piece::Gap);
         let first = pieces.iter().position(is_gap).unwrap_or(pieces.len());
@@ -290,8 +299,9 @@ impl<P: Payload> Pool<P> {
                         batch.first <= ledger.received().get(batch.sender)
                             || ledger.take(batch.clone())
                     });
-                    // Reject this sender if the record marks messages as stable or consumed that the ledger does not
-                    // have. Applying the record would skip those messages, and their delivery order is unknown.
+                    // Give up on filling the gap with the messages of `sender` if `record` marks a message as stable or
+                    // consumed that `ledger` lacks. Applying the record would skip that message, so its original delivery
+                    // position could not be reconstructed.
                     let mut floor = record.floor.iter();
                     let is_within =
                         floor.all(|(sender, number)| number <= ledger.received().get(sender));
@@ -307,8 +317,8 @@ impl<P: Payload> Pool<P> {
             })
     }
 
-    /// Builds a ledger that delivers all available messages at new positions. Also returns descriptions of the messages
-    /// that the member needs, but of which no log has an intact copy.
+    /// Builds a ledger from the intact batches of all logs, with new delivery positions. Also returns a text for each
+    /// loss: a set of messages that the member needs, but that no log has intact.
     fn rebuild(&self, config: &Config, own: &Evidence) -> (Ledger<P>, Vec<String>) {
         let mut senders = self.senders();
         senders.extend(own.received.iter().map(|(sender, _)| sender));
@@ -329,8 +339,8 @@ impl<P: Payload> Pool<P> {
             }
             start.set(sender, first);
             batches.extend(run);
-            // New positions must be above all old ones, so add an upper bound for the messages of this sender that the
-            // member had delivered. The bound is the count that the logs show, plus one window.
+            // New delivery positions must be above all old ones. So raise `position` by the most messages of this sender
+            // that the member can have delivered: the number that the logs show, plus one window.
             let delivered = end
                 .max(needed)
                 .saturating_add(config.window_messages as u64);
@@ -359,9 +369,11 @@ impl<P: Payload> Pool<P> {
         (ledger, losses)
     }
 
-    /// Collects consecutive batches of `sender` after the sequence number `start`, until one is missing. Returns the
-    /// sequence number just before the first batch, the batches, and the sequence number of their last message. Missing
-    /// messages that are stable and consumed may simply have been discarded, so the collection starts again after them.
+    /// Returns `(start, batches, end)`: consecutive batches of `sender` that hold its messages `start + 1` to `end`.
+    ///
+    /// The search begins after the given sequence number `start`, and stops at the first missing message. The exception
+    /// is a missing message that is stable and consumed, which may have been discarded normally. In that case the search
+    /// drops the batches found so far, and moves `start` past the missing messages.
     fn run(&self, sender: NodeId, mut start: u64) -> (u64, Vec<&Arc<Batch<P>>>, u64) {
         let discarded = self.consumed.get(sender).min(self.stable.get(sender));
         let (mut run, mut end) = (Vec::new(), start);

@@ -42,15 +42,16 @@ pub(crate) fn records<P: Payload>(
             ..Record::without_batches(&floor, 0)
         }));
     }
-    // This member now has every message that the peer keeps, so the peer's stable messages are still stable.
+    // After the records above, this member has every message that the peer keeps. So it can adopt the peer's counts of
+    // stable messages.
     floor.merge(peer.stable());
     records.push(Record::without_batches(&floor, 0));
     records
 }
 
-/// Returns an upper bound for the positions that this member used before it lost its disk. A sender can have at most one
-/// window of messages that `peer` has not received. So the bound is the sum, over all senders, of the messages that
-/// `peer` has received plus one window.
+/// Returns an upper bound for the delivery positions that this member used before it lost its disk. Flow control keeps
+/// each sender at most one window ahead of `peer`. So from each sender, this member can have delivered at most the
+/// messages that `peer` has received plus one window. The result is the sum of these counts.
 fn beyond_all_positions<P: Payload>(config: &Config, peer: &Ledger<P>) -> u64 {
     let window = config.window_messages as u64;
     let held = peer.received().iter();

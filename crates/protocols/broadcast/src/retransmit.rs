@@ -19,8 +19,8 @@ impl<P: Payload> Broadcast<P> {
         holds: &Clock,
     ) -> bool {
         let mut members = holds.iter();
-        // A peer cannot have more of this member's messages than this member has, because they are persisted before
-        // they are sent.
+        // Reject an acknowledgement of more messages than this member has broadcast. A member persists its messages
+        // before it sends them, so even after a restart no peer can have more of them.
         config.slot(from).is_some()
             && holds.get(config.id) <= self.ledger.received().get(config.id)
             && members.all(|(member, _)| config.may_have_sent(member))
@@ -50,8 +50,9 @@ impl<P: Payload> Broadcast<P> {
         for (sender, held) in self.ledger.received().iter() {
             let rows = config.members.iter().zip(&self.rows);
             let others = rows.filter(|(member, _)| **member != config.id);
-            // `held` may count messages that are not durable here yet. That is safe, because the peers keep a message
-            // until this member acknowledges it, and the acknowledgement waits for the disk.
+            // `held` may count messages that are not on this member's disk yet. Counting them as stable is safe: if this
+            // member crashes, the peers still have them. A peer keeps a message until this member acknowledges it, and
+            // this member sends the acknowledgement only after its write is durable.
             let least = others.map(|(_, row)| row.get(sender)).fold(held, u64::min);
             floor.set(sender, least);
         }
@@ -69,7 +70,8 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    /// Whether a peer that has received `holds` has a message that this member lacks and has room for.
+    /// Whether this member should request messages from a peer whose acknowledgement is `holds`. That is the case if the
+    /// peer has more messages of some sender, and this member has room for another batch of that sender.
     fn needs_messages(&self, config: &Config, holds: &Clock) -> bool {
         let mut theirs = holds.iter();
         theirs.any(|(sender, number)| {
@@ -186,9 +188,9 @@ impl<P: Payload> Broadcast<P> {
     /// Finds the messages of former members that pending batches wait for, but that no current member has. Marks them as
     /// lost, so that the batches stop waiting.
     ///
-    /// A former member no longer broadcasts, so the current members can get its messages only from each other. Once all
-    /// peers have sent an acknowledgement, this member knows the last such message that any current member has. All later
-    /// messages of the former member are lost.
+    /// A former member no longer broadcasts, so the current members can get its messages only from each other. The peers'
+    /// acknowledgements show the highest sequence number of the former member that any current member has. Once every
+    /// peer has sent an acknowledgement, all messages above that number are known to be lost.
     fn detect_lost_messages(&mut self, config: &Config, fx: &mut Effects<Self>) {
         let rows = || {
             let rows = config.members.iter().zip(&self.rows);

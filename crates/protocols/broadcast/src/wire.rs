@@ -344,7 +344,8 @@ mod tests {
         }
     }
 
-    /// Applies `change` to a valid encoded batch and decodes it. Returns the error, or a text that begins with "taken".
+    /// Applies `change` to a valid encoded batch and decodes it. Returns the error message if decoding fails, and `taken:
+    /// <batch>` otherwise.
     fn decode_with(change: impl FnOnce(&mut format::Batch)) -> String {
         let mut batch = format::Batch {
             sender: 1,

@@ -68,9 +68,11 @@ struct Application {
     told: Vec<u8>,
     /// The payloads of `told` as a set. It is cached because properties read it after every step.
     told_set: Payloads,
-    /// Set if the member has lost its disk. The first value is the position just before the first delivery after the
-    /// loss, or `None` until that delivery. The second is the set of messages that existed at the time of the loss. The
-    /// member may skip those messages, so the check for missing causes ignores them.
+    /// `Some((offset, existed))` if the member has lost its disk.
+    ///
+    /// A restored member skips delivery positions. `offset` is its first new position minus one, or `None` until it
+    /// delivers a message. `existed` has the messages that were accepted or delivered anywhere before the loss. The
+    /// member may never deliver those, so the check for missing causes ignores them.
     renewed: Option<(Option<u64>, Payloads)>,
     /// The causes of each message that this application has broadcast: the messages that the application had received
     /// before that broadcast.
@@ -119,9 +121,9 @@ impl Applications {
         application.causes.resize(asked, application.told_set);
     }
 
-    /// Handles a refused broadcast of `messages` messages. `nth` is the index of the first one among the application's
-    /// messages. The broadcast is forgotten so that the application can retry it, unless the application has broadcast
-    /// later messages in the meantime.
+    /// Handles the refusal of a request to broadcast `messages` messages. `nth` is the number of messages that the
+    /// application had submitted before that request. If it is the application's latest request, it is removed from the
+    /// history, so that the application can submit the same payloads again.
     pub(super) fn refused(&mut self, slot: usize, nth: u8, messages: usize) {
         let causes = &mut self.each[slot].causes;
         if usize::from(nth) + messages == causes.len() {
@@ -139,19 +141,20 @@ impl Applications {
         self.each[slot].stable
     }
 
-    /// The highest sequence number of the member at `slot` that has appeared in an output to any application.
+    /// The highest sequence number among the messages of the member at `slot` that were accepted, or delivered to any
+    /// application.
     pub(super) fn highest_number(&self, slot: usize) -> u64 {
         self.each[slot].numbers.len() as u64
     }
 
-    /// Records that the member at `slot` has lost its disk. The other disks have only its first `surviving` messages,
-    /// so later sequence numbers may be used again.
+    /// Records that the member at `slot` has lost its disk. Only the first `surviving` messages that it had broadcast are
+    /// on other disks, so it may reuse the sequence numbers above `surviving`.
     pub(super) fn disk_lost(&mut self, slot: usize, surviving: u64) {
         let named = self.each.iter().flat_map(|one| &one.numbers);
         let told = self.each.iter().flat_map(|one| &one.told);
         let existing: Payloads = named.flatten().chain(told).collect();
-        // An earlier loss of a disk may have removed messages from `numbers` and `told`. So also include the messages
-        // that were recorded in `renewed` at that time.
+        // `existed` must include every message that was accepted or delivered so far. Each disk loss removes entries from
+        // `numbers` and `told`, so add the sets that earlier losses saved in `renewed`.
         let earlier = self.each.iter().filter_map(|one| one.renewed.as_ref());
         let existed = earlier.fold(existing, |all, (_, existed)| all.union(existed));
         let application = &mut self.each[slot];
@@ -186,9 +189,10 @@ impl Applications {
         }
     }
 
-    /// Checks and records the delivery of `message` to the application at `slot`. `owner` says where the payload must
-    /// come from: it has the slot of the only application that may broadcast the payload, and the payload's index among
-    /// that application's messages.
+    /// Checks and records the delivery of `message` to the application at `slot`.
+    ///
+    /// Each payload is assigned to one application. `owner` is that application's slot and the payload's index among its
+    /// messages, or `None` if no application has this payload.
     pub(super) fn delivered(
         &mut self,
         slot: usize,
@@ -209,7 +213,8 @@ impl Applications {
             excused = *existed;
         }
         let causes = self.each[sender].causes[usize::from(nth)].without(excused);
-        // A sender's payloads are consecutive numbers, so its later messages have higher payloads.
+        // `later` has the payloads that the sender has broadcast from this message on. They form a range, because each
+        // application uses consecutive numbers as payloads.
         let later = payload..payload - nth + self.broadcast_count(sender);
         let told = &mut self.each[slot].told;
         let at = (message.position - 1 - before) as usize;

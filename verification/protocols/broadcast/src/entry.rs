@@ -1,5 +1,5 @@
-//! The protocol's entry in the table of protocols. This module instantiates the generic checking engines, so unit tests
-//! leave it out to save build time.
+//! Registers causal broadcast with the model checker, the simulator and the command-line tools. Unit tests are built
+//! without this module, because it instantiates the generic checkers, which are slow to compile.
 
 use crate::{liveness, simulation};
 use quorate_broadcast::Ledger;

@@ -252,7 +252,8 @@ impl Protocol for BroadcastModel {
             "waiting promises per member" => Bound::assign(&mut limits.waiting, limit),
             _ => false,
         };
-        // A budget for crashes or lost disks has no effect unless some member is allowed to fail.
+        // The limits on crashes and lost disks apply only to the members in `crashing`. If that list is empty, let every
+        // member fail, so that the new limit has an effect.
         if is_set && limits.crashing.is_empty() {
             limits.crashing = self.nodes.iter().map(|node| node.0).collect();
         }
@@ -383,8 +384,8 @@ impl Protocol for BroadcastModel {
     }
 }
 
-/// Encodes the payloads of a request in the request's id. The payloads are consecutive numbers, so the lowest byte holds
-/// the first payload, and the higher bytes hold the number of further payloads.
+/// Builds the id of a broadcast request, from which the function `payloads` can recover the request's payloads. They are
+/// consecutive numbers, so the id is `first payload + 256 * (number of payloads - 1)`.
 fn identifier(payloads: &[u8]) -> u64 {
     let first = payloads.first().copied().unwrap_or_default();
     u64::from(first) + 256 * (payloads.len() as u64 - 1)

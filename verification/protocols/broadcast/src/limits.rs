@@ -35,7 +35,8 @@ pub struct Limits {
     pub duplications: u8,
     /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// The maximum number of steps of one member whose records are not durable yet.
+    /// The maximum number of writes that one member has started but not yet synced. The records of one step count as one
+    /// write.
     pub unsynced: usize,
     /// The maximum number of messages and outputs that one member holds back until its writes are durable.
     pub waiting: usize,

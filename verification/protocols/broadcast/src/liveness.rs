@@ -31,9 +31,9 @@ pub const DELIVERED: &str = "every member delivers every message";
 /// The liveness property, which the simulation also uses: whenever some message is not delivered everywhere, a state
 /// follows in which all messages are.
 pub(crate) fn eventual_delivery() -> Liveness<BroadcastModel> {
-    // Only the members in `Limits::repairers` fire their repair timers. Declare this restriction as an assumption of the
-    // property. Otherwise the checker would treat it as a bound of the search, and cut off the runs that wait for another
-    // member's timer.
+    // Only the members in `Limits::repairers` fire their repair timers. Tell the checker that the other members' timers
+    // are disabled on purpose, so that the property must hold without them. Otherwise the checker would treat a run in
+    // which only those timers remain as incomplete, and would not report it as a violation.
     let repairs = Liveness::default().assume_held_back(Pattern::timers_of("Repair"));
     repairs.leads_to(
         DELIVERED,

@@ -191,7 +191,8 @@ fn matches_disk(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
 fn agreement(state: &ModelState) -> bool {
     let told = state.clients().delivered_sets().enumerate();
     let settled = state.nodes().zip(told).filter_map(|(node, (slot, told))| {
-        // Skip a member that has lost its disk, because it cannot fetch the messages that all peers have discarded.
+        // Do not compare a member that has lost its disk. It never delivers the messages that all peers had already
+        // discarded, so its deliveries may differ from theirs.
         let up = node.up().filter(|_| !state.clients().has_lost_disk(slot))?;
         let ledger = up.machine.ledger();
         let idle = up.unsynced.is_empty() && up.gate().waiting().len() == 0;
@@ -323,8 +324,8 @@ fn relayed(state: &ModelState, model: &BroadcastModel) -> bool {
     })
 }
 
-/// The names of the properties that are checked on every step. They are the errors that `quorate_broadcast::invariants`
-/// can return, and a test checks that this list matches the source code.
+/// The names of the properties that are checked on every step. Each name is an error message that a function in
+/// `quorate_broadcast::invariants` can return. A test checks this list against the source code.
 pub(crate) const OF_STEPS: &[&str] = &[
     "the count of received messages never decreases",
     "the count of delivered messages never decreases",

@@ -108,8 +108,8 @@ impl Members {
             bounds: quorate_model::Bounds {
                 crashes: bounds.max_crashes,
                 // The specification never removes a message from the network. To match that, the Rust model receives
-                // every message as a duplicate, which leaves the original in flight. So set a limit that no execution
-                // comes near.
+                // messages only through `Action::Duplicate`, which leaves the original in flight. Each receipt counts as
+                // a duplication, so this limit must be higher than any execution needs.
                 duplications: u8::MAX,
                 in_flight: usize::MAX,
                 unsynced: bounds.max_unsynced,
@@ -170,14 +170,14 @@ pub struct History {
     repairs: u8,
 }
 
-/// The Rust side of the comparison with `MCBroadcast.tla`.
+/// The Rust implementation, wrapped so that its state graph can be compared with that of `MCBroadcast.tla`.
 pub struct BroadcastSubject {
     bounds: Bounds,
     system: System<Members>,
 }
 
 impl BroadcastSubject {
-    /// Creates the Rust side of the comparison for these bounds.
+    /// Creates the Rust model to compare with the TLA+ specification, with the given bounds.
     pub fn new(bounds: Bounds) -> Self {
         BroadcastSubject {
             system: System::new(Arc::new(Members::new(&bounds))),
@@ -341,7 +341,8 @@ impl BroadcastSubject {
         ])
     }
 
-    /// The messages and deliveries that wait for the disk, grouped by the number of unsynced writes that they wait for.
+    /// Returns the outgoing messages and deliveries that `node` holds back until its writes are durable, as a TLA+ value.
+    /// They are grouped by `needs`, the number of writes that must be synced before they are released.
     fn promised(&self, node: NodeId, up: &Up<Broadcast<u8>>) -> Value {
         let mut promises: BTreeMap<u64, (BTreeSet<Value>, BTreeSet<Value>)> = BTreeMap::new();
         let batches = up.unsynced.iter().map(Vec::len);
@@ -458,9 +459,10 @@ impl Subject for BroadcastSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Messages that wait for the same write are sent together, and the network is a set. So their order and their
-            // duplicates must not affect the hash, and `promised` collects them into sets. Deliveries that no longer wait
-            // for a write are hashed below, as part of `history`.
+            // Hash the messages and deliveries that wait for a disk write as sets, which `promised` builds. The
+            // specification's network is a set, so the order and duplicates of messages that wait for the same write must
+            // not affect the hash. Deliveries that have already reached the application are hashed below, as part of
+            // `history`.
             self.promised(*id, up).hash(hasher);
         }
         let network = state.network();

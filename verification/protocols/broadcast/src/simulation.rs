@@ -29,8 +29,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
     let model = BroadcastModel::new("many messages", limits)
         .configured(|config| config.repair_ticks = repair_ticks)
         .with_liveness(liveness::eventual_delivery());
-    // Scale the liveness timeout with the repair interval. Each member sends up to 40 messages, one window at a time, and
-    // each window may need several repair intervals and round trips to reach all members.
+    // Allow more time for delivery when the repair interval is longer. Each member sends up to 40 messages, one window at
+    // a time, and each window may need several repair intervals and round trips to reach all members.
     let repair_time = Time::millis(4_000 * u64::from(repair_ticks));
     SimulatedModel::new(model)
         .think(Time::millis(random.within(5..=100)))

@@ -76,8 +76,9 @@ pub(crate) struct Record {
     pub(crate) floor: Option<Clock>,
     #[prost(uint64, tag = "3")]
     pub(crate) consumed: u64,
-    /// The causes of the messages that a compacted log omits. Releases older than this field ignore it, so their vector
-    /// timestamps show some causally related messages as concurrent.
+    /// The causes of the messages that a compacted log omits. A release that predates this field ignores it. After
+    /// reading a compacted log, such a release reports incomplete vector timestamps, in which some causally related
+    /// messages appear concurrent.
     #[prost(message, repeated, tag = "4")]
     pub(crate) causes: Vec<Causes>,
     #[prost(message, optional, tag = "5")]

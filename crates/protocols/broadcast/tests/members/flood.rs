@@ -62,8 +62,8 @@ proptest! {
         batches in proptest::collection::vec(1_usize..=3, 12..64),
         consumes: bool,
     ) {
-        // The member accepts every batch that fits, so it must end with room for fewer than 3 messages, the size of the
-        // largest batch.
+        // The member accepts every batch that fits into its limit of `2 * WINDOW` messages, and a batch has at most 3
+        // messages. So after the flood, the member must be fewer than 3 messages below that limit.
         prop_assert!(kept_after_flood(&batches, consumes) > 2 * WINDOW - 3);
     }
 }

@@ -45,7 +45,8 @@ fn random_step(group: &mut Group, choice: usize) -> Result {
     }
 }
 
-/// Selects one of the messages in flight, if there are any.
+/// Uses the random number `pick` to select a message in flight. Returns the message's link and its index on that link, or
+/// `None` if no message is in flight.
 fn in_flight(group: &Group, pick: usize) -> Option<(Link, usize)> {
     let wires = group.wires().iter();
     let all =
@@ -90,7 +91,8 @@ fn check_compacted(node: &Node<Member>) {
     }
 }
 
-/// Whether the sender of `second` delivered `first` before `second`.
+/// Whether `first` happened before `second`: the member that broadcast `second` delivered `first` earlier than its own
+/// `second`.
 fn happened_before(applications: &Applications, first: &Name, second: &Name) -> bool {
     let seen = &applications.seen[&second.0];
     let place = |name| seen.iter().position(|other| other == name);
