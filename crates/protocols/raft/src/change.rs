@@ -3,22 +3,22 @@
 //! One command names the new voters, and the leader then takes three steps. Each step is a log entry, which must be
 //! committed before the next step begins:
 //!
-//! 1. **Learning.** The new members receive the log as *learners*, which have no vote. As voters with empty logs, they
-//!    would make a majority harder to reach. The leader skips this step if no member is new.
+//! 1. **Learning.** The new members receive the log as *learners*, which have no vote. If they became voters while
+//!    their logs were empty, a majority would be harder to reach. The leader skips this step if no member is new.
 //! 2. **Joint.** Elections, commits and reads need both a majority of the old voters and a majority of the new voters.
-//!    So any two quorums intersect, however many members change at once. Changing one member at a time avoids this
-//!    step, but that algorithm had a safety bug for a year (Ongaro, raft-dev, 2015).
-//! 3. **Settled.** A majority of the new voters is enough.
+//!    So any two quorums intersect, however many members change at once. This crate does not use the alternative of
+//!    changing one member at a time, which had a safety bug for a year (Ongaro, raft-dev, 2015).
+//! 3. **Settled.** The change is finished, and only a majority of the new voters is needed.
 //!
-//! The state of a change is in the log, so a new leader continues where the previous one stopped. A change can be
-//! abandoned only in the first step: when the learners stop replying ([`Timer::Learners`]), or when the operator
-//! requests the old voters.
+//! The log records the progress of a change, so a new leader continues where the previous one stopped. The leader can
+//! abandon a change only while the new members are still learners. It does so if they stop replying
+//! ([`Timer::Learners`]), or if the operator requests a change back to the old voters.
 //!
-//! A leader that is being removed transfers its leadership in the second step, and its successor takes the third. So a
-//! leader is always a voter, and never has to count majorities without itself.
+//! A leader that is being removed transfers its leadership once the joint configuration is committed. Its successor
+//! appends the final configuration. So a leader is always a voter, and counts towards its own majorities.
 //!
-//! Removed members do not receive the entry of the third step, so their own logs still list them as members. They
-//! request votes until they are stopped, but nodes that know a leader ignore these requests.
+//! Removed members do not receive the final configuration, so their own logs still list them as members. They keep
+//! requesting votes until they are shut down. Nodes that know a leader ignore these requests.
 
 use crate::{
     Config, Index, Members, Output, Payload, Raft, Refusal, Request, Role, StateMachine, Timer,
@@ -62,8 +62,8 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let members = self.members();
         if members.settled() == target {
-            // An earlier request has already asked for the same members, so start no new change. If the earlier change
-            // is finished, report the members now. Otherwise they are reported when it finishes.
+            // Start no new change: the group already has the requested members, or is changing to them. In the first
+            // case, report the members now. In the second, they are reported when the change finishes.
             if members.is_settled() {
                 self.report_members(fx);
             }

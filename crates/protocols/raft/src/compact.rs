@@ -1,9 +1,9 @@
 //! Rewriting a short log, so that the disk can delete the records of other groups.
 //!
-//! Several Raft groups can share one disk. The disk deletes records oldest first, so one old record that a group still
-//! needs prevents the deletion of all later records. A growing log frees its old records with
-//! [snapshots](crate::snapshot), but a log that hardly grows may never reach its next snapshot. A short log is
-//! therefore written again unchanged, in one step, so that its old records are no longer needed.
+//! This module writes a short log to disk again, unchanged and in one step, so that its old records can be deleted.
+//! That matters when several Raft groups share one disk. The disk deletes records oldest first, so one group's old
+//! record can block the deletion of all later records. [Snapshots](crate::snapshot) do not solve this problem, because
+//! a log that hardly grows may never reach its next snapshot.
 
 use crate::{Config, Raft, Record, StateMachine};
 use quorate_replicated::batch::is_small_log;

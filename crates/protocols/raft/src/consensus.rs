@@ -49,8 +49,9 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
-        // Return no timer while the leader sends a snapshot or measures the speed of its disk. Both tasks count
-        // heartbeats to measure time, and the caller would distort the count by firing the heartbeat timer early.
+        // The caller fires the returned timer early. So return `None` while the leader sends a snapshot or measures the
+        // speed of its disk. Both tasks use heartbeats as their clock, and an extra heartbeat would make that clock run
+        // fast.
         let receives = |flow| matches!(flow, Flow::Snapshot { .. });
         let receives = leader.progress().iter().any(|of| receives(of.flow));
         (!receives && !leader.is_timing_its_disk()).then_some(Timer::Heartbeat)

@@ -1,14 +1,15 @@
 //! Detection of a disk that has lost acknowledged entries.
 //!
-//! Raft assumes that a disk never loses such entries. But a disk does lose them when an operator replaces it with an
-//! older copy. To the member, the older copy looks like the result of a crash. Other members can sometimes prove the
-//! loss:
+//! Raft assumes that a disk never loses acknowledged entries. That assumption fails when an operator replaces a disk
+//! with an older copy. The member cannot notice the loss itself, because the older copy looks like the result of a
+//! crash. Other members can sometimes prove the loss:
 //!
-//! - The leader remembers what each follower has [acknowledged](Acknowledged). A follower that has lost some of those
-//!   entries would reject every AppendEntries request until the term ends.
-//! - Each member remembers what is [committed](Committed). If a leader's log contradicts a committed entry, that leader
-//!   was elected with the vote of a member that had lost entries. The leader could overwrite the last copy of those
-//!   entries.
+//! - The leader remembers what each follower has [acknowledged](Acknowledged). `Raft::disputed` and `Raft::has_lost`
+//!   detect a follower that has lost some of those entries. If undetected, that follower would reject every
+//!   AppendEntries request until the term ends.
+//! - Each member remembers what is [committed](Committed). `Raft::contradiction` detects a leader whose log contradicts
+//!   a committed entry. That leader was elected with the vote of a member that had lost entries. If undetected, it
+//!   could overwrite the last copy of those entries.
 //!
 //! The functions in this module do not change the machine. The application calls them before it passes a message to the
 //! machine, and stops the node if they prove a loss.
@@ -33,8 +34,8 @@ impl Acknowledged {
     }
 }
 
-/// An entry that is known to be committed. The application must store it, because the machine forgets its commitIndex
-/// at a restart.
+/// An entry that is known to be committed. A node forgets its commitIndex at a restart, so the application must store
+/// this value and pass it to `Raft::contradiction`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Committed {
@@ -53,10 +54,11 @@ impl Committed {
 }
 
 impl<S: StateMachine> Raft<S> {
-    /// Checks whether `message` is a rejection which suggests that the follower `from` has lost entries. If so, returns
-    /// what that follower has acknowledged to this leader.
+    /// Checks whether `message` is a rejection of AppendEntries which suggests that the follower `from` has lost
+    /// entries. If so, returns the last entry that the follower has acknowledged to this leader.
     ///
-    /// A delayed rejection looks the same, so only the follower can confirm the loss: see [`Raft::has_lost`].
+    /// The result is only a suspicion, because the rejection may have been sent before the acknowledgement and then
+    /// delayed. The follower can confirm the loss with [`Raft::has_lost`].
     pub fn disputed(&self, from: NodeId, message: &Message<S::Command>) -> Option<Acknowledged> {
         let (Role::Leader(leader), Message::Conflicted { term, hint, .. }) = (&self.role, message)
         else {
@@ -70,8 +72,8 @@ impl<S: StateMachine> Raft<S> {
         (*term == self.term && hint.index < matched).then_some(Acknowledged::new(*term, entry))
     }
 
-    /// Whether this node lacks an entry that it has acknowledged to the leader of its current term. Returns false in
-    /// any other term, because a later leader may have replaced the entry.
+    /// Whether this node has lost the entry in `acknowledged`, which it had acknowledged to a leader. Returns false if
+    /// the node is not in that leader's term, because a later leader may have replaced the entry.
     pub fn has_lost(&self, acknowledged: Acknowledged) -> bool {
         self.term == acknowledged.term && !self.log.contains(acknowledged.entry)
     }
@@ -98,8 +100,8 @@ impl<S: StateMachine> Raft<S> {
             Message::Install { term, part } => (*term, part.at, &[][..]),
             _ => return None,
         };
-        // Use the committed entry from before the restart (`earlier`) only if this log still contains it. Its absence
-        // does not prove a disk fault: a leader can commit an entry before its own disk has it, and then crash.
+        // `earlier` names an entry that was committed before the restart. Ignore it if this log lacks that entry, which
+        // can happen without a disk fault. A leader can commit an entry before its own disk has it, and then crash.
         let is_usable = earlier.entry.index > self.commit && self.log.contains(earlier.entry);
         let known = if is_usable { earlier } else { self.committed() };
         if term < self.term.max(known.term) {

@@ -26,7 +26,8 @@ impl<S: StateMachine> Raft<S> {
             // A node that is not a voter starts no election, and leaves the timer unarmed. If it becomes a voter, the
             // AppendEntries request with the new configuration arms the timer again.
         } else if self.is_vote_blocked(config.id) {
-            // A lease promise forbids this node to vote for itself, so wait for another timeout.
+            // Wait for another timeout: this node may have promised a leader not to vote for any other node, including
+            // itself.
             fx.arm(Timer::Election, config.election_ticks.clone());
         } else if config.pre_vote {
             self.ask_for_pre_votes(config, fx);
@@ -183,9 +184,9 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) {
         let granted = term > self.term && !self.has_live_leader() && self.is_up_to_date(last);
-        // A rejection carries this node's own term, so that a pre-candidate with an older term can adopt it and retry.
-        // Otherwise elections could stall: this node would reject the pre-candidate for its older term, and the
-        // pre-candidate might reject this node for its shorter log.
+        // A rejection carries this node's own term, so that a requester with an older term can adopt it and retry.
+        // Otherwise two nodes could reject each other's pre-votes forever: one has the older term, and the other has
+        // the shorter log.
         let term = if granted { term } else { self.term };
         fx.send(from, Message::PreVoted { term, granted });
     }
@@ -224,9 +225,9 @@ impl<S: StateMachine> Raft<S> {
         last: Position,
         fx: &mut Effects<Self>,
     ) {
-        // Decide whether a node with a live leader ignores this request if it has a higher term (dissertation, section
-        // 4.2.3). It does so if pre-vote or check-quorum is on. It also does so once the members have changed, because
-        // a removed member gets no heartbeats and keeps requesting votes.
+        // Protect a live leader by ignoring a RequestVote with a higher term (dissertation, section 4.2.3). The
+        // protection applies if pre-vote or check-quorum is on. It also applies after any membership change, because a
+        // removed member gets no heartbeats and keeps requesting votes.
         let protects_leader =
             config.pre_vote || config.check_quorum || self.members_at().0 > Index(0);
         let successor = match &self.role {
@@ -298,8 +299,8 @@ impl<S: StateMachine> Raft<S> {
         );
     }
 
-    /// Steps down if no majority has replied since the last check. Another leader may have been elected, and this
-    /// node's clients should look for it (dissertation, section 6.2).
+    /// Steps down if no majority has replied since the last check. Another leader may have been elected, and stepping
+    /// down makes the clients look for that leader (dissertation, section 6.2).
     pub(crate) fn on_quorum_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;

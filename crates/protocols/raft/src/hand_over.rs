@@ -7,8 +7,8 @@
 //! for its successor too. The transfer takes two syncs and two round trips. The old leader then refuses the commands in
 //! its queue, and names the successor in the refusal.
 //!
-//! If no other node takes over within an election timeout ([`Timer::HandOver`]), the leader appends the commands in its
-//! queue. A transfer ends when the leader steps down, and does not resume if the same node is elected again.
+//! If no other node takes over within an election timeout ([`Timer::HandOver`]), the leader abandons the transfer and
+//! appends its queued commands. Stepping down also ends the transfer, and a later re-election does not resume it.
 
 use crate::{
     Config, Flow, Message, Output, Progress, Promise, Raft, Refusal, Request, Role, StateMachine,
@@ -31,16 +31,16 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Chooses the successor among the other voters whose logs are known to match the leader's. Prefers followers that
-    /// have replied since the last quorum check, and among those the one with the highest matchIndex. If `to` is given,
-    /// only that node is considered.
+    /// Chooses the follower that should take over the leadership. Only voters whose logs are known to match the
+    /// leader's qualify. Followers that have replied since the last quorum check come first, and the highest matchIndex
+    /// breaks a tie. If `to` is given, only that node is considered.
     pub(crate) fn successor(&self, config: &Config<S>, to: Option<NodeId>) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
         let voters = &self.members().voters;
-        // Consider only followers in `Flow::Stream`. The others may be far behind, and clients would have to wait while
-        // they catch up.
+        // Consider only followers that are receiving pipelined entries (`Flow::Stream`). Any other follower may be far
+        // behind, and clients would have to wait while it catches up.
         let in_step = leader.progress.iter().filter(|of| {
             of.member != config.id
                 && of.flow == Flow::Stream

@@ -81,8 +81,8 @@ fn both_have_after<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> Index {
 
 /// State-machine safety: two nodes agree on the entries that both have committed.
 ///
-/// Entries that a snapshot has replaced cannot be compared. So if either node has a snapshot and both have the same
-/// commitIndex, their replicated states must be equal too.
+/// Entries that a snapshot has replaced cannot be compared. If either node has a snapshot, this function therefore also
+/// compares the replicated states. It can do so only when both nodes have the same commitIndex.
 pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
     let from = both_have_after(a.log(), b.log());
     let shared = a.commit().min(b.commit()).0.saturating_sub(from.0) as usize;
@@ -91,10 +91,11 @@ pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
         && (from == Index(0) || a.commit() != b.commit() || a.replicated() == b.replicated())
 }
 
-/// Leader completeness: `leader` has all entries in `earlier`, which were committed in earlier terms.
+/// Leader completeness: `leader` has all entries in `earlier`.
 ///
-/// The term of the commit matters, not the term of the entry. If the leader of term 3 commits an entry of term 1, the
-/// leader of term 2 need not have that entry.
+/// The caller passes the entries that were committed before the leader's term, which are not all entries with an
+/// earlier term. For example, if the leader of term 3 commits an entry of term 1, the leader of term 2 may lack that
+/// entry.
 pub fn leader_completeness<S: StateMachine>(leader: &Raft<S>, earlier: &[Position]) -> bool {
     !leader.is_leader() || earlier.iter().all(|p| leader.log().contains(*p))
 }
@@ -180,8 +181,9 @@ impl Mark {
         }
     }
 
-    /// Checks the step from this summary to the state `after`, with the same rules as the function [`step`]. The caller
-    /// compares the logs: `kept(index)` must return whether the step left the log unchanged up to `index`.
+    /// Checks one step of a node, with the same rules as the function [`step`]. `self` describes the node before the
+    /// step, and `after` is the node after it. The caller compares the logs: `kept(index)` must return whether the step
+    /// left the log unchanged up to `index`.
     pub fn step<S: StateMachine>(
         self,
         after: &Raft<S>,

@@ -43,10 +43,11 @@ pub struct Progress {
     pub round: u64,
     /// Whether the member has replied since the last quorum check.
     pub active: bool,
-    /// The read round in which this leader added the member, or 0 if it was already a member at the election.
+    /// The value of `Leader::round` just after this leader added the member, or 0 if the node was already a member at
+    /// the election.
     ///
-    /// The leader ignores replies with an earlier round. A node can have sent those only during an earlier membership,
-    /// and may have lost its disk since then (see the repository drmingdrmer/raft-rejoin-bug).
+    /// The leader ignores the member's replies with a lower `round`. They may date from an earlier membership, and the
+    /// node may have lost its disk since then (see the repository drmingdrmer/raft-rejoin-bug).
     pub since: u64,
     /// The number of the last [lease](crate::Lease) request that the member has answered.
     pub promised: u64,
@@ -75,7 +76,7 @@ pub struct Leader<S: StateMachine> {
     /// The commands to append at the end of the driver's turn.
     pub(crate) proposals: Proposals<S>,
     pub(crate) reads: Reads<S>,
-    /// The number of the latest read round.
+    /// The number that AppendEntries requests carry to confirm the leadership for reads. See `Leader::round`.
     pub(crate) round: u64,
     /// The index of the first entry of this leader's term.
     pub(crate) first: Index,
@@ -127,13 +128,14 @@ impl<S: StateMachine> Leader<S> {
         self.proposals.as_slice()
     }
 
-    /// All pending reads, oldest first, including those that ask only for a read index and have no query.
+    /// All pending reads, oldest first. This includes reads without a query, which only ask for the log index at which
+    /// a read would be linearizable.
     #[doc(hidden)]
     pub fn all_reads(&self) -> impl Iterator<Item = PendingRead<()>> {
         self.reads.all()
     }
 
-    /// The pending reads, oldest first, except those that ask only for a read index and have no query.
+    /// The pending reads that query the state machine, oldest first. Reads that only ask for a log index are omitted.
     pub fn reads(&self) -> impl Iterator<Item = &PendingRead<S::Query>> {
         self.reads.iter()
     }
@@ -192,7 +194,8 @@ impl<S: StateMachine> Leader<S> {
         members.reached(|member| self.of(member).map_or(Index(0), |of| of.matched))
     }
 
-    /// The highest read round that a majority has acknowledged.
+    /// The highest `round` that a majority has copied from AppendEntries requests into its replies. Reads that wait for
+    /// this round or an earlier one need no further confirmation of the leadership.
     pub(crate) fn confirmed_round(&self, members: &Members) -> u64 {
         members.reached(|member| self.of(member).map_or(0, |of| of.round))
     }

@@ -4,12 +4,14 @@
 //! time ([`Message::Lease`]). While a majority is bound by such promises, no other leader can be elected. No other node
 //! can then commit new entries, so the leader can answer reads at once.
 //!
-//! The machine reads no clock. The leader arms [`Timer::Lease`] when it sends a lease request, and its lease ends when
-//! that timer fires. A follower arms [`Timer::Promise`] only when it receives the request, so the promise starts after
-//! the lease. While the leader waits for the replies to one request, it still relies on the replies to the previous
-//! one. It can thus rely on one promise for up to two lease periods. A promise must last longer than that, plus a
-//! margin for the difference between the members' clock rates. The clocks need not show the same time. Safety also
-//! depends on these rules:
+//! A follower's promise must outlast the leader's use of it. Both sides measure time with timers, so their clocks need
+//! not show the same time. The leader arms [`Timer::Lease`] when it sends a lease request. The *lease period* ends when
+//! that timer fires. A follower arms [`Timer::Promise`] later, when it receives the request.
+//!
+//! While the leader waits for the replies to one request, it still relies on the replies to the previous request. So a
+//! promise must last for two lease periods, plus a margin for clocks that run at different rates.
+//!
+//! Safety also depends on these rules:
 //!
 //! - The leader checks its lease only at the end of a turn, when `Timer::Replicate` fires. The driver fires all other
 //!   due timers first, including `Timer::Lease`. At any other moment, the lease could have expired unnoticed while the
@@ -19,15 +21,17 @@
 //! - A leader that transfers its leadership releases its followers from their promises. It uses no lease for the rest
 //!   of its term, even if the transfer fails.
 //!
-//! A replica of the crate `quorate` uses a lease of 200 ms and a promise of 500 ms, so clock rates may differ by 25%.
-//! The model checker has no durations, and only restricts the order in which the two timers fire. The simulator tests
-//! leases with clocks that drift.
+//! The crate `quorate` sets the lease period to 200 ms and a follower's promise to 500 ms. A promise thus lasts 25%
+//! longer than two lease periods, so clock rates may differ by 25%. The simulator tests leases with clocks that drift.
+//! The model checker does not measure time: it only restricts the order in which `Timer::Lease` and `Timer::Promise`
+//! fire.
 //!
-//! The driver reads its clock after it has taken the events of a turn. So a read is never answered under a lease that
-//! had expired when the read arrived, however long the process was paused. On Linux, the clock also advances while the
-//! computer is suspended. A virtual machine that is paused together with its clocks cannot detect the pause, and may
-//! give one stale answer. That is why leases are off by default. The leases of clients that hold locks are a separate
-//! mechanism, in `quorate-claims`.
+//! Leases are off by default, because a virtual machine that is paused together with its clocks may give one stale
+//! answer. A pause of the process alone is safe. The driver reads its clock after it has collected the events of a
+//! turn. So it notices if the lease had already expired when a read arrived. On Linux, suspending the computer is safe
+//! too, because the clock keeps advancing.
+//!
+//! Leader leases are unrelated to the leases of clients that hold locks, which are in `quorate-claims`.
 
 use crate::{Config, Durable, Leader, Members, Message, Raft, Role, StateMachine, Term, Timer};
 use quorate_machine::{Effects, NodeId};
@@ -35,10 +39,10 @@ use quorate_machine::{Effects, NodeId};
 /// A lease promise, which restricts a member's votes for a limited time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Promise {
-    /// The member has promised to vote for no node other than this leader.
+    /// The member has promised to vote for no node other than the given leader.
     To(NodeId),
-    /// The member has restarted, and does not know whether it made a promise before. It votes for no node for the full
-    /// duration of a promise.
+    /// The member has restarted, and may have forgotten a promise that it made to a leader. To be safe, it grants no
+    /// votes for `Config::promise_ticks` after the restart.
     Forgotten,
 }
 
@@ -49,11 +53,11 @@ pub struct Lease {
     pub asked: u64,
     /// Whether the lease period that began with the latest request is still running ([`Timer::Lease`] has not fired).
     pub runs: bool,
-    /// Whether the previous lease period was still running when the latest request was sent. If so, replies to the
-    /// previous request still count.
+    /// Whether the leader sent the latest lease request before `Timer::Lease` fired for the previous request. If so,
+    /// the followers' replies to the previous request still count towards the lease.
     pub held: bool,
-    /// Whether a leadership transfer has released the followers from their promises. The leader then requests no more
-    /// leases in this term.
+    /// Whether the leader has stopped using leases for the rest of its term. It stops when a leadership transfer allows
+    /// the followers to vote for another node.
     pub is_over: bool,
     /// Whether the leader will send a lease request at the end of the driver's turn.
     pub asks: bool,
@@ -67,9 +71,9 @@ impl Lease {
         self.runs.then_some(first)
     }
 
-    /// Stops counting all promises received so far. The leader calls this when the lease expires, and when it adds a
-    /// member. The added node may have been a member before, and may since have lost its disk and forgotten its
-    /// promise.
+    /// Stops counting the followers' earlier replies towards the lease. The leader calls this when the lease expires,
+    /// and when it adds a member. An added node may be a former member that has lost its disk, and no longer keeps its
+    /// promise not to vote.
     pub(crate) fn discard_promises(&mut self) {
         self.runs = false;
         self.held = false;
@@ -88,7 +92,8 @@ impl<S: StateMachine> Leader<S> {
         members.decide(|member| member == own || has_answered(member))
     }
 
-    /// Whether a majority is bound by unexpired promises, so that no other leader can be elected.
+    /// Whether this leader holds a lease: a majority has promised to vote for no other node, and those promises have
+    /// not expired.
     pub(crate) fn holds_lease(&self, members: &Members, own: NodeId) -> bool {
         let first = self.lease.counts_from();
         first.is_some_and(|first| self.is_promised(members, own, first))
@@ -101,7 +106,7 @@ impl<S: StateMachine> Raft<S> {
         self.promise
     }
 
-    /// Whether a vote for `candidate` would break a promise.
+    /// Whether a leader's lease forbids this node to vote for `candidate`. See `Promise`.
     pub(crate) fn is_vote_blocked(&self, candidate: NodeId) -> bool {
         match self.promise {
             None => false,
@@ -124,11 +129,11 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// If the leader holds a lease, lets the pending reads proceed without a read round. Also sends a lease request if
-    /// one is scheduled.
+    /// If the leader holds a lease, lets the pending reads proceed without asking a majority to confirm its leadership.
+    /// Also sends a lease request if one is scheduled.
     ///
-    /// Call this only at the end of the driver's turn: all due timers have fired by then, so an expired lease has been
-    /// noticed.
+    /// Call this only at the end of the driver's turn. All due timers have fired by then, so the leader knows whether
+    /// its lease has expired.
     pub(crate) fn use_lease(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -143,8 +148,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Sends a lease request to all followers. If the latest request has not expired and no majority has answered it,
-    /// sends that request again. Otherwise sends a request with a new number, and restarts the lease timer.
+    /// Sends a lease request to all followers. The leader repeats its latest request until a majority answers it or the
+    /// lease timer fires. After that, it sends a request with a new number, and restarts the timer.
     fn send_lease_request(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let term = self.term;
         let Role::Leader(leader) = &mut self.role else {
@@ -171,8 +176,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Ends the lease for the rest of the term, before a leadership transfer releases the followers from their
-    /// promises.
+    /// Gives up the lease, and stops requesting new ones in this term. Call this before sending `Message::HandOver`,
+    /// which allows the followers to vote for another node.
     pub(crate) fn end_lease(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && config.lease_ticks > 0
@@ -207,9 +212,9 @@ impl<S: StateMachine> Raft<S> {
         fx.send_before_sync(from, Message::Promised { term, number });
     }
 
-    /// Records a follower's lease promise.
+    /// Records that a follower has promised to vote for no other node.
     ///
-    /// Ignores the promise if the follower has not acknowledged any entry yet, because its disk may still be empty. A
+    /// The promise counts only if the follower has already acknowledged an entry. Before that, its disk may be empty. A
     /// node that restarts with an empty disk assumes that it has made no promise, so it could vote at once.
     pub(crate) fn on_promised(&mut self, from: NodeId, term: Term, number: u64) {
         if let Role::Leader(leader) = &mut self.role
@@ -222,8 +227,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Returns `Promise::Forgotten` if this node may have made a lease promise before it restarted, because promises
-    /// are not persisted. In that case, also arms the timer for the full duration of a promise.
+    /// If this node may have promised its vote to a leader before the restart, returns `Promise::Forgotten` and arms
+    /// `Timer::Promise`. Promises are not persisted, so the node grants no votes until that timer fires.
     pub(crate) fn promise_after_restart(
         config: &Config<S>,
         durable: &Durable<S::Command>,

@@ -198,7 +198,7 @@ pub struct Raft<S: StateMachine> {
     /// Blocks of log entries that a snapshot has replaced, and whose memory is not freed yet. Each step frees one
     /// block, because freeing all at once could take too long.
     forgotten: Vec<Box<[Entry<S::Command>]>>,
-    /// The lease promise that restricts this node's votes, if any.
+    /// This node's promise to a leader that it will not vote for another node for a limited time, if any.
     promise: Option<Promise>,
 }
 
@@ -259,12 +259,12 @@ impl<S: StateMachine> Raft<S> {
         fx: &mut Effects<Self>,
     ) {
         // Ignore replies from nodes that are not members. Requests are accepted from any node, because the sender may
-        // be a new member that this node's log does not list yet. Ignoring it could block the group for ever.
+        // be a new member that this node's log does not list yet. Ignoring its requests could block the group forever.
         if message.is_reply() && !self.members().contains(from) {
             return;
         }
-        // Ignore a request for a vote that would break a lease promise. The candidate retries, and the promise may have
-        // expired by then.
+        // Ignore the request while this node has promised a leader not to vote for another node (see `lease.rs`). The
+        // candidate retries later, when the promise may have expired.
         if message.is_vote_request() && self.is_vote_blocked(from) {
             return;
         }
@@ -345,10 +345,9 @@ impl<S: StateMachine> Machine for Raft<S> {
                 durable.vote = *vote;
                 durable.saved.begin(*at);
                 if *own && !durable.log.contains(*at) {
-                    // This node took the snapshot from its own log, so the log had the snapshot's last entry. If the
-                    // replayed log lacks that entry, the records before this one must have been deleted. They are
-                    // deleted only once the snapshot is complete, so all its parts follow in later records. The log can
-                    // therefore start after the snapshot already.
+                    // Start the log after the snapshot now, because the snapshot's remaining records are sure to follow.
+                    // The node's log had the entry `at` when the node took this snapshot. The replayed log lacks that
+                    // entry, so earlier records have been deleted, which happens only after a snapshot is complete.
                     durable.log = Log::starting_after(*at);
                 }
             }
@@ -489,7 +488,7 @@ impl<S: StateMachine> Machine for Raft<S> {
         match *message {
             Message::RequestPreVote { .. }
             | Message::PreVoted { .. }
-            // A lease promise needs no record, because a restarted node assumes that it has made one.
+            // `Promised` needs nothing on disk, because a restarted node grants no votes until any promise has expired.
             | Message::Promised { .. } => true,
             Message::RequestVote { term, .. }
             | Message::Append { term, .. }

@@ -44,7 +44,8 @@ pub enum Message<C> {
         entries: Vec<Entry<C>>,
         /// The leader's commitIndex (leaderCommit).
         commit: Index,
-        /// The number of the leader's latest [read round](crate::Leader::round). The follower copies it into its reply.
+        /// The number of the leader's latest [read round](crate::Leader::round). The follower copies it into its reply,
+        /// so that the leader knows whether the reply is recent enough to confirm a pending read.
         round: u64,
     },
     /// A successful reply to AppendEntries, or to the last part of a snapshot. The sender's log matches the leader's up
@@ -54,7 +55,8 @@ pub enum Message<C> {
         term: Term,
         /// The index of the last entry that is known to match the leader's log.
         matched: Index,
-        /// The `round` of the AppendEntries request that this message answers, or 0 if it answers no such request.
+        /// A copy of `round` from the AppendEntries request that this message answers. It is 0 if the message
+        /// acknowledges a snapshot, or the leader's own write.
         round: u64,
     },
     /// A follower's rejection of AppendEntries or InstallSnapshot. Either the follower's log has no matching entry at
@@ -64,8 +66,8 @@ pub enum Message<C> {
         term: Term,
         /// The prevLogIndex of the rejected request, or the last index of the rejected snapshot.
         refused: Index,
-        /// The last entry of the sender's log that may match the leader's log. Its index is 0 if the request was
-        /// rejected because of its term.
+        /// The last entry of the sender's log that may match the leader's log. The index is 0 if the sender rejected
+        /// the request for having an outdated term.
         hint: Position,
         /// The `round` of the rejected AppendEntries request, or 0 if a snapshot was rejected.
         round: u64,
@@ -256,8 +258,9 @@ pub enum Record<C> {
     SnapshotBegun {
         /// The term and index of the last entry that the snapshot covers.
         at: Position,
-        /// True if this node takes the snapshot of its own state, so its log contains `at`. False if it receives the
-        /// snapshot from another node. The node then keeps its old log and state until the snapshot is complete.
+        /// True if this node takes the snapshot of its own state, so its log contains `at`. False if the snapshot comes
+        /// from another node. A node that receives a snapshot keeps its old log and state until the snapshot is
+        /// complete.
         own: bool,
         /// The node's current term. It is repeated here because the earlier records may be deleted.
         term: Term,

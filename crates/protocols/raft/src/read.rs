@@ -25,7 +25,7 @@ impl<S: StateMachine> Raft<S> {
             id,
             query,
             round: leader.round.saturating_add(1),
-            // The read index is at least the index of this leader's first entry. Until that entry is committed, the
+            // The read must wait at least until the first entry of this leader's term is committed. Before that, the
             // leader does not know what earlier leaders have committed.
             index: commit.max(leader.first),
         };
@@ -35,8 +35,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Answers the pending reads that are ready, oldest first. A read is ready once a majority has acknowledged its
-    /// read round and its read index is applied.
+    /// Answers the pending reads that are ready, oldest first. A read is ready once a majority has confirmed this
+    /// leader after the read arrived. The leader must also have applied the log up to the read's `index`.
     pub(crate) fn answer_reads(&mut self, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -51,7 +51,8 @@ impl<S: StateMachine> Raft<S> {
 }
 
 impl<S: StateMachine> Leader<S> {
-    /// Begins a new read round if a pending read waits for a round that has not begun yet. Returns whether it did so.
+    /// Increments the round number that AppendEntries requests carry, if a read has arrived since the last increment.
+    /// Replies with the new number confirm the leadership for that read. Returns whether the number was incremented.
     pub(crate) fn begin_round(&mut self, config: &Config<S>) -> bool {
         let wanted = self.reads.needs_round_after(self.round);
         if wanted {

@@ -1,22 +1,22 @@
 //! Repair of a member whose disk has damaged records. The unreadable records form *gaps* in the member's sequence of
 //! records. The repair uses the records of all members, which may have gaps too.
 //!
-//! After a gap, the member's term, vote and last log position are unknown. Later records can supply them again, and so
-//! can the [`Outline`], a summary of these three values that is stored separately.
+//! A gap makes the member's term, vote and last log position unknown, because the unreadable records may have changed
+//! them. The repair can learn these values from later records, or from the [`Outline`]: a separately stored copy of the
+//! three values.
 //!
-//! - **Exact repair.** If all three values are known and the log can be rebuilt, the member gets its exact state back.
-//!   It need not wait until all other members have answered.
-//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. That log must have every
-//!   committed entry. To prove this, the repair looks for members whose last position is known and is not more up to
-//!   date than the rebuilt log. Every majority must include one of them (section 5.4.1).
+//! - **Exact repair.** The member gets its exact state back if its term, vote and last log position are known and its
+//!   log can be rebuilt. This repair can finish before all other members have answered.
+//! - **Log.** If an exact repair is impossible, the member takes the most up-to-date log that can be rebuilt. The
+//!   repair must prove that this log has every committed entry. It does so by finding, in every majority, a member
+//!   whose log is known to be at most as up to date (section 5.4.1).
 //! - **Term and vote.** As in a [restore](crate::restore), the member takes the highest known term and votes for
-//!   itself. This is safe only if no leader was elected in a higher term. The repair accepts either of two proofs. The
-//!   first is that every majority includes a member whose term is known. The second is that every member's last
-//!   position is known. That is enough because the latest leader appends only entries of its own term, so its records
-//!   show that term in a vote or in an entry.
+//!   itself. The repair must prove that no leader was elected in a higher term. One proof is that every majority
+//!   includes a member whose term is known. Another is that every member's last log position is known. The latest
+//!   leader's records then reveal its term, either in its vote or in the entries that it has appended.
 //!
-//! The majorities above are counted among the voters of each of the last two configurations in the rebuilt log. A
-//! repair may drop an entry that only a minority had.
+//! The repair checks the majorities of two sets of voters: those of the last two configurations in the rebuilt log. An
+//! entry that only a minority had stored may be missing from the repaired log.
 
 use crate::replication::batch;
 use crate::{Config, Index, Payload, Position, Raft, Record, Replicated, StateMachine, Term};
@@ -44,8 +44,8 @@ struct Witness {
     /// The member's term, from the last intact record or `Outline` that has a term. `vote` comes from the same source.
     term: Term,
     vote: Option<NodeId>,
-    /// Whether `term` and `vote` are certainly the member's latest. False if a later record is damaged, because that
-    /// record may have changed them.
+    /// Whether `term` and `vote` are certainly the member's latest. False if a damaged record follows the one that they
+    /// were read from, because the damaged record may have changed them.
     is_vote_known: bool,
     end: Option<Position>,
 }
@@ -167,13 +167,13 @@ fn meet_every_quorum(
 }
 
 /// Returns the sets of voters whose majorities may have committed an entry that `history` lacks. Returns `None` if the
-/// snapshot cannot be read, or if the log of one of these voters has not been read.
+/// snapshot is unreadable, or if `all` lacks one of these voters.
 ///
-/// The sets are the voters of the last two configurations in `history`. These two are enough even if `history` lacks a
-/// newer configuration:
+/// The sets are the voters of the last two configurations in `history`. They are enough even if the group has a newer
+/// configuration that is missing from `history`:
 ///
-/// - A leader appends a configuration only after the previous one is committed. So the first missing configuration
-///   directly follows one of these two.
+/// - The first missing configuration directly follows one of the last two in `history`. The reason is that a leader
+///   appends a configuration only after the previous one is committed.
 /// - Each quorum of a configuration includes a majority of the voters of the previous one. So each quorum of the
 ///   missing configuration includes a majority of one of the returned sets.
 fn voters<S: StateMachine>(
@@ -209,8 +209,8 @@ fn voters<S: StateMachine>(
     sets.iter().flatten().all(is_read).then_some(sets)
 }
 
-/// Returns the records that store the given term, vote, snapshot and log. The vote is written last, so that it stays
-/// known if one of the other records is damaged later.
+/// Returns the records that store the given term, vote, snapshot and log. The vote record comes last, because a future
+/// repair trusts a vote only if no damaged record follows it.
 fn records<S: StateMachine>(
     config: &Config<S>,
     term: Term,

@@ -17,11 +17,13 @@ pub(crate) struct Append<C> {
     pub(crate) round: u64,
 }
 
-/// The most bytes of entries that the leader resends in a probe. A probe is an AppendEntries request that searches for
-/// the point where a follower's log matches, and is repeated at every heartbeat until it is answered.
+/// The size limit, in bytes, for the entries in a repeated probe. A probe is an AppendEntries request that searches for
+/// the point where a follower's log matches the leader's. The leader repeats it at every heartbeat until the follower
+/// answers.
 ///
-/// A larger probe is repeated without its entries, because the original may still be in transit on a slow link. If the
-/// original was lost, the leader sends the entries again after the reply to the empty probe.
+/// If the entries exceed this limit, the repeated probe omits them, because the first probe may still be in transit on
+/// a slow link. If the first probe was lost, the leader sends the entries after the follower has answered the empty
+/// one.
 const REPEATED_BYTES_MAX: usize = 4 << 10;
 
 /// The approximate size of an encoded entry without its command.
@@ -78,7 +80,8 @@ impl<S: StateMachine> Raft<S> {
     }
 
     /// Appends all queued commands as one record, and sends them to the followers. This runs at the end of the driver's
-    /// turn. A new leader, a membership change and a leadership transfer also call it directly.
+    /// turn. It also runs immediately when a node becomes the leader, appends a configuration or begins a leadership
+    /// transfer.
     pub(crate) fn on_replicate(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -160,9 +163,8 @@ impl<S: StateMachine> Raft<S> {
             Flow::Stream if progress.next <= last => in_flight_bytes::<S>(&self.log, progress),
             _ => 0,
         };
-        // Limit the unacknowledged data to about `WINDOW_BATCHES` full requests of `batch_bytes` each. `full_bytes` is
-        // one full request below that limit. The leader sends more entries only while at most `full_bytes` are
-        // unacknowledged.
+        // Limit the unacknowledged data to about `WINDOW_BATCHES` requests of `batch_bytes` each. The leader stops
+        // sending once more than `full_bytes` are unacknowledged, because one more full request would exceed the limit.
         let full_bytes = config.batch_bytes.saturating_mul(WINDOW_BATCHES - 1);
         loop {
             let in_flight = progress
@@ -280,8 +282,8 @@ impl<S: StateMachine> Raft<S> {
         let message = Message::Conflicted {
             term: self.term,
             refused: prev.index,
-            // The hint is this log's last entry that may match the leader's log. It must be before `prev`, which does
-            // not match, and cannot have a higher term than `prev`.
+            // The hint tells the leader where to retry: it is this log's last entry that may match the leader's log.
+            // That entry has a lower index than `prev`, and a term of at most `prev.term`.
             hint: self.log.last_at_most(prev.index.previous(), prev.term),
             round,
         };
@@ -330,11 +332,11 @@ impl<S: StateMachine> Raft<S> {
     }
 
     /// If the leader is sending a snapshot to `member`, sends an AppendEntries request to find out whether the member
-    /// has installed it.
+    /// has installed the snapshot.
     ///
-    /// This is needed for a member that this leader has added. The leader ignores that member's replies if their read
-    /// round is below `Progress::since`. The acknowledgement of a snapshot always has round 0, so the leader ignores
-    /// it. The reply to AppendEntries has a current round, so the leader accepts it.
+    /// A newly added member cannot report the installation in any other way. The leader ignores its replies whose
+    /// `round` is below `Progress::since`, and the acknowledgement of a snapshot always has round 0. A reply to
+    /// AppendEntries repeats the leader's current round, so the leader accepts that reply.
     fn probe_after_snapshot(&mut self, config: &Config<S>, member: NodeId, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.of_mut(member)
@@ -405,8 +407,8 @@ impl<S: StateMachine> Raft<S> {
         Some(leader)
     }
 
-    /// Commits up to the highest index that a majority has stored, if that entry is of the current term. An entry of an
-    /// earlier term may still be replaced although a majority has it (section 5.4.2, Figure 8).
+    /// Commits up to the highest index that a majority has stored. Commits nothing if the entry at that index is from
+    /// an earlier term, because another leader could still replace it (section 5.4.2, Figure 8).
     fn advance_commit(&mut self, fx: &mut Effects<Self>) {
         if let Role::Leader(leader) = &self.role {
             let durable = leader.durable_on_majority(&self.members.latest().1);

@@ -1,15 +1,15 @@
 //! Recovery of a member that has lost its disk.
 //!
-//! A leader may have committed entries because this member acknowledged them, and the member's vote may have elected a
-//! leader. The member recovers a safe state from the disks of all other members:
+//! The member cannot safely restart with an empty state. A leader may have relied on its acknowledgements to commit
+//! entries, or on its vote to win an election. So the member recovers its log, term and vote from the disks of all
+//! other members:
 //!
-//! - **Log.** A leader counts acknowledgements only for entries that it has itself. So every committed entry is in
-//!   another member's log, and therefore in the most up-to-date of those logs (section 5.4.1). The member copies that
-//!   log, with the snapshot that precedes it.
-//! - **Term and vote.** A candidate persists its term before it requests votes. So the lost vote cannot be for a term
-//!   above the highest term of the other members. The member adopts that term and records a vote for itself, without
-//!   becoming a candidate. It therefore cannot vote a second time in that term, and can be a candidate only in later
-//!   terms.
+//! - **Log.** The member copies the most up-to-date log of the other members, with the snapshot that precedes it. That
+//!   log has every committed entry (section 5.4.1). The lost disk never had the only copy, because a leader commits
+//!   only entries that are in its own log too.
+//! - **Term and vote.** The member adopts the highest term of the other members. Its lost vote cannot be for a later
+//!   term, because a candidate persists its term before it requests votes. The member also records a vote for itself,
+//!   so that it cannot vote a second time in the adopted term. It does not become a candidate in that term.
 
 use crate::replication::batch;
 use crate::{Config, Durable, Record, StateMachine};

@@ -1,17 +1,17 @@
 //! Handling of slow disks: timeouts are extended for a member with a slow disk, and a leader with a slow disk steps
 //! down.
 //!
-//! A vote or an acknowledgement is sent only after its sender's disk has synced. A slow node must not be mistaken for a
-//! failed one, so the election and quorum timers pause while a message that they wait for is held up by a slow disk
-//! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). If all disks are slow, the group keeps its leader and
-//! serves slowly.
+//! The election and quorum timers pause while a slow disk delays a vote or an acknowledgement that the node needs
+//! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). A node sends these replies only after a sync, so
+//! without the pause a slow node would look like a failed one. If all disks are slow, the group keeps its leader and
+//! answers clients slowly.
 //!
-//! The leader's answers to clients wait for its own disk. If the followers can form a majority whose disks are much
-//! faster, the leader steps down so that one of them is elected.
+//! A leader steps down if enough followers to form a majority have much faster disks than its own. The leader answers
+//! clients only after its own disk has synced, so electing one of those followers makes the answers faster.
 //!
-//! These rules affect only timing. The model checker already fires armed timers at any moment, so the model and the
-//! TLA+ specification omit the rules. For the same reason, the measurements of disk speed
-//! ([`DiskRace`](quorate_replicated::slow_disks::DiskRace)) are ignored when two states are compared.
+//! These rules only change when timeouts occur. The model checker tries every timing, so the model and the TLA+
+//! specification omit the rules. Comparisons of two states also ignore the measured disk speeds
+//! ([`DiskRace`](quorate_replicated::slow_disks::DiskRace)).
 
 use crate::{Config, Index, Leader, Members, Raft, Role, StateMachine, Timer};
 use quorate_machine::NodeId;
@@ -28,8 +28,8 @@ impl<S: StateMachine> Leader<S> {
         self.race.on_heartbeat(config, own, others, last);
     }
 
-    /// Whether the leader is measuring the speed of its disk. The measurement counts heartbeats, so the heartbeat timer
-    /// must not fire early.
+    /// Whether the leader is measuring the speed of its disk. The measurement uses heartbeats as its clock, so the
+    /// caller must not fire the heartbeat timer early while this returns true.
     pub fn is_timing_its_disk(&self) -> bool {
         self.race.is_running()
     }

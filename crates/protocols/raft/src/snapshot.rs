@@ -5,10 +5,10 @@
 //! a node can save or send a state of any size without interrupting its other work.
 //!
 //! **Taking a snapshot.** [`Command::Snapshot`](crate::Command::Snapshot) copies the state as of the last committed
-//! entry, and passes the copy to the application in [`Output::Copied`]. The application serialises it on another thread
-//! ([`Replicated::save`]), and returns the parts one by one in [`Command::Save`](crate::Command::Save). Once the last
-//! part is written, the records before [`Record::SnapshotBegun`] may be deleted. So that nothing is lost,
-//! `SnapshotBegun` repeats the term and the vote, and the log entries after the snapshot are written again.
+//! entry, and passes the copy to the application in [`Output::Copied`]. The application serialises the copy on another
+//! thread ([`Replicated::save`]), and returns the parts one by one in [`Command::Save`](crate::Command::Save). Once the
+//! last part is written, the records before [`Record::SnapshotBegun`] may be deleted. The node therefore repeats its
+//! term and vote in `SnapshotBegun`, and writes the log entries that follow the snapshot again.
 //!
 //! **Installing a snapshot.** If a follower needs entries that the leader has compacted, the leader sends its snapshot
 //! ([`Message::Install`]). The leader sends each part only after the previous one is acknowledged
@@ -78,8 +78,9 @@ impl<S: StateMachine> Raft<S> {
         fx.output_before_sync(Output::Copied { at, state });
     }
 
-    /// Whether this node is a leader that is sending its snapshot to a follower that has replied since the last quorum
-    /// check. Taking a new snapshot would restart that transfer.
+    /// Whether this node is a leader that is sending its snapshot to a responsive follower. A follower is responsive if
+    /// it has replied since the last quorum check. `on_snapshot` then refuses to take a new snapshot, because the
+    /// transfer would have to start again.
     fn is_sending_snapshot(&self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -129,8 +130,8 @@ impl<S: StateMachine> Raft<S> {
         true
     }
 
-    /// Replaces the log up to the snapshot's last entry. If the log does not contain that entry, the snapshot replaces
-    /// the whole log and the replicated state.
+    /// Replaces the log up to the snapshot's last entry with `snapshot`. If the log lacks that entry, discards the
+    /// whole log and loads the replicated state from the snapshot.
     fn complete_snapshot(&mut self, snapshot: Snapshot, fx: &mut Effects<Self>) {
         let at = snapshot.at;
         if !self.log.contains(at) {
@@ -159,8 +160,8 @@ impl<S: StateMachine> Raft<S> {
     ) {
         let at = part.at;
         if at.term > term || from == config.id || (self.is_leader() && term == self.term) {
-            // Ignore a request that no correct leader sends: one that has a snapshot from a later term than its own,
-            // comes from this node itself, or claims a term in which this node is the leader.
+            // Ignore requests that no correct leader sends. The snapshot's term must not exceed the request's term. The
+            // sender must be another node, and must not claim a term in which this node is the leader.
             return;
         }
         if term < self.term {
@@ -206,9 +207,8 @@ impl<S: StateMachine> Raft<S> {
         incoming.map_or(0, |incoming| incoming.snapshot.parts.len() as u64)
     }
 
-    /// Sends `peer` the first part of the snapshot if the transfer has not begun. During a transfer, sends the current
-    /// part only if it is due, which means that `waited` in `Flow::Snapshot` has reached `RESEND_HEARTBEATS`. If
-    /// `announce` is set, also sends a heartbeat.
+    /// Sends `peer` the snapshot part that it needs, starting with the first. An unanswered part is sent again only
+    /// after `RESEND_HEARTBEATS` heartbeat intervals. If `announce` is set, also sends a heartbeat.
     pub(crate) fn send_snapshot(&mut self, peer: NodeId, announce: bool, fx: &mut Effects<Self>) {
         let (Role::Leader(leader), Some(snapshot)) = (&mut self.role, &self.snapshot) else {
             return;
@@ -247,8 +247,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Handles a follower's reply to InstallSnapshot, which asks for the part with the number `next`. Sends that part,
-    /// unless it is the one that the leader sent most recently.
+    /// Handles a follower's reply to InstallSnapshot, and sends the part that the follower asks for (`next`). Sends
+    /// nothing if `next` is the part that the leader sent last, because that part may still be in transit.
     pub(crate) fn on_installing(
         &mut self,
         config: &Config<S>,

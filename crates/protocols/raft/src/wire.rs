@@ -25,14 +25,14 @@ const RECORD_ENTRIES: u8 = 2;
 /// fewer entries, encoding them again is cheaper than finding their bytes.
 const COPIED_MIN: usize = 4;
 
-/// Already encoded entries whose bytes can be reused, with the log index that precedes the first of them.
+/// Encoded entries whose bytes the encoder can copy. The `u64` is the log index just before the first entry.
 type Source<'a> = (u64, EncodedEntries<'a>);
 
 /// Writes `entries`, which follow the log index `after`, as the protobuf field `tag`. If `source` contains the same
 /// entries, copies their bytes from there. Otherwise encodes them.
 ///
-/// Only the index and term of the last entry are compared with `source`. If they are equal, the log matching property
-/// guarantees that the earlier entries are equal too.
+/// To decide whether `source` has the same entries, this function compares only the index and term of the last entry.
+/// If both match, the log matching property guarantees that the earlier entries match too.
 fn copy_or_write<C: Wire>(
     tag: u8,
     after: Index,
@@ -49,8 +49,9 @@ fn copy_or_write<C: Wire>(
     }
 }
 
-/// Returns the encoded body of `record` if it is a `Record::Append`, so that the bytes of its entries can be reused.
-/// Returns `None` if `count`, the number of entries to encode, is below `COPIED_MIN`.
+/// Returns the encoded body of `record` if it is a `Record::Append`, so that the caller can copy the bytes of its
+/// entries. `count` is the number of entries that the caller needs. Returns `None` if `count` is below `COPIED_MIN`,
+/// because encoding so few entries is cheaper than copying them.
 fn splice_in(record: &Bytes, count: usize) -> Option<Bytes> {
     match (count >= COPIED_MIN).then(|| read::<format::Record>(record.clone()))? {
         Ok(format::Record {

@@ -91,8 +91,8 @@ impl<C: Clone + Eq + fmt::Debug> History<C> {
             || raft.is_leader() && !self.leaders.contains_key(&raft.term())
     }
 
-    /// Records the node as the leader of its term if it is one, and adds its newly committed entries. Adds no entries
-    /// if the node has already compacted the next one that the history needs.
+    /// Updates the history with the state of the node `id`: its leadership, if it is a leader, and its newly committed
+    /// entries. Adds no entries if the node's snapshot has replaced the first entry that the history lacks.
     pub fn record<S: StateMachine<Command = C>>(&mut self, id: NodeId, raft: &Raft<S>) {
         if raft.is_leader() {
             self.leaders.entry(raft.term()).or_insert(id);

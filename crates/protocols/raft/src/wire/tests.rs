@@ -160,11 +160,12 @@ proptest! {
         }
     }
 
-    /// `encode_from` may copy entries from an already encoded message or record. Its output must equal that of
-    /// `encode`, whether that source has the same entries, another range of the same log, or conflicting entries.
+    /// `encode_from` must produce the same bytes as `encode`, although it may copy entries from an already encoded
+    /// message or record. The test offers it identical entries, another range of the same log, and conflicting entries
+    /// to copy from.
     ///
-    /// In half of the cases, all entries have the same term. The encoder compares terms before it copies, so differing
-    /// terms could hide a bug that copies from the wrong offset.
+    /// In half of the cases, all entries have the same term. These cases can expose a copy from the wrong offset, which
+    /// the encoder's comparison of terms might otherwise prevent.
     #[test]
     fn copied_entries_have_the_bytes_of_encoded_ones(
         halves in [entries(), entries()], only_term in proptest::option::of(numbers()), ends in [0..4_usize, 0..4, 0..4],

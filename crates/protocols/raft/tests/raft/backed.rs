@@ -40,8 +40,8 @@ fn a_granted_vote_is_backed_by_the_vote_on_disk() {
     assert!(!backed(&vote, &disk(3, None, 0)), "not written yet");
     assert!(!backed(&vote, &disk(3, Some(OTHER), 0)), "a second vote");
     assert!(!backed(&vote, &disk(2, Some(CANDIDATE), 0)), "an old vote");
-    // A disk with a later term also backs the vote: the vote may have been on disk when it was sent, before the later
-    // term overwrote it.
+    // The vote message also counts as backed if the disk has a later term. The vote may have been on disk when the
+    // message was sent, and been overwritten in the later term.
     assert!(backed(&vote, &disk(4, None, 0)));
 }
 
@@ -67,7 +67,8 @@ fn an_acknowledgement_is_backed_by_every_entry_up_to_it() {
     assert!(backed(&acknowledgement, &disk(3, None, 2)));
     assert!(backed(&acknowledgement, &disk(3, None, 5)));
     assert!(!backed(&acknowledgement, &disk(3, None, 1)));
-    // The entries alone are not enough. The term must be on disk too, or a crash would revert it.
+    // The acknowledgement is not backed by a disk that has the entries but an older term. A crash would return the
+    // sender to that older term.
     assert!(!backed(&acknowledgement, &disk(2, None, 2)));
     // A disk with a later term backs the acknowledgement even with a shorter log, because a later leader may have
     // replaced the acknowledged entries.
@@ -112,8 +113,8 @@ fn pre_vote_messages_need_nothing_on_disk() {
     assert!(backed(&answer, &disk(2, None, 0)));
 }
 
-/// A follower may ask for the next part of a snapshot although its disk lacks the earlier parts. A follower that
-/// restarts during the transfer discards those parts, and may begin a snapshot of its own.
+/// `Message::Installing` requires only the term to be on the follower's disk, not the snapshot parts received so far. A
+/// follower that restarts during the transfer discards those parts, and may begin a snapshot of its own.
 #[test]
 fn a_request_for_a_snapshot_part_is_backed_by_the_term_alone() {
     let installing = Message::Installing {

@@ -1,5 +1,5 @@
-//! Tests of a follower that is far behind its leader. The data in flight to it is limited in entries and in bytes,
-//! which keeps the leader's steps short. The missing data is sent only once.
+//! Tests of a follower that is far behind its leader. The leader must limit the number of entries and bytes in flight
+//! to the follower, so that each step stays short. The leader must also send the missing data only once.
 
 use bytes::{BufMut, Bytes};
 use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};

@@ -31,7 +31,8 @@ fn members_are_each_listed_once_in_order_and_with_the_node_itself() {
     );
     let refused = validate_with(|config| config.id = NodeId(4));
     assert_eq!(refused, Err(ConfigError::NotAMember(NodeId(4))));
-    // Majorities are counted over this list, so a member that is listed twice would count twice.
+    // A list with a duplicate, an unsorted list and an empty list are invalid. A duplicate would count twice towards a
+    // majority.
     for members in [vec![1, 2, 2], vec![2, 1, 3], vec![]] {
         let refused =
             validate_with(|config| config.members = members.into_iter().map(NodeId).collect());

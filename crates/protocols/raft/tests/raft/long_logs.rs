@@ -1,5 +1,5 @@
-//! Tests that a restarted node applies a long log in many short steps. One long step would keep a leader from sending
-//! heartbeats.
+//! Tests that a restarted node applies a long log in many short steps. A leader can send heartbeats only between steps,
+//! so one long step would delay them.
 
 use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Host, ManualEnvironment, NodeId};

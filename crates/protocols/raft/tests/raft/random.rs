@@ -59,8 +59,8 @@ fn command() -> impl Strategy<Value = Command<Register>> {
         2 => any::<u64>().prop_map(|id| Command::Read { id, query: () }),
         2 => Just(Command::Snapshot),
         2 => voters().prop_map(|voters| Command::ChangeMembers {
-            // `after` must name the latest membership entry in the receiving node's log. The 0 is a placeholder, which
-            // `perform` replaces with that entry's index.
+            // `Index(0)` is a placeholder. `perform` replaces it with the index of the latest membership entry in the
+            // receiving node's log, as the command requires.
             after: Index(0),
             voters,
             context: Default::default(),

@@ -1,8 +1,8 @@
 //! Tests of recovery while the records from before a snapshot are only partly deleted.
 //!
-//! A crash can interrupt the deletion, so recovery may read any suffix of those records. Recovery must reach the same
-//! durable state for every suffix. In particular, it must not restore entries that a later record has truncated
-//! (etcd-io/etcd#22442).
+//! The records before a complete snapshot are deleted oldest first, and a crash can interrupt the deletion. Recovery
+//! must reach the same durable state however many of them remain. In particular, it must not restore entries that a
+//! later record has truncated (etcd-io/etcd#22442).
 
 use crate::nothing::Nothing;
 use quorate_machine::Machine;

@@ -82,9 +82,9 @@ fn logs_without_outlines_are_repaired_if_each_has_appended_after_its_gap() {
     assert_eq!(what, "the latest term and vote");
 }
 
-/// Two nodes have lost the entry at index 1, but still have an entry of term 3 at index 2. The third node has an entry
-/// of term 1 at index 1. The repair must not fill the gap with that entry, because the lost entry may have been a
-/// committed one of term 2.
+/// The repair must not replace a lost entry with an outdated one. Two nodes have lost the entry at index 1, but still
+/// have an entry of term 3 at index 2. The third node's entry at index 1 has term 1. The repair cannot use it, because
+/// the lost entry may have been a committed entry of term 2.
 #[test]
 fn an_old_entry_does_not_replace_an_unknown_predecessor() {
     let damaged = vec![Piece::Gap, vote(3, 1), noop(1, 3)];

@@ -60,7 +60,7 @@ struct Member {
     /// The end time of the sync in progress, and the number of records that it covers.
     syncing: Option<(Time, u64)>,
     delays: Delays<Duration>,
-    /// Each notice that this member has received about another member's slow disk, as its arrival time and its sender.
+    /// The notices of the form "my disk is slow" that this member has received, as pairs of arrival time and sender.
     notices: Vec<(Duration, NodeId)>,
 }
 
@@ -105,7 +105,8 @@ impl Member {
         next.unwrap_or(Time::MAX).max(now)
     }
 
-    /// Runs one turn of this member. Returns the peers that must be notified that this member's disk is slow.
+    /// Handles this member's events and timers that are due at `now`. Returns the peers that must be notified that this
+    /// member's disk is slow.
     fn turn(&mut self, now: Time) -> Vec<NodeId> {
         self.env.now = now;
         let synced = self.syncing.take_if(|(end, _)| *end <= now);
@@ -159,8 +160,8 @@ impl Group {
         up.find(|member| member.host.machine.is_leader())
     }
 
-    /// Advances to the next time at which a member has work, and runs the turns that are due. The leader gets ten
-    /// requests per second.
+    /// Advances the clock to the next time at which a member has work, and lets the members do that work. The leader
+    /// gets ten client requests per second.
     fn step(&mut self) {
         let members = self.members.iter();
         let up = members.filter(|member| Some(member.config.id) != self.stopped);
@@ -209,8 +210,8 @@ impl Group {
         panic!("nobody serves");
     }
 
-    /// Runs for `duration`, and asserts that `leader` stays the leader. Also asserts that it answers all requests
-    /// except the latest ones, which may still wait for a sync.
+    /// Simulates the group for `duration`, and asserts that `leader` stays the leader. Also asserts that the leader
+    /// answers all client requests except the latest ones, which may still wait for a sync.
     fn assert_leader_stays(&mut self, leader: NodeId, duration: Time) {
         let at = leader.0 as usize - 1;
         let (begin, before) = (self.now, self.answered()[at]);
