@@ -1,9 +1,13 @@
 //! Maps the state of the Raft machine to the variables of `specs/raft/Raft.tla`.
 //!
-//! One step of the machine is one step of the specification, so the mapping omits little. It omits timers, which follow
-//! from the rest of a server's state, and the replicated state, which follows from the log. It also omits outputs to
-//! the application, and the content of a command other than its session and sequence number. Each variable of the
-//! specification has one function:
+//! One step of a Rust node is one step of the specification, so the mapping omits only the following:
+//!
+//! - Timers, which follow from the rest of a server's state.
+//! - The replicated state, which follows from the log.
+//! - Outputs to the application.
+//! - The content of a command, except for its session and sequence number.
+//!
+//! The table shows which function computes each variable of the specification:
 //!
 //! | variable | from | by |
 //! |---|---|---|
@@ -16,8 +20,8 @@
 //! The ghost variables of the specification (`decided`, `acked`, `answers`) depend on the history of a run, not on one
 //! state. `refinement.rs` collects them from the machines' commits and outputs.
 //!
-//! The specification keeps whole logs, and records how many entries a snapshot has replaced. A machine has discarded
-//! those entries, so the mapping takes them from the committed history ([`Names::committed`]).
+//! The specification keeps whole logs, and only counts the entries that a snapshot has replaced. A Rust node discards the
+//! replaced entries, so the mapping takes them from the history of committed entries ([`Names::committed`]).
 //!
 //! The specification has no entries that open a session. The mapping represents each of them as the first write of an
 //! extra session ([`Names::opening`]). Like the original entry, that write has no effect on other sessions.
@@ -45,24 +49,24 @@ pub trait Names {
         Value::model(session.to_string())
     }
 
-    /// The extra element of `Session` for the log entry that opens a session with this nonce. The specification has no
-    /// such entries, so each is mapped to the first write of an extra session.
+    /// Returns a made-up element of `Session` for the log entry that opens a session with this nonce. The specification
+    /// has no entries that open sessions, so the entry is represented as the first write of the made-up session.
     fn opening(&self, nonce: u64) -> Value {
         Value::model(format!("open{nonce}"))
     }
 
-    /// The highest index that any server had committed when the read with the id `read` arrived. The answer must
-    /// reflect at least that index, so the specification calls it `must`.
+    /// Returns the highest index that any server had committed when the read with the id `read` arrived. The read must
+    /// see all entries up to that index. The specification calls the index `must`.
     fn must(&self, read: u64) -> u64;
 
-    /// The committed entries up to the given index, which a snapshot replaces. The default returns no entries, which is
-    /// enough for runs without snapshots.
+    /// Returns the committed entries up to the given index. The mapping needs them because a node discards the entries
+    /// that its snapshot covers. The default returns no entries, which is enough if no node has a snapshot.
     fn committed(&self, _upto: Index) -> Vec<Value> {
         Vec::new()
     }
 }
 
-/// The abstraction from the state of nodes to the variables of `Raft.tla`.
+/// Converts the state of Rust nodes to values of the variables of `Raft.tla`.
 #[derive(Clone, Debug)]
 pub struct Abstraction<N> {
     names: N,
@@ -169,9 +173,9 @@ impl<N: Names> Abstraction<N> {
         Value::sequence(batches.into_iter().map(batch))
     }
 
-    /// The value of `promised[s]`: the messages that `gate` holds back until the node's disk has synced. Outputs in
-    /// `gate` are omitted. `batches` gives the number of records written by each step that is not durable yet, oldest
-    /// first.
+    /// Returns the specification's `promised[s]`: the messages that wait in `gate` until the node's disk has synced.
+    /// Waiting outputs to the application are omitted. `batches` has one number for each unsynced step, oldest first: how
+    /// many records the step wrote.
     pub fn promised<S: StateMachine>(
         &self,
         node: NodeId,
@@ -258,8 +262,9 @@ impl<N: Names> Abstraction<N> {
         }
     }
 
-    /// Returns the specification's value for a record. `written` is the log position of the snapshot that the step is
-    /// writing. It is needed for a `SnapshotComplete` record, which does not store that position.
+    /// Returns the specification's value for a record. `written` is the position of the last entry that the snapshot
+    /// being written covers. A `SnapshotComplete` record does not store that position, but its value in the specification
+    /// needs it.
     fn record<C>(&self, record: &Record<C>, written: Position) -> Value {
         match record {
             Record::Vote { term: at, vote } => Value::record([

@@ -38,8 +38,8 @@ pub(super) const NOTATION: &[(&str, &str)] = &[
     ),
 ];
 
-/// The number of commands that a leader has queued and can append now. To count them, this fires the timer `Replicate`
-/// on a copy of the leader.
+/// Returns the number of commands that a leader has queued and can append now. It counts them by firing the timer
+/// `Replicate`, which appends queued commands, on a copy of the leader.
 pub(super) fn waiting(model: &RaftModel, raft: &Raft<Digits>) -> u64 {
     let Some(leader) = raft.leader().filter(|_| raft.is_leader()) else {
         return 0;
@@ -90,8 +90,8 @@ pub(super) fn line(raft: &Raft<Digits>, joins: u32, waiting: u64) -> String {
     let mut line = format!("{role} in term {}{}", raft.term(), vote.unwrap_or_default());
     match (raft.role(), raft.leader()) {
         (Role::Follower, Some(leader)) => line += &format!(" · follows {leader}"),
-        // Say that the node will become a candidate only if that is certain. A node starts no election while it is
-        // still joining the group, or while it has promised not to vote during a leader's lease.
+        // Announce the next election only if nothing can prevent it. A node starts no election while it is joining the
+        // group, or while a lease that it granted forbids it to vote.
         (Role::Follower, None) if joins == 0 && raft.promise().is_none() => {
             line += " · no leader, a candidate when Election fires next";
         }

@@ -1,5 +1,5 @@
-//! Registers Raft with the checking tools. This instantiates the generic checkers and the simulator for Raft's types.
-//! Unit tests do not need them, and are built without this module.
+//! Registers Raft with the checking tools, which compiles the generic checkers and the simulator for Raft's types. Unit
+//! tests use none of these tools, so they are built without this module.
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;

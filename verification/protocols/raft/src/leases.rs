@@ -1,16 +1,18 @@
-//! The timing assumption for leases, and their properties.
+//! The properties of leader leases, and the timing assumption that leases need.
 //!
-//! The model fires armed timers at any moment and in any order, with one exception. Leases are safe only if a follower's
-//! promise outlasts every lease that relies on it, even if the clocks run at different rates. The model has no clocks, so it
-//! enforces that order directly: a follower's promise timer fires only after the timers of those leases have fired.
+//! A follower that grants a lease *promises* not to vote for another node until its promise timer fires. Leases are safe
+//! only if the promise outlasts every lease that relies on it, even if the clocks run at different rates. The model has
+//! no clocks, so it enforces this order directly: the promise timer fires only after the timers of those leases. All
+//! other timers may fire at any moment and in any order.
 
 use super::{Digits, Limits, Op, RaftModel};
 use quorate_machine::NodeId;
 use quorate_model::{Property, Protocol, State};
 use quorate_raft::{Leader, Lease, Message, Progress, Raft, Role, StateMachine, Term, Timer};
 
-/// Whether some leader's lease relies on `node`'s promise not to vote for another node. A promise that is still in
-/// flight counts too. A lease ends when its timer fires, even if a buggy leader still considers it valid.
+/// Whether some leader's lease relies on `node`'s promise not to vote for another node. This includes a promise whose
+/// message has not reached the leader yet. A lease is ignored once its timer has fired, even if a buggy leader still
+/// considers the lease valid.
 pub(super) fn is_promise_relied_on<P, S>(state: &State<P>, node: NodeId) -> bool
 where
     P: Protocol<Machine = Raft<S>>,
@@ -51,11 +53,11 @@ pub(super) fn may_request_lease<S: StateMachine>(raft: &Raft<S>, times: u64) -> 
     asked < times && !asks && is_idle && is_answered
 }
 
-/// Returns the invariant that no leader of a later term is elected while a node holds a lease. Returns `None` unless
-/// the configuration has leases and no reads.
+/// Returns the invariant that no leader of a later term is elected while a node holds a lease. The result is `Some` only
+/// for a configuration that has leases but no reads.
 ///
-/// A lease bug violates this invariant many steps before a client could read a stale value. A configuration can
-/// therefore omit reads, which keeps it small enough to include a fault.
+/// A lease bug violates this invariant many steps before a client could read a stale value. A configuration can therefore
+/// omit reads, and stay small enough to include a fault.
 pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     let exclusive = |state: &State<RaftModel>, model: &RaftModel| {
         let leading = || {
@@ -84,8 +86,9 @@ pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
     (limits.leases > 0 && !has_reads(limits)).then(|| property.given(is_held))
 }
 
-/// The number of lease requests that the leader of `term` may send. Only a read or a later election can expose a lease
-/// bug. So if the configuration has no reads, the leader of the last allowed term sends no requests.
+/// Returns the number of lease requests that the leader of `term` may send. The number is 0 in the last allowed term of a
+/// configuration without reads. Requests would be useless there, because only a read or a later election can expose a
+/// lease bug.
 pub(super) fn requests(limits: &Limits, term: Term) -> u64 {
     match term < Term(limits.terms) || has_reads(limits) {
         true => limits.leases,

@@ -5,9 +5,9 @@
 //! the checks of leases, leadership transfers and membership changes, and the configurations.
 //!
 //! Here, a *configuration* is a set of options and bounds for one check, not Raft's set of members. A *scope* is a list
-//! of configurations that are checked together: `quick`, `ci` or `deep`. A *mutant* is a patch in `mutants/` that adds
-//! a deliberate bug, which some check must detect. A *reachability property* requires that at least one run reaches a
-//! given situation.
+//! of configurations that are checked together: `quick`, `ci` or `deep`. A *mutant* is a patch in `mutants/` that adds a
+//! deliberate bug, which some check must detect. A *run* is one execution of the nodes. A *reachability property*
+//! requires that at least one run reaches a given situation.
 //!
 //! # Why these configurations and properties
 //!
@@ -25,14 +25,14 @@
 //! | Entries or the vote are deleted together with the records before a snapshot. | "recovery needs no record from before a snapshot" |
 //! | A pre-vote increments the term, or a node votes against a live leader. | "a term begins with a candidate", "asking for pre-votes enters no term" and "a node that hears its leader does not help to depose it" |
 //!
-//! Two properties find durability bugs early: "a released message is backed by its sender's disk" and "memory and disk
-//! agree once synced". The paper's properties need more steps to find the same bugs. The paper's properties also miss a
-//! bug that causes harm only with more candidates and crashes than the bounds allow, such as the mutant
-//! `vote-persisted-with-a-new-term-only`.
+//! The checker has two extra properties for durability: "a released message is backed by its sender's disk" and "memory
+//! and disk agree once synced". They find durability bugs in fewer steps than the paper's properties. They also find bugs
+//! that would violate the paper's properties only with more candidates and crashes than the bounds allow. One example is
+//! the mutant `vote-persisted-with-a-new-term-only`.
 //!
-//! Three mutants make truncated entries reappear after a snapshot. To prevent that bug, recovery reads all records in
-//! the order in which they were written. If a crash interrupts the deletion of the records from before a snapshot, the
-//! remaining records can have gaps. Recovery therefore ignores an entry if the entry before it is missing.
+//! Three mutants make truncated entries reappear after a snapshot. The correct code avoids that bug, because recovery
+//! reads all records in the order in which they were written. Recovery also ignores an entry if the entry before it is
+//! missing. A crash can leave such a gap while the records from before a snapshot are being deleted.
 //!
 //! # Bugs that only scripts detect
 //!
@@ -66,8 +66,11 @@
 //! 3. The request that the follower finally accepts therefore starts right after the last matching entry.
 //! 4. That request's first entry conflicts with the first stale entry, so the follower truncates all stale entries.
 //!
-//! Without the hint, step 2 fails, and the configuration "Figure 8" detects both changes. Step 4 relies on the model's
-//! small entries: a leader repeats a large request without its entries, so production needs the unchanged rules.
+//! Without the hint, step 2 fails and stale entries can remain. The configuration "Figure 8" then detects a follower that
+//! commits or acknowledges entries beyond the end of the request.
+//!
+//! Production code must never commit or acknowledge beyond the request, because step 4 holds only for the model's small
+//! entries. In production, a leader resends a large request without its entries, so stale entries can remain.
 
 #[cfg(feature = "abstraction")]
 pub mod abstraction;

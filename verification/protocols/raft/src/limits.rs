@@ -62,7 +62,8 @@ pub struct Limits {
     pub joins: u32,
     /// The membership changes that an operator requests, in order. Each change lists the ids of the new voters.
     pub changes: Vec<Vec<u32>>,
-    /// Whether a leader may time out at any moment while it waits for new members, and abandon the membership change.
+    /// Whether a leader may abandon a membership change while it waits for the new members. If true, the timeout for that
+    /// wait can fire at any moment.
     pub gives_up: bool,
     /// The maximum number of snapshots. A node may take one at any moment.
     pub snapshots: u8,

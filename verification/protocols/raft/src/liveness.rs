@@ -10,18 +10,19 @@
 //!
 //! # Assumptions
 //!
-//! The timing assumption is that of the paper's section 5.6: *broadcast time ≪ election timeout ≪ mean time between
-//! failures*. The model therefore runs a leader's quorum check only after every running follower has replied.
+//! The model assumes the timing of the paper's section 5.6: *broadcast time ≪ election timeout ≪ mean time between
+//! failures*. For example, a leader's check-quorum timer fires only after every running follower has replied.
 //!
-//! For each assumption, some configuration ([`scope`]) drops it and must find a counterexample: a *lasso*, which is a
-//! run that ends in a cycle. Without the timing assumption, two candidates can depose each other for ever, although
-//! every message is delivered, every disk syncs and every timer fires. Fischer, Lynch and Paterson proved that, without
-//! a timing assumption, every deterministic consensus protocol that tolerates a crash has a run that never decides.
+//! To show that each assumption is needed, some configuration ([`scope`]) drops it and must find a counterexample. The
+//! counterexample is a *lasso*: an execution that ends in a cycle. For example, without the timing assumption, two
+//! candidates can depose each other for ever. That can happen even if every message is delivered, every disk syncs and
+//! every timer fires. Fischer, Lynch and Paterson proved that no deterministic, crash-tolerant consensus protocol can
+//! guarantee progress without a timing assumption.
 //!
 //! # The model
 //!
-//! States are compared by the relations between their terms, not by the term numbers (see `terms.rs`). So terms need no
-//! upper bound, and elections that fail for ever form a cycle in the state graph.
+//! The checker treats two states as equal if they differ only by a renumbering of terms (see `terms.rs`). So terms need
+//! no upper bound, and an endless series of failed elections appears as a cycle in the state graph.
 
 mod limits;
 mod scopes;
@@ -112,8 +113,8 @@ impl Progress for Limits {
         }
     }
 
-    /// Whether the leader has the command of `session`, so that the client need not submit it again. During a
-    /// leadership transfer this returns true, because the leader may have queued the command without appending it.
+    /// Whether the leader has the command of `session`, so that the client need not submit it again. The result is always
+    /// true during a leadership transfer, because the leader may have queued the command without appending it.
     fn holds(leader: &Raft<Digits>, session: SessionId) -> bool {
         successor(leader).is_some()
             || leader.log().entries().any(|entry| match entry.payload {
@@ -161,13 +162,13 @@ impl Progress for Limits {
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
         if self.leases || !self.change.is_empty() {
-            // Each repeated membership change or election adds a log entry, and each lease renewal has a new number.
-            // Some runs therefore hit a bound, such as the length of the log, before the awaited progress. Accept such
-            // a run if it can make that progress in a fair continuation beyond the bounds.
+            // Let the checker continue an execution beyond the bounds, and accept it if a fair continuation makes
+            // progress. Some executions reach a bound first: each repeated membership change or election lengthens the
+            // log, and each lease renewal uses a higher request number.
             //
-            // For example, a leadership transfer repeats if the successor's RequestVote overtakes the `HandOver`
-            // message and the old leader is elected again. It repeats for ever only in an unfair run, in which the
-            // successor's election timer never fires first.
+            // For example, a leadership transfer repeats if the successor's RequestVote overtakes the `HandOver` message
+            // and the old leader is elected again. Endless repetition is unfair, because it requires that the successor's
+            // election timer never fires first.
             liveness = liveness.continue_beyond_bounds();
         }
         liveness.assume_held_back(Pattern::timers_of("Lease"))
@@ -306,7 +307,8 @@ fn successor(raft: &Raft<Digits>) -> Option<NodeId> {
     }
 }
 
-/// Whether every running member has replied since the previous quorum check of the leader `moment.node`.
+/// Whether the leader `moment.node` has received a reply from every running follower since its check-quorum timer last
+/// fired.
 fn all_have_replied(moment: &Moment<'_, RaftLiveness>) -> bool {
     let nodes = || moment.protocol.nodes().iter().zip(moment.state.nodes());
     let leader = nodes().find(|(id, _)| **id == moment.node);

@@ -30,8 +30,8 @@ pub(super) fn progress(raft: &Raft<Digits>) -> &[Progress] {
     }
 }
 
-/// Returns the new value of `observed.silent` after a step of `node`. That list holds the members that have not taken a
-/// step since a leader added them. So `node` leaves the list, and any members that it added in this step join it.
+/// Returns the new value of `observed.silent`, the list of members that have not taken a step since a leader added them.
+/// `node` has just taken a step, so it is removed from the list. Members that `node` added in this step are appended.
 pub(super) fn silent(
     limits: &Limits,
     observed: &Observed,

@@ -1,6 +1,6 @@
-//! The Raft-specific part of the safety model that all replicated logs share. This module configures the nodes, records
-//! the history of a run and sets the bounds. It also plays the *operator*, who requests leadership transfers and
-//! membership changes.
+//! Connects Raft to the safety model that all replicated logs share. This module configures the nodes, records the
+//! history of an execution and sets the bounds. It also simulates the *operator*: the administrator who requests
+//! leadership transfers and membership changes.
 
 use crate::{Digits, Limits, RaftModel, display, leases, limits, members, properties, steps};
 use quorate_machine::NodeId;
@@ -42,8 +42,8 @@ impl<S: StateMachine> Inspect<S> for RaftProtocol {
     }
 }
 
-/// Facts about a run that the nodes do not store. The properties check these facts, and the operator uses them to
-/// choose its next request.
+/// Facts about the execution so far that the nodes do not store. The properties check these facts. The model also uses
+/// them to choose the next leadership transfer or membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Observed {
     /// The leader of each term, and the term in which each entry was committed.
@@ -61,7 +61,7 @@ pub struct Observed {
 impl Limits {
     /// The entries that are already committed on the initial disks, each with the term in which it was committed.
     fn initially_committed(&self) -> impl Iterator<Item = (&Entry<u8>, &Term)> {
-        // The most up-to-date log has all committed entries.
+        // Read the entries from the most up-to-date log, because it has all committed entries.
         let latest = self.disks.iter().max_by_key(|disk| disk.log.last());
         let entries = latest.into_iter().flat_map(|disk| disk.log.entries());
         entries.zip(&self.committed)
@@ -127,7 +127,8 @@ impl Limits {
 /// Whether `message` is too late to have any effect. `receiver` is the durable state of the node that it is sent to.
 pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool {
     match *message {
-        // A granted vote counts only in its own term. A rejection matters only if it reports a later term.
+        // A granted vote is too late once the receiver has a higher term. A rejection is too late unless its term is
+        // higher than the receiver's.
         Message::Voted { term, granted } if granted => term < receiver.term,
         Message::PreVoted { term, .. } | Message::Voted { term, .. } => term <= receiver.term,
         Message::Appended { term, .. }
@@ -136,7 +137,7 @@ pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool
         | Message::HandOver { term, .. }
         | Message::Lease { term, .. }
         | Message::Promised { term, .. } => term < receiver.term,
-        // A request from an earlier term still has an effect, because the receiver replies to it.
+        // These requests are never too late, because the receiver replies even to a request from an earlier term.
         Message::RequestPreVote { .. }
         | Message::RequestVote { .. }
         | Message::Append { .. }
@@ -214,7 +215,7 @@ impl Safety for Limits {
             Timer::Election => {
                 machine.is_some_and(|raft| {
                     let stands = raft.leader().is_none();
-                    // Do not fire the timer in the last allowed term: the search would discard an election's higher term.
+                    // Do not fire the timer in the last allowed term, because a new election would exceed the term limit.
                     raft.term() < Term(self.terms) && (!stands || node.0 <= self.candidates)
                 })
             }
@@ -318,9 +319,9 @@ impl Safety for Limits {
         }
     }
 
-    /// Nodes that may start an election are interchangeable with each other. Nodes that only vote are also
-    /// interchangeable with each other. A configuration with initial disks or membership changes has no symmetry,
-    /// because those refer to specific nodes.
+    /// Tells the checker which nodes are interchangeable, so that it can skip symmetric states. The possible candidates
+    /// form one set, and the nodes that only vote form another. Initial disks and membership changes refer to specific
+    /// nodes, so they disable symmetry.
     fn symmetry(&self) -> Symmetry<Raft<Digits>> {
         if !self.disks.is_empty() || !self.changes.is_empty() {
             return Symmetry::default();

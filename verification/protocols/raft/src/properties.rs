@@ -76,7 +76,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
             })
         }),
     ];
-    // Check the deletion of old records only if the configuration has snapshots, because only a snapshot allows it.
+    // Add this property only if the configuration has snapshots. Without a snapshot, a node never deletes old records.
     if limits.snapshots > 0 || !limits.saved.is_empty() {
         all.push(Property::always_because(
             "recovery needs no record from before a snapshot",
@@ -93,8 +93,8 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     all
 }
 
-/// Whether some node has voted for itself in the group's highest term, which shows that a candidate began that term.
-/// This fails if a pre-vote raises a node's term.
+/// Whether some node has voted for itself in the group's highest term, which shows that a candidate began that term. The
+/// result is false if a bug lets a pre-vote raise a node's term.
 fn begun_by_a_candidate(state: &Found, model: &RaftModel) -> bool {
     if state.nodes().any(Node::is_lost) {
         // Skip the check, because the only record of the candidate's vote may have been on the lost disk.
@@ -142,8 +142,8 @@ fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
 /// Whether the node could recover without the records that precede the start of a snapshot. Production deletes those
 /// records once the snapshot is complete.
 ///
-/// This finds the first unsynced step that begins a snapshot, and replays the records from that step onto an empty
-/// disk. With the snapshot completed, the result must equal that of keeping all earlier records.
+/// The check finds the first unsynced step that begins a snapshot. It builds one disk from all records, and another from
+/// only the records of that step and later steps. The two disks must be equal once the snapshot is complete.
 fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
     let begins = |record: &Record<u8>| matches!(record, Record::SnapshotBegun { .. });
     let Some(first) = up.unsynced.iter().position(|step| step.iter().any(begins)) else {
@@ -163,8 +163,8 @@ fn needs_no_earlier_records(up: &Up<Raft<Digits>>) -> bool {
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
     let begun = limits.disks.iter().map(|disk| disk.term.0).max();
-    // The following properties need leaders in two terms. The term on the initial disks has no leader in the run,
-    // because all nodes start as followers, so two later terms must be allowed.
+    // Add the following properties only if leaders can be elected in two different terms. The limit must allow two terms
+    // above the term on the initial disks, because all nodes start as followers.
     //
     // Skip groups of two nodes. They never have two leaders at once, because the old leader must step down to vote for
     // the new one.

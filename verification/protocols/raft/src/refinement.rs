@@ -1,5 +1,6 @@
-//! Runs Raft within the bounds of `MCRaft.tla`, for comparison with `MCRaftRefine.tla`. This module maps the steps and
-//! the history, and `abstraction.rs` maps the variables.
+//! Checks that the Rust code of Raft takes the same steps as the TLA+ specification `MCRaftRefine.tla`, within the bounds
+//! of `MCRaft.tla`. This module translates steps and their history into TLA+ values, and `abstraction.rs` translates
+//! states.
 //!
 //! The nodes run [`quorate_raft::Raft`] in the model checker's [`System`]. Steps, disks and crashes work as in the
 //! other checks, and messages wait for the sender's sync as usual. The nodes' environment follows the specification:
@@ -13,8 +14,9 @@
 //! - **An action is disabled once it has occurred as often as its bound allows.** The specification's variable `spent`
 //!   counts the occurrences.
 //!
-//! The history consists of the specification's ghost variables. `decided` is derived from the machines' commit indices.
-//! `acked` and `answers` are derived from the machines' outputs. An output counts as soon as a step produces it, even
+//! The specification records the history of an execution in three *ghost variables*, which no node stores. This module
+//! computes `decided` (the committed entries) from the nodes' commit indices. It computes `acked` (the answered writes)
+//! and `answers` (the answered reads) from the nodes' outputs. An output is recorded as soon as a step produces it, even
 //! if it still waits for a sync.
 
 mod bounds;
@@ -72,8 +74,8 @@ impl StateMachine for Nothing {
     }
 }
 
-/// The id of the session at `position` in the specification's list of sessions. A session id is normally a log index,
-/// so these ids start far above any index that a check can reach.
+/// Returns the id of the session at `position` in the specification's list of sessions. The ids start at one million, so
+/// that they cannot collide with ordinary session ids, which are log indices.
 fn session(position: usize) -> SessionId {
     SessionId(1_000_000 + position as u64)
 }
@@ -141,7 +143,7 @@ impl Names for Specified<'_> {
     }
 }
 
-/// The counters of the specification's variable `spent`, which enforce the bounds.
+/// How often each bounded action has occurred. The specification keeps these counts in its variable `spent`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Spent {
     elections: u8,
@@ -166,7 +168,7 @@ pub struct History {
     answers: BTreeSet<(u64, Index)>,
 }
 
-/// The Rust side of the comparison with `MCRaftRefine.tla`.
+/// The Rust nodes that the refinement check compares with `MCRaftRefine.tla`, together with their bounds.
 pub struct RaftSubject {
     bounds: Bounds,
     system: System<Members>,
@@ -220,8 +222,8 @@ impl RaftSubject {
                 };
                 may_receive.then_some(name)
             }
-            // The specification never removes a message from the network, so disable the actions that do. Messages are
-            // delivered by `Duplicate`, which leaves them in the network.
+            // Disable `Deliver` and `Lose`, because they remove a message from the network, which the specification never
+            // does. `Duplicate` delivers messages instead, and leaves them in the network.
             Action::Deliver(_) | Action::Lose(_) => None,
             Action::Timeout(node, Timer::Election) => {
                 let raft = machine(state, *node)?;
@@ -294,7 +296,8 @@ impl RaftSubject {
         writes.chain([read]).collect()
     }
 
-    /// The leadership transfers that a leader may begin: one to each follower whose log is known to match.
+    /// Returns one leadership transfer command for each follower to which the leader streams entries (`Flow::Stream`). In
+    /// that mode, the follower's log is known to match the leader's.
     fn hand_overs(&self, node: NodeId, raft: &Raft<Nothing>) -> Vec<Command<Nothing>> {
         let Role::Leader(leader) = raft.role() else {
             return Vec::new();
@@ -322,8 +325,8 @@ impl RaftSubject {
         })
     }
 
-    /// The snapshot commands that are possible at a server: begin a snapshot if new entries are committed, and write
-    /// the next part of an incomplete one.
+    /// Returns the snapshot commands that `raft` may receive now. `Snapshot` is possible if entries were committed since
+    /// the last snapshot. `Save` is possible if the node's own snapshot still lacks a part.
     fn snapshot_commands(
         &self,
         state: &State<Members>,
@@ -336,8 +339,8 @@ impl RaftSubject {
         take.into_iter().chain(save).collect()
     }
 
-    /// Returns the next part of the snapshot that `raft` is taking of its own state, if any. This plays the
-    /// application's role: it serialises the copy of the state that Raft handed out in `Output::Copied`.
+    /// Returns the next part of the snapshot that `raft` is taking of its own state, if any. Like a real application,
+    /// this function builds the part by serialising the state that it finds in `Output::Copied`.
     fn next_part(&self, state: &State<Members>, raft: &Raft<Nothing>) -> Option<Part> {
         let incoming = Some(incoming(raft)).filter(|incoming| incoming.is_own())?;
         let copy = state
@@ -503,9 +506,9 @@ impl Subject for RaftSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Hash the messages that wait for the disk as sets, as the specification stores them. Their order and
-            // duplicates do not matter, because the network that they enter is also a set. If duplicates counted, a
-            // node with a slow disk could create new states for ever by queuing the same message.
+            // Hash the messages that wait for the disk as sets, as the specification stores them. Order and duplicates do
+            // not matter, because the network is also a set. If duplicates changed the hash, a node with a slow disk
+            // could create new states for ever by queuing the same message.
             //
             // Outputs that wait for the disk are not hashed, because `history` already records them.
             let steps = up.unsynced.iter().map(Vec::len);
@@ -533,9 +536,9 @@ impl Subject for RaftSubject {
             "Reads" => history.spent.reads += 1,
             "HandsOver" => history.spent.hand_overs += 1,
             "ChangesMembers" => history.spent.changes += 1,
-            // Taking a snapshot commits no entry and answers no request, so only the counter changes. Return before the
-            // call to `told` below, which assumes that outputs are released in order. `Output::Copied` breaks that
-            // order, because it does not wait for the disk.
+            // Only count the snapshot, because taking one commits no entry and answers no request. Return early to skip
+            // `told` below, which lists a step's new outputs and assumes that outputs leave the node in order. A
+            // snapshot's `Output::Copied` does not wait for the disk, so it can overtake earlier outputs.
             "TakesSnapshot" => {
                 history.spent.snapshots += 1;
                 return history;
@@ -585,9 +588,11 @@ fn disks_are_synced(state: &State<Members>) -> bool {
     up.all(|up| up.unsynced.is_empty())
 }
 
-/// Whether `node` may start an election for `term` under the specification's rule `InTurn`. The first server is the
-/// candidate in odd terms, and the second in even terms. All disks must be synced. Except for term 1, the previous term
-/// must have a leader.
+/// Whether the specification's rule `InTurn` lets `node` start an election for `term`. The rule has three conditions:
+///
+/// - `node` is the first server if `term` is odd, and the second server if `term` is even.
+/// - All disks are synced.
+/// - `term` is 1, or the previous term has a leader.
 fn is_in_turn(state: &State<Members>, node: usize, term: Term) -> bool {
     let leads_before = |raft: &Raft<Nothing>| raft.is_leader() && raft.term().next() == term;
     let is_next = term == Term(1) || state.machines().any(leads_before);

@@ -183,7 +183,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 terms: 1,
                 batch: 1,
                 duplications: 1,
-                // `scripts` has two clients, so that two AppendEntries requests can be in flight at once.
+                // Use two clients, so that two AppendEntries requests can be in flight at once.
                 candidates: 1,
                 scripts: vec![vec![Op::Append(1)], vec![Op::Append(2)]],
                 ..base()
@@ -614,9 +614,9 @@ fn deep() -> Vec<(&'static str, Limits)> {
     ]
 }
 
-/// Returns disks on which the leader of term 1 has removed the second of four members in a single step, without joint
-/// consensus. Only the leader's disk has the entry for that change. This is the start of the bug in single-server
-/// membership changes that Ongaro reported (raft-dev, 2015).
+/// Returns the initial disks for the bug in single-server membership changes that Ongaro reported (raft-dev, 2015). The
+/// leader of term 1 has removed the second of four members in one step, without joint consensus. Only the leader's disk
+/// has the entry for that change.
 fn one_at_a_time() -> Vec<Durable<u8>> {
     let first = Some(NodeId(1));
     let change = Entry {

@@ -1,9 +1,10 @@
 //! The randomised simulation of Raft.
 //!
-//! Each run draws its configuration from the seed. It has two to seven initial members, pre-vote and check-quorum on or
-//! off, and long or short election timeouts. The limits on entries per request and on unacknowledged entries are large
-//! or tiny. An operator requests leadership transfers. In some runs the nodes take snapshots, and in some the members
-//! change. [`quorate_verify_consensus::simulation`] supplies the clients and the shared properties.
+//! A *run* is one simulated execution, whose configuration is chosen at random from a seed. A run has two to seven
+//! initial members, pre-vote and check-quorum on or off, and long or short election timeouts. The limits on entries per
+//! request and on unacknowledged entries are large or tiny. A simulated administrator, the *operator*, requests
+//! leadership transfers. In some runs the nodes take snapshots, and in some the members change.
+//! [`quorate_verify_consensus::simulation`] supplies the clients and the shared properties.
 //!
 //! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. The invariants that
 //! compare whole logs are checked only after a step that changes a log, a commit index, a term, a vote or a role. No
@@ -35,7 +36,8 @@ fn violation(found: invariants::Contradiction) -> Violation {
 /// The simulated Raft group of one run. Create one with `RaftGroup::drawn`, from a random generator and a [`Mutant`].
 pub type RaftGroup = Group<RaftRun>;
 
-/// The Raft-specific state of a run: the operator, and the history that the paper's invariants need.
+/// The Raft-specific state of one simulation. It tracks the requested leadership transfers and membership changes, and
+/// the history that the paper's invariants need.
 pub struct RaftRun {
     ids: Vec<NodeId>,
     /// A copy of each node from the last time that its invariants were checked, to compare with its next state.
@@ -69,8 +71,8 @@ impl RaftRun {
         if let Some(before) = &self.before[node] {
             invariants::step(before, raft).map_err(name)?;
         }
-        // Check only that this term has no other leader. Passing the node's own commit index skips the comparison of
-        // committed entries, which the shared simulation already makes.
+        // Check only that this term has no other leader. `check` can also compare committed entries, but
+        // `quorate_verify_consensus` already does that. Passing the node's own commit index leaves no entries to compare.
         self.past
             .check(who, raft, raft.commit())
             .map_err(violation)?;
@@ -108,8 +110,8 @@ impl RaftRun {
         else {
             return Ok(());
         };
-        // If a node cannot recover its vote from damaged records, it votes for itself so that it cannot vote for
-        // another node in that term. Do not report that as a changed vote.
+        // Do not report a changed vote if a node with damaged records votes for itself. A node whose vote is lost does
+        // that deliberately, so that it cannot vote for a second candidate in the same term.
         if vote == self.ids[node] && self.damaged.contains(&node) {
             return Ok(());
         }
@@ -144,8 +146,9 @@ impl Simulate for RaftRun {
         let clients = random.within(2..=6) as usize;
         let election_ticks = random.within(10..=40) as u32;
         let spread = random.within(5..=40) as u32;
-        // Half of the runs without a mutant use leases. A follower's promise must outlast two leases, even if its clock
-        // runs four times as fast as the leader's. `promise_ticks` below is therefore just over 2 * 4 leases.
+        // Enable leases in half of the simulations that have no deliberate bug (mutant). A follower's promise not to vote
+        // must outlast two leases, even if the follower's clock runs four times as fast as the leader's. So
+        // `promise_ticks` below is just over 2 * 4 times the lease duration.
         let lease = match mutant == Mutant::None && random.percent(50) {
             true => random.within(1..=u64::from(election_ticks / 3)) as u32,
             false => 0,
@@ -206,10 +209,9 @@ impl Simulate for RaftRun {
             _ => {}
         }
         if view.is_damaged(node) {
-            // Remove the votes for candidates with damaged disks from `self.votes`, so that a second vote is not
-            // reported. If a candidate and its voter both have damaged records, both may forget a term that had no
-            // leader. The voter may then safely vote again in that term, because the candidate has stopped and cannot
-            // count the old vote.
+            // Forget the votes that were cast for candidates with damaged disks, so that their voters may vote again. A
+            // candidate and its voter can both forget a term that had no leader, if both have damaged records. A second
+            // vote in that term is safe, because the candidate has stopped and cannot count the first vote.
             self.votes
                 .retain(|_, vote| !view.is_damaged(vote.0 as usize - 1));
             self.damaged.insert(node);

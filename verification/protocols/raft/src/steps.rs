@@ -37,9 +37,11 @@ pub(crate) const OF_MODEL: &[&str] = &[
     ONE_LEADER,
 ];
 
-/// Checks that a step respects pre-vote and check-quorum, which prevent needless elections. A pre-vote must not raise
-/// the term. With either option, a node that knows a leader must not raise its term to vote for another node. The
-/// exception is a leader that votes for its successor in a leadership transfer.
+/// Checks that a step respects pre-vote and check-quorum, which prevent needless elections:
+///
+/// - A pre-vote must not raise the term.
+/// - If pre-vote or check-quorum is enabled, a node that knows a leader must not raise its term to vote for another node.
+///   However, a leader may vote for its successor in a leadership transfer.
 pub(crate) fn check_disruption(
     limits: &Limits,
     node: NodeId,
@@ -71,8 +73,8 @@ pub(crate) fn check_leader(
     if after.is_leader() && !after.members().has_vote(node) {
         return Err(LEADER_VOTES);
     }
-    // Check only that this term has no other leader. Passing the node's own commit index skips the comparison of
-    // committed entries, which the shared model already makes.
+    // Check only that this term has no other leader. `check` can also compare committed entries, but
+    // `quorate_verify_consensus` already does that. Passing the node's own commit index leaves no entries to compare.
     let checked = past.check(node, after, after.commit());
     checked.map_err(|_| ONE_LEADER)
 }

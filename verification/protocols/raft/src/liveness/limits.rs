@@ -14,9 +14,9 @@ pub struct Limits {
     pub hand_overs: u8,
     /// Whether all `HandOver` messages may be lost, so that the leader must abandon the transfer.
     pub hand_overs_fail: bool,
-    /// Whether the leader requests leases. Leases can delay progress only through the followers' promises not to vote,
-    /// so the model simplifies the leader's side: its lease is granted once and never expires. Replies to renewals are
-    /// dropped, because the leader would otherwise record ever higher request numbers.
+    /// Whether the leader requests leases. The model simplifies the leader's side: its lease is granted once and never
+    /// expires. That is enough, because a lease delays progress only by stopping followers from voting. The model drops
+    /// replies to lease renewals, because the leader would otherwise record ever higher request numbers.
     pub leases: bool,
     /// The number of nodes that are not initial members and may join later. They have the highest node ids.
     pub joins: u32,
@@ -34,14 +34,15 @@ pub struct Limits {
     pub check_quorum: bool,
     /// The initial contents of the disks, if they are not empty.
     pub disks: Vec<Durable<u8>>,
-    /// The maximum difference between the terms of nodes and messages. Runs that exceed it are cut off.
+    /// The maximum difference between the highest and the lowest current term of any node, disk or message. The search
+    /// does not explore states with a larger difference.
     pub spread: u64,
-    /// The maximum number of entries in a log. Runs that exceed it are cut off.
+    /// The maximum number of entries in a log. The search does not explore states with a longer log.
     pub entries: u64,
-    /// The maximum number of messages in flight. Runs that exceed it are cut off.
+    /// The maximum number of messages in flight. The search does not explore states with more.
     pub in_flight: usize,
-    /// The maximum number of steps per node whose records are not durable yet. The same limit applies to the messages
-    /// and outputs that wait for a node's disk. Runs that exceed it are cut off.
+    /// The maximum number of steps per node whose records are not durable yet. This number also limits the messages and
+    /// outputs that wait for a node's disk. The search does not explore states that exceed either limit.
     pub unsynced: usize,
 }
 
@@ -72,7 +73,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether the configuration has a leadership transfer, and no fault that could make it fail.
+    /// Whether a leadership transfer must succeed: the configuration requests one, and allows no faults.
     pub(super) fn hand_over_succeeds(&self) -> bool {
         let faults = [self.crashes, self.losses, self.untimely];
         self.hand_overs > 0 && !self.hand_overs_fail && faults == [0; 3]

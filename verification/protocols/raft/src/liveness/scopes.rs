@@ -204,8 +204,8 @@ fn quick() -> Vec<Named> {
     ]
 }
 
-/// Small bounds for configurations that drop an assumption, such as fair timers, to show that liveness needs it. They
-/// only have to find a short counterexample, and would have too many states with the default bounds.
+/// Small bounds for configurations that drop an assumption, such as fair timers, to show that liveness needs it. A short
+/// counterexample is enough there, and the default bounds would give too many states.
 fn small_bounds() -> Limits {
     Limits {
         spread: 2,

@@ -1,16 +1,18 @@
 //! Compares states of Raft regardless of their absolute term numbers.
 //!
-//! Terms only grow, so a run in which elections fail for ever never repeats a state, and a search for cycles would miss
-//! it. But Raft does not depend on the absolute number of a term. For the terms of log entries and positions, Raft only
-//! tests which of two is higher, or whether they are equal. The *live terms* are the current terms of nodes, disks and
-//! messages. For live terms, Raft also tests whether one directly follows another.
+//! The liveness checker searches for cycles of states. Endless failed elections form no cycle, because the terms keep
+//! growing. This module renumbers the terms so that the cycle appears.
 //!
-//! So two states count as the same if they are equal after **renumbering**. Let *m* be the lowest live term. The terms
-//! below *m*, which occur only in log entries and positions, become 1, 2, 3 and so on, in their order. *m* gets the
-//! next number, and all higher terms keep their distance from *m*.
+//! Renumbering is safe because Raft only compares terms. For the terms of log entries and positions, Raft tests which of
+//! two is higher, or whether they are equal. The *live terms* are the current terms of nodes, disks and messages. For
+//! live terms, Raft also tests whether one directly follows another.
 //!
-//! This equivalence is a bisimulation: equivalent states allow the same steps, which lead to equivalent states. A test
-//! below checks the bisimulation on two groups that differ only in their term numbers.
+//! Two states count as the same if they are equal after **renumbering**. Let *m* be the lowest live term. Terms below *m*
+//! occur only in log entries and positions; they become 1, 2, 3 and so on, in ascending order. The term *m* gets the next
+//! number, and all higher terms keep their distance from *m*.
+//!
+//! Two states that are equal after renumbering allow the same steps, and their next states are again equal after
+//! renumbering (a *bisimulation*). A test below checks this on two groups that differ only in their term numbers.
 
 use super::RaftLiveness;
 use crate::Digits;
@@ -27,14 +29,14 @@ use std::sync::{Mutex, PoisonError};
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
-    /// The digests of the messages. They are sorted, because their order in a state depends on the original term
-    /// numbers.
+    /// The digests of the messages. The list is sorted so that its order does not depend on the original term numbers.
     network: Vec<u128>,
     clients: u64,
     crashes: u8,
 }
 
-/// Returns the canonical form of a state. It includes the number of crashes only if that number is limited.
+/// Returns the form of `state` that the checker compares, with the terms renumbered. If crashes are unlimited, the result
+/// ignores how many have occurred.
 pub(super) fn canonical_state(
     digests: &Digests,
     model: &RaftLiveness,
@@ -184,7 +186,7 @@ fn of_message(message: &Message<u8>, out: &mut Vec<Term>) {
     }
 }
 
-/// Maps the terms of one state to their canonical numbers.
+/// Maps the terms of one state to the small numbers that the checker uses to compare states.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Renumbering {
     /// The lowest live term, which is the lowest current term of any node, disk or message.
@@ -206,7 +208,7 @@ impl Renumbering {
         Renumbering { low, past }
     }
 
-    /// Returns the canonical number of `term`. The term must occur in the state that this renumbering was built from.
+    /// Returns the new number of `term`. `term` must occur in the state that was passed to `Renumbering::of`.
     fn term(&self, term: Term) -> Term {
         let past = self.past.len() as u64;
         match term.0.checked_sub(self.low.0) {
@@ -286,7 +288,7 @@ impl Renumbering {
                 after: *after,
                 entries: self.entries(entries.iter()),
             },
-            // The other records belong to snapshots, which the liveness models do not take.
+            // Copy snapshot records without renumbering. They never occur, because the liveness models take no snapshots.
             other => other.clone(),
         }
     }

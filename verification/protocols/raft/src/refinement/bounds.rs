@@ -51,18 +51,18 @@ pub struct Bounds {
     pub max_unsynced: usize,
     /// `Heartbeats`: whether leaders send heartbeats.
     pub heartbeats: bool,
-    /// `MayBeat <- AsksOnce`: whether the leader of term 1 sends one heartbeat with a lease request, after its whole
-    /// log is committed.
+    /// `MayBeat <- AsksOnce`: if true, the leader of term 1 may send one heartbeat to request a lease. It must first
+    /// commit its whole log.
     pub asks_once: bool,
     /// `MayRead <- OnceAsked`: whether reads go only to leaders that have asked for a lease.
     pub once_asked: bool,
     /// `MayReceive`: which messages may be delivered.
     pub may_receive: MayReceive,
-    /// `MayStand <- InTurn`: whether the first two servers alternate as candidates, and an election begins only when
+    /// `MayStand <- InTurn`: if true, the first two servers alternate as candidates. An election then begins only when
     /// all disks are synced.
     pub in_turn: bool,
-    /// `Fits <- FitsBesideTheLost`: the maximum number of lost disks. It is 1 if the `.cfg` file has this override, and
-    /// 0 otherwise. The `.cfg` files for `MCRaftRefineLost.tla` have it.
+    /// The maximum number of lost disks: 1 if the `.cfg` file contains `Fits <- FitsBesideTheLost`, and 0 otherwise. The
+    /// `.cfg` files for `MCRaftRefineLost.tla` contain that line.
     pub lost_disks: u8,
 }
 
@@ -73,8 +73,8 @@ pub enum MayReceive {
     All,
     /// All messages except AppendEntries requests may be delivered.
     NoAppend,
-    /// Only the second server receives AppendEntries requests of term 1. Messages are delivered only when all disks are
-    /// synced.
+    /// AppendEntries requests of term 1 are delivered only to the second server, so the third falls behind. No message is
+    /// delivered until all disks are synced.
     OneIsBehind,
     /// The second server exchanges messages with the first server in term 1, and with the third server in later terms.
     /// No other messages are delivered. Messages are delivered only when all disks are synced.
@@ -91,8 +91,8 @@ impl Bounds {
     pub fn parse(text: &str) -> Result<Self, BoundsError> {
         let (constants, replaced) = constants(text)?;
         let read = Constants(constants);
-        // Some bounds are TLA+ definitions rather than constants. Use the default `value` if the `.cfg` file does not
-        // override the definition.
+        // `defined` reads an optional bound, and returns the default `value` if the `.cfg` file omits it. These bounds
+        // are optional because they are TLA+ definitions, not constants.
         let defined = |name, value| match read.number(name) {
             Err(BoundsError::Missing(_)) => Ok(value),
             replaced => replaced,

@@ -1,8 +1,8 @@
 //! Configurations that combine a feature, such as leases, with a fault, such as a lost disk. They cover the
 //! combinations that the other configurations of the scope `ci` miss.
 //!
-//! `check --gaps` lists the combinations that are still missing. A configuration has only two nodes if two are enough to
-//! exercise every kind of step of its feature. A third node would multiply the number of states by a hundred or more.
+//! `check --gaps` lists the combinations that are still missing. A configuration uses two nodes whenever two can exercise
+//! every kind of step of its feature. A third node would multiply the number of states by a hundred or more.
 
 use super::{PART_BYTES, base, changing, no_clients, one_member_behind};
 use crate::{Limits, Op};

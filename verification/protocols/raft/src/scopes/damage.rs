@@ -1,7 +1,8 @@
 //! Configurations in which records on disk are damaged and must be repaired.
 //!
-//! The damage can hit the records of any step on any disk. Each damaged record therefore multiplies the number of
-//! states by the number of stored steps, so these configurations keep their other bounds small.
+//! These configurations keep their other bounds small, because damage adds many states. The checker tries damaging the
+//! records of every stored step on every disk. So each allowed damage multiplies the number of states by the number of
+//! stored steps.
 
 use super::{base, changing, no_clients, one_member_behind};
 use crate::{Limits, RaftModel};

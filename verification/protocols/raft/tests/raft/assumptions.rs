@@ -73,7 +73,8 @@ struct Group {
     /// Whether the links to the third node are slow.
     is_slow: bool,
     takes_snapshot: bool,
-    /// The alarm about lost entries that the run must raise. If `None`, all nodes must instead commit the same log.
+    /// The report of lost entries (`Alarm`) that the test expects. If `None`, the test expects no report, and all nodes
+    /// must commit the same log.
     expected: Option<Alarm>,
     alarms: BTreeSet<Alarm>,
     /// For each node, the last entry that it has recorded as committed. This value survives the node's restarts.
@@ -246,7 +247,7 @@ impl Subject for Group {
 
     fn calm(&mut self, _: Time) {}
 
-    /// The deadline for catching up: the bytes written, divided by 70 % of the slow link's bandwidth.
+    /// The time allowed for catching up: how long all writes take to cross the slow link at 70 % of its bandwidth.
     fn liveness_timeout(&self) -> Time {
         Time::seconds(WRITES * VALUE_BYTES as u64 * 10 / 7 / SLOW_BYTES_PER_SECOND)
     }

@@ -1,6 +1,6 @@
-//! Tests of the refinement check, with bounds that allow one election. Unchanged, the Rust code and the TLA+
-//! specification must agree. When a test alters one of them, or the mapping between them, the check must report a
-//! difference.
+//! Tests of the refinement check, which compares the Rust code with the TLA+ specification. The bounds allow one
+//! election. The check must pass on the unchanged code. It must report a difference when a test alters the code, the
+//! specification or the mapping between them.
 //!
 //! These tests need the TLA+ model checker TLC, which `specs/check` downloads. `quorate-refinement` makes the same
 //! comparison with larger bounds.
@@ -84,8 +84,8 @@ fn what_only_the_specification_does_is_counted() {
     assert!(report.states_not_reached > 0);
 }
 
-/// Wraps Raft to introduce a mismatch that the refinement check must detect. Either `raft` has other options than the
-/// specification, or `never_commits` makes the abstraction report a commit index of 1 as 0.
+/// Wraps the Rust nodes to introduce a mismatch that the refinement check must detect. A test can give `raft` options
+/// that differ from the specification's. It can also set `never_commits`, which reports a commit index of 1 as 0.
 struct Changed {
     raft: RaftSubject,
     never_commits: bool,
