@@ -64,10 +64,9 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         self.back_off_if_preempted(config, &key, ballot, fx);
     }
 
-    /// Returns the acceptor of `key` if it may promise or accept `ballot`, and `None` otherwise.
-    ///
-    /// If the key is released or decided, or a higher ballot was promised, this function also sends that reason to
-    /// `from`. It sends no reply if the ballot is invalid, or if storing the key would exceed `keys_max`.
+    /// Returns the acceptor's state for `key` if the acceptor may promise or accept `ballot`. Otherwise returns `None`:
+    /// - with a reply to `from`, if the key is released, the key is decided, or a higher ballot was promised;
+    /// - without a reply, if the ballot is invalid, or storing the key would exceed `keys_max`.
     fn acceptor_for(
         &mut self,
         config: &Config,

@@ -1,7 +1,7 @@
 //! Log compaction: records that rebuild the durable state, one key at a time.
 //!
-//! Compaction appends new records for each key. Replaying them gives the key's current state, whichever older records
-//! precede them. The log may therefore drop any of the older records.
+//! Compaction appends new records for each key, so that the log can drop its older records. Replaying the new records
+//! gives the key's current state, even if some older records remain before them.
 
 use crate::{Acceptor, Ballot, Durable, Instance, Record};
 use quorate_machine::Value;
@@ -9,8 +9,9 @@ use std::ops::Bound;
 
 impl<K: Value + Ord, V: Value> Durable<K, V> {
     /// Returns the next records of a compaction, or an empty list when the compaction is complete. `last` is the last
-    /// record of the previous call. The `Released` record comes first, if there is one, and each further call returns
-    /// the records of one key. See [`Machine::compact`](quorate_machine::Machine::compact).
+    /// record that the previous call returned, or `None` on the first call. If keys were released, the first call returns
+    /// the `Released` record. Each other call returns the records of one key. See
+    /// [`Machine::compact`](quorate_machine::Machine::compact).
     pub fn compact(&self, last: Option<&Record<K, V>>) -> Vec<Record<K, V>> {
         let after = match last {
             None => {
@@ -31,7 +32,7 @@ impl<K: Value + Ord, V: Value> Durable<K, V> {
 }
 
 impl<V: Value> Instance<V> {
-    /// The records that rebuild this instance from an empty or older state.
+    /// Returns the records that recreate this state of `key` when they are replayed, with or without older records.
     fn records<K: Value>(&self, key: &K) -> Vec<Record<K, V>> {
         let key = || key.clone();
         let acceptor = match self {

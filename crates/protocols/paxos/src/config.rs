@@ -15,8 +15,8 @@ pub struct Config {
     /// How long a preempted proposer waits before it tries a higher ballot. The time is drawn at random from this
     /// range, so that competing proposers do not retry together.
     pub backoff_ticks: Ticks,
-    /// The upper bound of `backoff_ticks` doubles each time that a proposer is preempted again for the same key. This
-    /// field is the maximum number of doublings.
+    /// The maximum number of times that the upper bound of `backoff_ticks` doubles. The bound doubles each time that a
+    /// proposer is preempted again for the same key.
     pub doublings_max: u8,
     /// The maximum number of keys that this node proposes or reads at once. Requests for further keys are refused.
     pub open_max: u32,
@@ -25,8 +25,8 @@ pub struct Config {
     /// The maximum number of keys that the node stores. At this limit it refuses requests for new keys, and ignores
     /// messages about them, until some keys are released.
     pub keys_max: usize,
-    /// This node uses only rounds greater than this value. A member that rejoins with the same id but without its disk
-    /// has forgotten its ballots. Raise the value each time that happens, so that no ballot is used twice.
+    /// The node's ballots use only rounds greater than this value. Raise the value whenever a member rejoins with the
+    /// same id but an empty disk. Otherwise the member could reuse a ballot that it has forgotten.
     pub above_round: u64,
 }
 
@@ -108,7 +108,7 @@ pub enum ConfigError {
     /// The named timeout setting is invalid: its range is empty or begins at zero. A timeout of zero could fire before
     /// any answer can arrive.
     Ticks(&'static str),
-    /// The named limit is zero, so no request could succeed.
+    /// A limit is zero, so no request could succeed. The string is the name of the limit's field in `Config`.
     ZeroLimit(&'static str),
 }
 

@@ -4,8 +4,8 @@
 //! can therefore update the digest in constant time. A repair compares the stored digest with the digest of the intact
 //! records, to find out which keys the damaged records held.
 //!
-//! Outlines are stored on disk, so the hash function must not change. If the `Hash` implementation of a key type
-//! changes, older outlines no longer match, and a repair cannot use them.
+//! Digests are stored on disk, so the hash function must never change. Changing the `Hash` implementation of a key type
+//! also makes the stored digests useless for a repair.
 
 use crate::{Ballot, Durable, Instance};
 use quorate_machine::{Outline, Value};
@@ -14,23 +14,23 @@ use std::hash::{Hash, Hasher};
 /// A vector of 192 bits. Adding two vectors means XORing them, as in linear algebra over GF(2).
 pub(crate) type Vector = [u64; 3];
 
-/// The maximum number of linearly independent vectors that [`is_sum_of_some`] considers. XORing subsets of 144 vectors
-/// gives 2^144 results, out of 2^192 possible vectors. So an unrelated target matches with a probability of about
-/// 2^-48.
+/// The maximum number of linearly independent vectors that [`is_sum_of_some`] considers. This limit keeps the probability
+/// of an accidental match at about 2^-48: the subsets of 144 vectors give 2^144 XOR results, out of 2^192 possible
+/// vectors.
 pub(crate) const CANDIDATES_MAX: usize = 144;
 
-/// The digest of a [`Durable`].
+/// A hash of a node's durable state ([`Durable`]), which a repair uses to detect lost records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
-    /// A hash of the node's values. It is the XOR of one pseudo-random vector per key that has an accepted or decided
-    /// value, and of one more vector for the bound below which keys are released.
+    /// A hash of the node's values: the XOR of one pseudo-random vector per key that has an accepted or decided value.
+    /// After a release, the XOR also includes a vector for the lowest key that is kept.
     pub(crate) values: Vector,
     /// A hash of the node's ballots. Each undecided key is hashed with its promised and accepted ballots, and the
     /// results are XORed.
     pub(crate) ballots: u64,
 }
 
-/// Hashes nothing: the digest is computed from the node's state, which the hash of a `Paxos` already covers.
+/// Leaves the digest out of the hash of a `Paxos`. The digest is derived from the node's state, which is already hashed.
 impl Hash for Digest {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -60,8 +60,8 @@ impl Digest {
         }
     }
 
-    /// Converts the digest to the five words that the log stores. The last word is left zero for `quorate-views`, the
-    /// crate that adds membership changes to this machine.
+    /// Converts the digest to an `Outline`, the five 64-bit words that the log stores. The fifth word is zero here. It is
+    /// reserved for the crate `quorate-views`, which adds membership changes to Paxos.
     pub(crate) fn to_outline(self) -> Outline {
         let [first, second, third] = self.values;
         [first, second, third, self.ballots, 0]
@@ -110,8 +110,8 @@ pub(crate) fn is_sum_of_some(target: Vector, candidates: impl Iterator<Item = Ve
         for base in basis {
             let mut sum = rest;
             add(&mut sum, *base);
-            // This is one step of Gaussian elimination. If `rest` contains the highest set bit of `base`, the XOR in
-            // `sum` clears that bit and is smaller than `rest`. Otherwise `sum` is larger, and `rest` stays unchanged.
+            // One step of Gaussian elimination: XOR `base` into `rest` only if `rest` has the highest set bit of `base`.
+            // `min` makes this choice, because `sum` is smaller than `rest` exactly when the XOR has cleared that bit.
             rest = rest.min(sum);
         }
         rest
@@ -144,7 +144,7 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A hasher whose output is the same in every release, which the standard library's hasher does not guarantee.
+/// A hasher whose output is the same in every release. The standard library's hasher may change between Rust versions.
 struct FixedHasher(u64);
 
 impl Hasher for FixedHasher {

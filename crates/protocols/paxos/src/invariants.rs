@@ -142,11 +142,11 @@ pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
     Ok(())
 }
 
-/// Returns whether the disks show that `value` is decided for `key`. This is the case if, for some ballot `b`, each
-/// disk of a majority meets one of these conditions:
-/// - It has accepted `value` under `b` or a higher ballot.
-/// - It has recorded `value` as decided.
-/// - It has released `key`.
+/// Returns whether a majority of `disks` shows that `value` is decided for `key`. A disk counts toward the majority if it
+/// meets one of these conditions, with the same ballot `b` for all disks:
+/// - The disk has accepted `value` under `b` or a higher ballot.
+/// - The disk has recorded `value` as decided.
+/// - The disk has released `key`.
 pub fn is_chosen<K: Value + Ord, V: Value>(disks: &[&Durable<K, V>], key: &K, value: &V) -> bool {
     // Count a node that has released the key toward the majority, because it can never accept another value.
     let settled = |disk: &Durable<K, V>| {

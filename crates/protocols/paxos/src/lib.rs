@@ -112,15 +112,15 @@ use std::hash::{Hash, Hasher};
 /// One Paxos node, which is a proposer, an acceptor and a learner. See the [crate's introduction](crate).
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Paxos<K: Ord, V> {
-    /// The durable state, including records that are not synced yet.
+    /// The state that the node keeps on disk, plus the changes that are not synced yet.
     state: Durable<K, V>,
     attempts: BTreeMap<K, Attempt<V>>,
     slots: Slots<K>,
-    /// A hash of `state`, which each step updates. The log stores it, so that a repair can tell what was lost.
+    /// A hash of `state`, updated on every step. The log stores this hash, so that a repair can detect lost records.
     digest: Digest,
 }
 
-/// The output omits the digest, which would only make traces harder to read.
+/// The debug output omits the `digest` field, because a hash would only make traces harder to read.
 impl<K: Ord + fmt::Debug, V: fmt::Debug> fmt::Debug for Paxos<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Paxos")
@@ -147,7 +147,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         &self.attempts
     }
 
-    /// Returns whether the node may store state for `key`: it already does, or it is below [`Config::keys_max`].
+    /// Returns true if the node already stores `key`, or stores fewer than [`Config::keys_max`] keys.
     fn has_room(&self, config: &Config, key: &K) -> bool {
         let instances = &self.state.instances;
         instances.len() < config.keys_max || instances.contains_key(key)
@@ -172,8 +172,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Returns the key whose instance `event` may change, so that `step` can update the digest for that key. Returns
-    /// `None` if the key is already decided, and for `Command::Release`, whose handler updates the digest itself.
+    /// Returns the key whose state `event` may change, so that `step` can update the digest for that key. Returns `None`
+    /// if the key is already decided. Also returns `None` for `Command::Release`, whose handler updates the digest.
     fn changeable_key(&self, event: &Event<Self>) -> Option<K> {
         let key = match event {
             Event::Command(Command::Propose { key, .. } | Command::Read { key, .. }) => key,
@@ -277,9 +277,9 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
-    /// Hashes `message` and returns true, which marks every message as one that may be sent again. The driver may then
-    /// drop a copy while the original is still in transit. This is safe, because a proposer resends its requests until
-    /// they are answered, and an acceptor answers each copy.
+    /// Hashes `message`, and returns true to declare that every Paxos message may be retransmitted. The code that sends
+    /// the messages may therefore drop a duplicate while the original is still in transit. Dropping is safe, because a
+    /// proposer resends its requests until they are answered, and an acceptor answers each copy.
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         message.hash(hasher);
         true
@@ -301,8 +301,8 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
             Message::Prepare { ballot, .. } | Message::Accept { ballot, .. } => {
                 acceptor.promised >= *ballot
             }
-            // The sender's disk must hold the promise. It must also hold the proposal that the message reports, unless
-            // the sender has since replaced it by accepting `ballot` or a higher ballot.
+            // Check that the sender's disk holds both the promised ballot and the proposal that the message reports. The
+            // proposal may differ if the sender has since accepted a newer one, under `ballot` or a higher ballot.
             Message::Promised {
                 ballot,
                 accepted: claimed,
@@ -315,7 +315,7 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
                 accepted.is_some_and(|proposal| proposal.ballot >= *ballot)
             }
             Message::Refused { promised, .. } => acceptor.promised >= *promised,
-            // The sender's disk need not hold the value, because a majority has already stored it.
+            // Allow `Decided` whatever the sender's disk holds, because a majority has already stored the value.
             Message::Decided { .. } => true,
             Message::Released { .. } => false,
         }

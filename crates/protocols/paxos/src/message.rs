@@ -16,7 +16,8 @@ pub enum Command<K, V> {
         /// The value to propose.
         value: V,
     },
-    /// Reads the decided value. The answer may be [`Output::Undecided`] if nothing was decided when the read began.
+    /// Reads the decided value of `key`. If no value was decided when the read began, the answer may be
+    /// [`Output::Undecided`].
     Read {
         /// The caller's id for the request, which the answer repeats. A duplicate of a waiting request is ignored.
         request: u64,
@@ -45,15 +46,15 @@ pub enum Output<K, V> {
         /// The caller's request id.
         request: u64,
     },
-    /// The node refused a request. If the node had already proposed the request's value, that value may still be
-    /// decided.
+    /// The node refused a request. A refused proposal may still be decided, because the node may already have sent its
+    /// value to the acceptors.
     Refused {
         /// The caller's request id.
         request: u64,
         refusal: Refusal,
     },
-    /// This node has learned the decided value of a key. The value may come from any node's proposal. The output
-    /// appears at most once per key, but may appear again after a restart.
+    /// This node has learned the decided value of a key. The value may come from any node's proposal. A node reports each
+    /// key at most once between restarts.
     Learned {
         /// The key of the decision.
         key: K,
@@ -65,11 +66,12 @@ pub enum Output<K, V> {
 /// The reason why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// The node has reached [`waiting_max`](crate::Config::waiting_max) or [`open_max`](crate::Config::open_max).
+    /// Too many requests are in progress: the node has reached [`waiting_max`](crate::Config::waiting_max) or
+    /// [`open_max`](crate::Config::open_max).
     Busy,
     /// The node already stores [`keys_max`](crate::Config::keys_max) keys.
     Full,
-    /// The key was released on this node or on a peer, so this node does not complete the request.
+    /// This node or a peer has permanently dropped the key with `Command::Release`, so the request cannot complete.
     Released,
     /// The round has reached `u64::MAX`, so no higher ballot exists. Only a faulty peer can cause this.
     Exhausted,
@@ -91,8 +93,8 @@ pub enum Message<K, V> {
         key: K,
         /// The ballot of the `Prepare` that this message answers.
         ballot: Ballot,
-        /// The sender's last accepted proposal, if any. The proposer ignores this proposal unless its ballot is lower
-        /// than the ballot of the `Prepare`.
+        /// The sender's last accepted proposal, if any. The proposer uses this proposal only if it was accepted under a
+        /// ballot lower than `ballot`.
         accepted: Option<Proposal<V>>,
     },
     /// Phase 2a: asks an acceptor to accept a proposal, unless it has promised a higher ballot.
@@ -179,8 +181,8 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Message<K, V> {
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record<K, V> {
-    /// The acceptor promised `ballot`. The node waits until this record is durable before it sends `Promised` to
-    /// another proposer, or sends `Prepare` for its own ballot.
+    /// The acceptor promised `ballot`. This record must be durable before the node sends `Promised`. If the ballot is the
+    /// node's own, the record must be durable before the node sends `Prepare`.
     Promised {
         /// The key of the decision.
         key: K,
@@ -238,7 +240,7 @@ impl<K: Ord, V> Default for Durable<K, V> {
 }
 
 impl<K: Ord, V> Durable<K, V> {
-    /// Whether `key` is released.
+    /// Returns whether `key` was permanently dropped by `Command::Release`.
     pub fn is_released(&self, key: &K) -> bool {
         self.released.as_ref().is_some_and(|below| key < below)
     }
@@ -252,15 +254,15 @@ impl<K: Ord, V> Durable<K, V> {
     }
 }
 
-/// A small number that identifies an attempt, which is a node's ongoing work to decide or to read one key. Timers
-/// contain a slot instead of the key, because a key can be large.
+/// A small number that stands for a key while the node is proposing or reading that key. Timers contain a slot instead of
+/// the key, because a key can be large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Slot(pub u32);
 
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// The retry timer for the key in this slot. When it fires, the proposer resends its unanswered messages. If the
-    /// proposer was backing off, it tries a higher ballot instead.
+    /// The retry timer for the key that this `Slot` stands for. When the timer fires, the proposer resends its unanswered
+    /// messages. A proposer that was backing off tries a higher ballot instead.
     Retry(Slot),
 }

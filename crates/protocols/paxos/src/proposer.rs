@@ -15,15 +15,15 @@ use quorate_machine::{Effects, NodeId, Ticks, Value, majority};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Attempt<V> {
     pub(crate) slot: Slot,
-    /// The value to propose if phase 1 finds no accepted one; `None` while all waiting requests are reads.
+    /// The client's value, which the node proposes if phase 1 finds no accepted value. `None` if only reads are waiting.
     pub(crate) value: Option<V>,
     pub(crate) waiting: Vec<Waiting>,
-    /// The number of times that the attempt has backed off, capped at [`Config::doublings_max`].
+    /// How often a higher ballot has made this proposer back off for the key, capped at [`Config::doublings_max`].
     pub(crate) setbacks: u8,
     pub(crate) phase: Phase<V>,
 }
 
-/// The phase of an attempt.
+/// The phase that a proposer has reached for one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Phase<V> {
     /// Phase 1 of a ballot.
@@ -31,7 +31,7 @@ pub enum Phase<V> {
         ballot: Ballot,
         /// The acceptors that have promised, in ascending order.
         promised: Vec<NodeId>,
-        /// The highest accepted proposal that these acceptors have reported.
+        /// The accepted proposal with the highest ballot that the promises have reported so far.
         uncovered: Option<Proposal<V>>,
     },
     /// Phase 2 of a ballot.
@@ -41,7 +41,7 @@ pub enum Phase<V> {
         /// The acceptors that have accepted the proposal, in ascending order.
         accepted: Vec<NodeId>,
     },
-    /// The attempt is backing off, because a higher ballot has preempted it.
+    /// A higher ballot has preempted the proposer, which now waits for a random time before it retries.
     SetBack {
         /// The round that the next ballot must exceed.
         above: u64,
@@ -55,15 +55,15 @@ pub struct Waiting {
     pub(crate) kind: RequestKind,
 }
 
-/// The result that a request waits for.
+/// Whether a waiting request is a proposal or a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RequestKind {
     /// A client's proposal. It is answered once a value is decided.
     Decision,
     /// A read, which waits for the decided value or for proof that none was decided.
     Answer {
-        /// True if the current phase 1 began after the read arrived. Only then may the read be answered as undecided.
-        /// An earlier phase 1 could miss a value that was decided just before the read arrived.
+        /// True if the current phase 1 began after the read arrived. The read may be answered as undecided only if this
+        /// flag is true. An earlier phase 1 could miss a value that was decided just before the read arrived.
         covered: bool,
     },
 }
@@ -74,7 +74,7 @@ impl<V> Attempt<V> {
         &self.phase
     }
 
-    /// The ballot in use; `None` while the attempt backs off.
+    /// The proposer's current ballot, or `None` while the proposer waits to retry after being preempted.
     pub fn ballot(&self) -> Option<Ballot> {
         match &self.phase {
             Phase::Preparing { ballot, .. } => Some(*ballot),
@@ -83,7 +83,7 @@ impl<V> Attempt<V> {
         }
     }
 
-    /// The value to propose if phase 1 finds no accepted one; `None` while all waiting requests are reads.
+    /// The client's value, which the node proposes if phase 1 finds no accepted value. `None` if only reads are waiting.
     pub fn value(&self) -> Option<&V> {
         self.value.as_ref()
     }
@@ -98,7 +98,7 @@ impl<V> Attempt<V> {
         self.waiting.len()
     }
 
-    /// The number that identifies this attempt in its retry timer. No other open attempt of the node has the same one.
+    /// The number that stands for this attempt's key in the retry timer. Each attempt in progress has a different number.
     pub fn slot(&self) -> Slot {
         self.slot
     }
@@ -186,8 +186,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
                 *covered = true;
             }
         }
-        // Store the ballot as this node's own promise. The messages below are sent only after that record is durable.
-        // So a restarted node never reuses a ballot, and cannot mistake answers from before the crash for new ones.
+        // Store the ballot as this node's own promise before sending `Prepare`, so that a restarted node never reuses a
+        // ballot. A reused ballot would make answers from before the crash look like new ones.
         acceptor.promised = ballot;
         let accepted = acceptor.accepted.clone();
         fx.arm(Timer::Retry(attempt.slot), config.retry_ticks.clone());
@@ -245,8 +245,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Ends phase 1 after a majority has promised. `uncovered` is the accepted proposal with the highest ballot that
-    /// the promises reported. Only its value can have been decided under a ballot lower than `ballot`.
+    /// Ends phase 1 after a majority has promised `ballot`. `uncovered` is the highest-ballot proposal that those
+    /// acceptors have accepted. If an earlier ballot decided a value, `uncovered` has that value.
     fn finish_phase_1(
         &mut self,
         config: &Config,
@@ -292,8 +292,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             accepted: Vec::new(),
         };
         fx.arm(Timer::Retry(attempt.slot), config.retry_ticks.clone());
-        // Send `Accept` before persisting this node's own acceptance, so that the messages do not wait for that record.
-        // They require only that the ballot is durable.
+        // Send `Accept` before persisting this node's own acceptance, so that the messages do not wait for that disk
+        // write. `Accept` is safe to send as soon as the ballot is durable.
         for peer in config.peers() {
             let accept = Message::Accept {
                 key: key.clone(),
@@ -339,7 +339,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Backs off if an acceptor has rejected the current ballot for a higher one.
+    /// Handles a `Refused` message: backs off if an acceptor has rejected this proposer's current ballot.
     pub(crate) fn on_refused(
         &mut self,
         config: &Config,
@@ -355,7 +355,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Backs off if this node's attempt for `key` uses a ballot lower than `ballot`, which the node has just promised.
+    /// Called after this node's acceptor has promised `ballot`. If this node's proposer is using a lower ballot for
+    /// `key`, the proposer backs off.
     pub(crate) fn back_off_if_preempted(
         &mut self,
         config: &Config,
@@ -372,8 +373,8 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Pauses this node's proposer for `key`, so that a competing proposer can finish. After the pause, it uses a round
-    /// higher than `above`.
+    /// Pauses this node's proposer for `key`, so that a competing proposer can finish. The proposer's next ballot will
+    /// have a round higher than `above`.
     fn back_off(&mut self, config: &Config, key: &K, above: u64, fx: &mut Effects<Self>) {
         let Some(attempt) = self.attempts.get_mut(key) else {
             return;
@@ -421,14 +422,14 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         fx.arm(Timer::Retry(slot), config.retry_ticks.clone());
     }
 
-    /// Ends an attempt without a decision, and refuses its waiting requests.
+    /// Stops proposing or reading `key` without a decided value, and refuses the requests that wait for the key.
     pub(crate) fn abandon_attempt(&mut self, key: &K, refusal: Refusal, fx: &mut Effects<Self>) {
         for Waiting { request, .. } in self.end_attempt(key, fx) {
             fx.output(Output::Refused { request, refusal });
         }
     }
 
-    /// Ends an attempt, and returns the requests that still wait for an answer.
+    /// Stops proposing or reading `key`, and returns the requests that still wait for an answer.
     pub(crate) fn end_attempt(&mut self, key: &K, fx: &mut Effects<Self>) -> Vec<Waiting> {
         let Some(attempt) = self.attempts.remove(key) else {
             return Vec::new();

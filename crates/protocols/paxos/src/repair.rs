@@ -1,29 +1,28 @@
 //! Repair of a damaged log, using the logs of the other members, which may be damaged too. A *gap* is a place in a log
 //! where consecutive records are lost.
 //!
-//! The node merges the intact records of all logs, as in `restore.rs`. The merge is safe only if it misses no decided
-//! value. A member is *accounted for* if all values that it stored are known. A decided value was stored by a majority,
-//! so no decided value is missing if every majority contains a member that is accounted for.
+//! The node merges the intact records of all logs, as in `restore.rs`. The merge is safe only if it includes every
+//! decided value. A member is *accounted for* if the repair knows every value that the member stored. The merge is safe
+//! if every majority contains a member that is accounted for, because each decided value was stored by a majority.
 //!
 //! A member whose log has no gaps is accounted for. For a log with gaps, the repair uses the [digest](crate::digest), a
-//! hash of the member's state that the log stores. It adds values from the other logs to the intact records. If the
-//! result has the stored digest, those are the lost values, and the member is accounted for.
+//! hash of the member's state that the log stores. The repair adds values from other logs to the intact records. If the
+//! result matches the stored digest, all lost values are recovered, and the member is accounted for.
 //!
-//! Lost promises are harmless once all members have sent their logs. If the proposer's log is intact, it contains the
-//! promised ballot, so the merge restores the promise. If the proposer's log is damaged, the proposer has stopped, so
-//! it no longer relies on the promise.
+//! The repair need not account for lost promises once all members have sent their logs. A promise matters only to the
+//! proposer that received it. A proposer with an intact log has stored the promised ballot, so the merge restores the
+//! promise. A proposer with a damaged log has stopped, and no longer relies on the promise.
 //!
-//! The repair normally waits for the logs of all members. It finishes earlier if the node's digest shows that the lost
-//! records concerned only keys that are known to be decided. If all logs have arrived and the proof fails, the node
-//! does not start. The error then lists the undecided keys that may be affected, as far as they are known.
+//! The repair normally waits for the logs of all members. It finishes earlier if this node's digest shows that only
+//! records of decided keys were lost. If a decided value may still be missing after all logs have arrived, the node does
+//! not start. The error lists the undecided keys in the intact records that may be affected.
 //!
-//! The proof has three limits:
+//! The repair may be unable to prove that all lost values are recovered, for three reasons:
 //!
-//! - A stored digest says nothing about gaps that follow it in the log. Logs of release 0.4 or earlier have no digest.
-//! - A member's digest cannot be reproduced if the member has lost a value that no other member had accepted.
-//! - To reproduce a digest, the repair searches among the keys that the member lacks and other logs have. The search
-//!   considers at most 144 candidates. A candidate is a single key, or a group of keys that are consecutive in another
-//!   member's log.
+//! - A stored digest cannot verify records that were written after it. Logs of release 0.4 or earlier have no digest.
+//! - A lost value cannot be recovered from other logs if only the damaged member had accepted it.
+//! - The search for the lost values considers at most 144 candidates from other logs. A candidate is one key that the
+//!   damaged log lacks, or a group of missing keys that are consecutive in another log.
 
 use crate::digest::{self, Digest, Vector};
 use crate::{Config, Durable, Instance, Paxos, Record, restore};
@@ -37,15 +36,16 @@ const NAMED_KEYS_MAX: usize = 8;
 struct Log<K> {
     node: NodeId,
     has_gaps: bool,
-    /// For each key that has a value, a pair of a hash and a rank. The hash is computed from the key and its value. The
-    /// rank numbers the keys from 0, in the order in which this log first accepted or decided a value for them.
+    /// Maps each key that has a value to `(hash, rank)`. `hash` is the hash of the key and its value. `rank` is the key's
+    /// position in the log: 0 for the first key that got a value, 1 for the second, and so on.
     values: BTreeMap<K, (u64, usize)>,
     /// The difference between the digest stored in the log and the digest computed from its intact records. This is
     /// `None` if the log has no gaps (lost records), or if no digest is stored after the last gap.
     shortfall: Option<Shortfall<K>>,
 }
 
-/// The difference between the digest that a log stores and the digest of the intact records before it.
+/// Describes what a damaged log has lost. Compares the state hash (digest) stored in the log with the hash of the intact
+/// records that precede the stored digest.
 struct Shortfall<K> {
     difference: Digest,
     /// For each key that has a value in the intact records, the hash of the key and the value.
@@ -68,8 +68,8 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     own_open.retain(|_, instance| instance.decided().is_none());
     logs.extend(answered.map(|remains| Log::read(remains, &mut all)));
     if logs[0].is_recovered_exactly(&logs, &all) {
-        // Copy only the decided values from the other logs. For undecided keys, keep this node's own state: `Promised`
-        // messages that it sent earlier may still be in transit, and its disk must agree with what they report.
+        // Copy only the decided values from the other logs. For undecided keys, keep this node's own state, so that its
+        // disk still matches any of its `Promised` messages that are in transit.
         all.instances.retain(|key, instance| {
             instance.decided().is_some()
                 || own_open.remove(key).map(|own| *instance = own).is_some()
@@ -95,8 +95,8 @@ fn describe_loss<K: Value + Ord, V: Value>(
     logs: &[Log<K>],
     all: &Durable<K, V>,
 ) -> Option<String> {
-    // For an undecided key, the merge keeps only the value with the highest ballot. Any other value of that key is
-    // dropped, so it does not count as recovered even if some log still has it.
+    // Count a value as recovered only if the merged state keeps it. For an undecided key, the merge keeps only the value
+    // with the highest ballot.
     let is_kept = |key: &K, hash: u64| match all.instances.get(key) {
         Some(open @ Instance::Open(_)) => digest::value_hash(key, open) == Some(hash),
         Some(Instance::Decided(_)) | None => true,
@@ -113,11 +113,12 @@ fn describe_loss<K: Value + Ord, V: Value>(
             None => what.to_owned(),
         });
     }
-    // The digest of the values does not cover ballots, which leaves one more way to lose a decision:
+    // Find the keys for which the merge may have dropped a decided value, although the digests match. This can happen
+    // because the digest of the values ignores ballots:
     // 1. A damaged log holds value A for a key, but the merge keeps value B, which has a higher ballot.
-    // 2. A lost record of that log may have accepted A again, under a ballot higher than B's.
-    // 3. A may then be decided, although the digest of the log's values still matches.
-    // So for such a key, treat that log's member as one whose stored values are unknown.
+    // 2. A lost record of the damaged log may have accepted A again, under a ballot higher than B's.
+    // 3. A may therefore be decided.
+    // So for that key, count the damaged log among the logs whose values are unknown.
     let contested = open().filter(|(key, _)| {
         let has_other = |log: &Log<K>| {
             let value = log.values.get(key);
@@ -149,7 +150,7 @@ fn records<K: Value + Ord, V: Value>(state: &Durable<K, V>) -> Vec<Record<K, V>>
 }
 
 impl<K: Value + Ord> Log<K> {
-    /// Summarizes a log, and adds its intact records to `all`.
+    /// Returns the summary of one member's log, and merges the log's intact records into the state `all`.
     fn read<V: Value>(remains: Remains<'_, Record<K, V>>, all: &mut Durable<K, V>) -> Self {
         let (mut state, mut ranks, mut shortfall) = (Durable::default(), BTreeMap::new(), None);
         for piece in remains.pieces {
@@ -182,8 +183,8 @@ impl<K: Value + Ord> Log<K> {
         }
     }
 
-    /// Returns whether the lost records concern only keys that are decided in `all`, the merged state. If so, the
-    /// repair need not wait for the logs of the remaining members.
+    /// Returns whether every record that this log has lost belongs to a key that is decided in `all`, the merged state.
+    /// When this is true, the repair finishes without waiting for the remaining members' logs.
     fn is_recovered_exactly<V: Value>(&self, logs: &[Log<K>], all: &Durable<K, V>) -> bool {
         let is_decided = |key: &K| all.instances.get(key).and_then(Instance::decided).is_some();
         let has_all_ballots = |shortfall: &Shortfall<K>| {
@@ -203,9 +204,9 @@ impl<K: Value + Ord> Log<K> {
         };
         let changes = Vec::from_iter(logs.iter().map(|log| shortfall.changes(log, &usable)));
         let singly = changes.iter().flatten().map(|(_, change)| *change);
-        // This log may lack more keys than the 144 candidates that `is_sum_of_some` considers. To need fewer
-        // candidates, also combine keys that are consecutive in another log into one candidate. This helps because a
-        // damaged region or an outage usually makes a node miss consecutive keys.
+        // Also try each group of keys that are consecutive in another log as a single candidate. This log may lack more
+        // than 144 keys, and `is_sum_of_some` considers only 144 candidates. Grouping helps because disk damage or an
+        // outage usually makes a node miss consecutive keys.
         let runs = changes.iter().flat_map(|changes| {
             let runs = changes.chunk_by(|(rank, _), (next, _)| rank + 1 == *next);
             runs.map(|run| sum(run.iter().map(|(_, change)| *change)))
@@ -242,10 +243,10 @@ impl<K: Value + Ord> Shortfall<K> {
         }
     }
 
-    /// Finds the values that the log `other` has and this log lacks, skipping those that `usable` rejects. Returns one
-    /// pair per value, sorted by its first part:
-    /// - the position of the value's key among the keys of `other`, in log order;
-    /// - the bits of this log's digest that would flip if this log stored the value.
+    /// Returns one `(rank, bits)` pair for each value that the log `other` has and this log lacks, sorted by `rank`.
+    /// Values that `usable` rejects are skipped.
+    /// - `rank` is the position of the value's key among the keys of `other`, in log order.
+    /// - `bits` are the bits of this log's digest that storing the value would flip.
     fn changes(&self, other: &Log<K>, usable: impl Fn(&K, u64) -> bool) -> Vec<(usize, Vector)> {
         let changes = other.values.iter().filter_map(|(key, (hash, rank))| {
             let own = self.values.get(key);

@@ -2,11 +2,10 @@
 //!
 //! The node merges the state of all other nodes. For each key, the merge recovers:
 //!
-//! - **The promise.** A proposer makes its ballot durable before it sends `Prepare`. So the highest ballot stored on
-//!   the other nodes is at least as high as any ballot that this node promised to them.
-//! - **The accepted value.** If this node's lost acceptance helped to decide a value, the rest of that majority has
-//!   accepted the value too. So the node adopts the accepted proposal with the highest ballot among the other nodes.
-//!   Only that proposal's value can have been decided.
+//! - **The promise.** The node adopts the highest ballot stored on the other nodes. That ballot is at least as high as
+//!   any lost promise to them, because a proposer stores its ballot before it sends `Prepare`.
+//! - **The accepted value.** The node adopts the accepted proposal with the highest ballot among the other nodes. If a
+//!   value was decided, this proposal has that value, because the rest of the deciding majority has accepted it too.
 
 use crate::{Durable, Instance, Record};
 use quorate_machine::Value;

@@ -1,13 +1,15 @@
-//! Allocation of slots: small numbers that identify a node's attempts, so that a timer need not contain a key.
+//! Allocation of slots. A slot is a small number that stands for a key in a timer, while the node proposes or reads the
+//! key.
 
 use crate::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maps each slot in use to the key that the node is proposing or reading. A new key gets the lowest free slot.
+/// The table of slots: small numbers that stand for keys in timers. Each key that the node is proposing or reading has
+/// one slot. A new key gets the lowest free number.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Slots<K> {
     keys: BTreeMap<Slot, K>,
-    /// Slots of attempts that have ended, which can be reused. The set is cleared when no slot is in use.
+    /// Slot numbers that were used before and can be reused. The set is cleared when no slot is in use.
     free: BTreeSet<Slot>,
 }
 
@@ -21,7 +23,7 @@ impl<K> Default for Slots<K> {
 }
 
 impl<K> Slots<K> {
-    /// Returns the key of the attempt that uses `slot`.
+    /// Returns the key that `slot` stands for, or `None` if the slot is free.
     pub(crate) fn key(&self, slot: Slot) -> Option<&K> {
         self.keys.get(&slot)
     }

@@ -45,12 +45,12 @@ pub(super) enum Answer {
 
 /// A linearizability check of the results that clients have observed.
 ///
-/// In general, a linearizability check must search for a valid order of the operations. No search is needed here,
-/// because each key is a write-once register. The key gets its value at one moment, after all reads that find nothing
-/// and before all answers that return the value. So a history is linearizable exactly if, for each key:
+/// Each key is a write-once register, so the check need not search for a valid order of the operations. A key gets its
+/// value at one moment. Reads before that moment find nothing, and all later operations return the value. So a history is
+/// linearizable exactly if, for each key:
 ///
-/// - all answers that return a value return the same one,
-/// - that value was proposed before it was first returned, and
+/// - all answers that contain a value contain the same value,
+/// - the value was proposed before it was first returned, and
 /// - every read that finds nothing began before the value was first returned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
@@ -60,7 +60,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Returns whether any client has received the value of `key`. If so, every read that begins later must return it.
+    /// Returns whether any client has received the decided value of `key`. From that moment, every new read must return
+    /// the value.
     pub(super) fn is_answered(&self, key: Key) -> bool {
         self.answered.contains_key(&key)
     }
@@ -101,8 +102,8 @@ pub(super) struct Client {
     /// The answers that the client has received, in order. The length is `invoked - 1` while an operation is
     /// outstanding, and `invoked` otherwise.
     pub(super) answers: Vec<Answer>,
-    /// Whether some client had already received the key's decided value when this client invoked its current operation.
-    /// If so, a read must not be answered as undecided.
+    /// True if any client had received the key's decided value before this client's current operation began. While this
+    /// flag is true, answering a read as undecided violates linearizability.
     pub(super) was_answered: bool,
 }
 
@@ -137,7 +138,7 @@ impl PaxosModel {
         NodeId(home.copied().unwrap_or(client as u32 + 1))
     }
 
-    /// The operations of all clients that send their requests to `node` first.
+    /// Returns the operations of all clients that use `node` for the first try of each request.
     pub(super) fn ops_at(&self, node: NodeId) -> impl Iterator<Item = Op> {
         let clients = self.limits.scripts.iter().enumerate();
         let own = clients.filter(move |(client, _)| self.home(*client) == node);
@@ -213,8 +214,8 @@ mod tests {
         }
     }
 
-    /// Generates a short history of three clients and two keys, with random answers. Returns two verdicts on whether it
-    /// is linearizable: first that of stateright's `LinearizabilityTester`, then that of `History`.
+    /// Generates a short history of three clients and two keys, with random answers, and checks its linearizability
+    /// twice. Returns the result of stateright's `LinearizabilityTester`, followed by the result of `History`.
     fn check_random_history(random: &mut Random) -> [bool; 2] {
         let mut search = LinearizabilityTester::new(Registers::default());
         let mut history = History::default();

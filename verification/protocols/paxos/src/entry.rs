@@ -1,5 +1,5 @@
-//! Registers Paxos with the verification tools. Unit tests are built without this module, so that they need not compile
-//! the generic model checker and simulator for Paxos.
+//! Registers Paxos with the verification tools. Unit test builds exclude this module, which saves compiling the model
+//! checker and the simulator for Paxos.
 
 use crate::{Key, liveness, simulation};
 use quorate_check::Entry;

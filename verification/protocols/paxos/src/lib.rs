@@ -1,17 +1,18 @@
 //! The model of Paxos for the model checker and the simulator.
 //!
-//! The nodes run the production code, [`quorate_paxos::Paxos`], with small numbers as keys and values. Each client has
-//! a script, which is a fixed list of proposals and reads. It sends them one at a time to one node, its *home*. Clients
-//! may resend up to [`Limits::retries`] unanswered requests to other nodes. Requests and answers travel between a
-//! client and a node without delay. This is the strictest test of linearizability, because delays would make more
-//! operations overlap, and overlapping operations may take effect in either order.
+//! The nodes run the production code, [`quorate_paxos::Paxos`], with small numbers as keys and values. Each client has a
+//! script, which is a fixed list of proposals and reads. The client sends these requests one at a time to one node, its
+//! *home*. Clients may resend up to [`Limits::retries`] unanswered requests to other nodes.
 //!
-//! A *mutant* is a patch with a deliberate bug that the checks must find. The following two changes look like bugs,
-//! but have no mutant, because they violate no safety property:
+//! Requests and answers travel between a client and a node without delay, which makes the linearizability check as strict
+//! as possible. Delays would make more operations overlap, and overlapping operations may take effect in either order.
 //!
-//! - A proposer counts its own acceptance before it is durable. This is safe, because every message about the decision
-//!   still waits for that record.
-//! - A preempted proposer retries with too low a round, or never retries. This violates only liveness.
+//! The checks are tested with *mutants*: patches that each add a deliberate bug. The following two changes to Paxos are
+//! not used as mutants, because they violate no safety property:
+//!
+//! - A proposer counts its own acceptance before the `Accepted` record is durable. This change is safe, because the node
+//!   sends its later messages only after that record is durable.
+//! - A preempted proposer retries with too low a round, or never retries. This change violates only liveness.
 
 mod clients;
 mod display;
@@ -100,10 +101,10 @@ pub(crate) fn configs(nodes: &[NodeId]) -> Vec<Config> {
     nodes.iter().map(config).collect()
 }
 
-/// Returns whether `message` is an obsolete answer, which its receiver will always ignore. `receiver` is that node's
-/// durable state. An answer is obsolete in two cases:
-/// - The receiver already knows the key's decided value.
-/// - The receiver has promised a higher ballot, so it has abandoned the ballot that the message answers.
+/// Returns whether `message` is an obsolete reply, which the receiving node will always ignore. `receiver` is the
+/// receiving node's durable state. A reply is obsolete in two cases:
+/// - The receiving node already knows the key's decided value.
+/// - The receiving node has promised a ballot higher than the one that the message replies to.
 pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8>) -> bool {
     let below = Acceptor::default();
     let acceptor = match receiver.instances.get(message.key()) {
@@ -190,8 +191,8 @@ impl Protocol for PaxosModel {
             }));
         }
         if clients.releases < self.limits.releases {
-            // The next `Release` command drops one more key, starting with key 1. An extra client sends it, and that
-            // client is numbered after the ordinary clients.
+            // Offer the next `Release` command, which drops one more key than the previous command, starting with key 1.
+            // The command comes from an extra client, whose number follows those of the clients that propose and read.
             let below = clients.releases + 2;
             let latest = clients.decided.last().map_or(0, |(key, _)| *key);
             let may = below + self.limits.kept <= latest + 2;
@@ -236,7 +237,7 @@ impl Protocol for PaxosModel {
                 request,
                 refusal: Refusal::Released,
             } => self.answer(clients, request, Answer::Released),
-            // The operation stays outstanding, and the client may retry it at another node.
+            // Do not count this refusal as an answer, so that the client may retry the operation at another node.
             Output::Refused { .. } => {}
             Output::Learned { key, value } => {
                 clients.decided.insert((key, value));
@@ -286,9 +287,9 @@ impl Protocol for PaxosModel {
         })
     }
 
-    /// Lists the actions that this configuration is not expected to exercise. If only one round is allowed, the retry
-    /// timer is listed, because a preempted proposer would need a second round to retry. Configurations with more
-    /// rounds test that timer.
+    /// Lists the actions that the checker should not expect to occur in this configuration. With only one round, the
+    /// retry timer is on the list, because a preempted proposer needs a second round to retry. Configurations with more
+    /// rounds test the retry timer.
     fn omitted(&self) -> Vec<&'static str> {
         match self.limits.rounds {
             1 => vec!["timer Retry"],
@@ -341,7 +342,8 @@ impl Protocol for PaxosModel {
         display::columns(paxos)
     }
 
-    /// Inserts the word "key" before the key of each displayed message, because the debug output shows a bare number.
+    /// Returns text replacements for traces, such as `Prepare(1` to `Prepare(key 1`, so that a reader can recognize the
+    /// key.
     fn spellings(&self) -> Vec<(String, String)> {
         let names = [
             "Prepare", "Promised", "Accept", "Accepted", "Refused", "Decided",
@@ -398,7 +400,8 @@ impl Protocol for PaxosModel {
         self.display_clients(clients)
     }
 
-    /// Every request is answered, provided that clients retry, at another node if necessary.
+    /// Returns the liveness property: every request is eventually answered. Clients are assumed to retry, at another node
+    /// if necessary.
     fn liveness(&self) -> Liveness<Self> {
         let waits = |state: &State<Self>| state.clients().clients.iter().any(Client::waits);
         Liveness::default().leads_to(

@@ -20,9 +20,9 @@ pub struct Limits {
     /// The maximum number of `Release` commands. Each goes to one node. The first command releases key 1, the second
     /// releases keys 1 and 2, and so on.
     pub releases: u8,
-    /// How many recent keys are protected from release. Key `k` may be released once the highest decided key is at
-    /// least `k + kept - 1`. For example, with 2, key 1 may be released once key 2 is decided. With 0, a key may be
-    /// released before it is decided.
+    /// Delays `Release` commands, so that recent keys stay available. Key `k` may be released once the highest decided
+    /// key is at least `k + kept - 1`. With `kept = 2`, key 1 may be released once key 2 is decided. With `kept = 0`, a
+    /// key may be released before it is decided.
     pub kept: Key,
     /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
@@ -32,10 +32,10 @@ pub struct Limits {
     pub duplications: u8,
     /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// The maximum number of steps that a node may have taken whose records still wait for a disk sync.
+    /// The maximum number of writes per node that wait for a disk sync. All records of one step count as one write.
     pub unsynced: usize,
-    /// Whether a proposer resends an unanswered `Prepare` or `Accept`. If false, its retry timer fires only to end a
-    /// backoff.
+    /// Whether a proposer resends an unanswered `Prepare` or `Accept`. If false, the retry timer fires only when a
+    /// preempted proposer is waiting to try a higher ballot.
     pub repeats: bool,
     /// Whether the model delivers obsolete answers, such as a promise for an abandoned ballot, to check that the
     /// protocol ignores them. If false, the model drops them.

@@ -10,24 +10,24 @@
 //! Safety needs none of the following assumptions, but liveness does:
 //!
 //! - **A majority stays up**, or restarts.
-//! - **A message that is resent for ever eventually arrives.** If one kind of message can be delivered on a link again
-//!   and again, the checker assumes that one is eventually delivered (strong fairness). A proposer resends its requests,
-//!   so it tolerates a bounded number of lost messages, and a bounded number of crashes of other nodes.
+//! - **A message that is resent for ever eventually arrives** (strong fairness). The checker assumes this separately for
+//!   each link and each kind of message. A proposer resends its requests, so it tolerates a bounded number of lost
+//!   messages and of crashes of other nodes.
 //! - **Disks sync and timers fire.** A sync or a timer that stays pending eventually happens (weak fairness).
-//! - **Competing proposers eventually stop timing out early.** This is the *timing assumption*: with a bounded number of
-//!   exceptions, a timer fires only when no message is in flight and no sync is pending. In production, randomized
-//!   exponential backoff approximates this assumption.
+//! - **Competing proposers eventually stop timing out early.** This is the *timing assumption*. A timeout is early if a
+//!   message is in flight or a sync is pending, and the checker allows only a bounded number of early timeouts. In
+//!   production, randomized exponential backoff approximates this assumption.
 //!
-//! To show that each assumption is needed, some configuration of [`scope`] drops it. The checker must then find a
-//! *lasso*: a counterexample that ends in a cycle. Without the timing assumption, two proposers can preempt each other
-//! for ever, although all messages arrive, all disks sync and all timers fire (Fischer, Lynch and Paterson, 1985). A
-//! single proposer needs no timing assumption.
+//! To show that each assumption is needed, [`scope`] includes a configuration without that assumption. The checker must
+//! find a *lasso* there: a counterexample that ends in a cycle. For example, without the timing assumption, two proposers
+//! can preempt each other for ever (Fischer, Lynch and Paterson, 1985). This happens even if all messages arrive, all
+//! disks sync and all timers fire. A single proposer needs no timing assumption.
 //!
 //! # The model
 //!
-//! The nodes run [`quorate_paxos::Paxos`]. A client's state is only whether it has sent its request and received the
-//! answer. Without the timing assumption, rounds grow without bound. The checker then compares rounds relative to the
-//! lowest one, so that endless preemption appears as a cycle in the state graph.
+//! The nodes run [`quorate_paxos::Paxos`]. A client records only whether it has sent its request and received the answer.
+//! If timers may fire at any moment, proposers can preempt each other for ever with ever higher rounds. To detect this as
+//! a cycle, the checker treats two states as equal if all their rounds differ by the same amount.
 
 mod rounds;
 
@@ -80,15 +80,15 @@ pub struct Limits {
 pub enum Missing {
     /// The configuration keeps all assumptions, so every request must be answered.
     ///
-    /// The list requests extra checks, each of which shows that one fairness assumption is necessary. An entry gives
-    /// the assumption's name and the actions that it guarantees, such as disk syncs. The extra check lets those actions
-    /// be postponed for ever, and must find a request that is never answered.
+    /// Each list entry adds a check that one fairness assumption is necessary. The entry names the assumption and the
+    /// actions that it guarantees, such as disk syncs. The added check may postpone the named actions for ever, and must
+    /// find a request that is never answered.
     Nothing(Vec<(&'static str, Pattern)>),
-    /// Crashed nodes may stay down, but a majority stays up, so every request must still be answered.
+    /// Drops the assumption that crashed nodes restart. A majority stays up, so every request must still be answered.
     Recovery,
-    /// Timers may fire at any moment, so two proposers can preempt each other for ever.
+    /// Drops the assumption that early timeouts eventually stop. Two proposers can preempt each other for ever.
     Timing,
-    /// Crashed nodes may stay down, and so many may crash that no majority remains.
+    /// Drops the assumption that a majority stays up. Half or more of the nodes may crash and never restart.
     Majority,
 }
 

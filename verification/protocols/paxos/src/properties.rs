@@ -110,8 +110,8 @@ fn one_value_a_ballot(
     })
 }
 
-/// Returns the reachability properties: situations that the checker must find in at least one state. If one is never
-/// found, `limits` are too tight for the behavior that the configuration is meant to check.
+/// Returns the situations that the checker must reach at least once. An unreached situation means that `limits` are too
+/// small to test the intended behavior.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
         Property::sometimes("a value is decided", |s: &Found, _| {
@@ -175,16 +175,16 @@ fn reachable_with_competing_proposers(limits: &Limits) -> Vec<Property<PaxosMode
                 .all(|(client, script)| client.answers.len() == script.len())
         }),
     ];
-    // Require the property below only with more than two nodes. With two nodes, every majority contains both, so two
-    // proposers cannot be in phase 2 at once.
+    // Expect two proposers in phase 2 at once only if there are at least three nodes. With two nodes, every majority
+    // contains both nodes, which prevents this situation.
     if limits.nodes > 2 {
         all.push(Property::sometimes(
             "two proposers are in phase 2 at once",
             |s: &Found, _| in_phase_2(s) > 1,
         ));
     }
-    // Require the property below only with more than two nodes and more than one message in flight. Smaller
-    // configurations cannot reach such a state.
+    // Expect promises that report different values only with at least three nodes and two messages in flight. Smaller
+    // configurations cannot reach this situation.
     if limits.nodes > 2 && limits.in_flight > 1 {
         all.push(Property::sometimes(
             "two acceptors that promise have accepted different values",
@@ -206,7 +206,7 @@ fn in_phase_2(state: &Found) -> usize {
         .count()
 }
 
-/// Returns whether a majority of disks has accepted one ballot, although no running node has learned the value.
+/// Returns whether a value is accepted under one ballot on a majority of disks, but no running node has learned it yet.
 fn is_chosen_but_not_learned(state: &Found) -> bool {
     let accepted = state.nodes().filter_map(|node| {
         let instance = node.durable().instances.values().next();
@@ -225,7 +225,7 @@ fn is_chosen_but_not_learned(state: &Found) -> bool {
     ballots.iter().any(|ballot| same(ballot) >= enough) && !state.machines().any(known)
 }
 
-/// Returns whether a proposer is in phase 2 with a value that none of its own clients proposes.
+/// Returns whether a proposer in phase 2 has adopted a value from another node's client.
 fn adopts_another_value(state: &Found, model: &PaxosModel) -> bool {
     let mut proposed = proposed(state, model);
     proposed.any(|(node, value)| {
@@ -257,8 +257,8 @@ fn proposed<'a>(
     })
 }
 
-/// Returns whether two acceptors have promised the same ballot, but have accepted different values. The proposer must
-/// then choose between the two values.
+/// Returns whether two acceptors have promised the same ballot after accepting different values. This situation tests the
+/// proposer's choice between reported values.
 fn promises_report_different_values(state: &Found) -> bool {
     let promises = |envelope: &Envelope<Member>| match &envelope.message {
         Message::Promised {
@@ -279,8 +279,8 @@ fn promises_report_different_values(state: &Found) -> bool {
     })
 }
 
-/// The names of the invariants that are checked after each step, which are the error strings of
-/// `quorate_paxos::invariants`. A test compares this list with the source code of that module.
+/// The names of the invariants that are checked after each step. Each name is an error string in
+/// `quorate_paxos::invariants`, and a test compares this list with that module's source code.
 pub(crate) const OF_STEPS: &[&str] = &[
     "a released key stays released",
     "a key is kept until it is released",

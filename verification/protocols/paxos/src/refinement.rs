@@ -1,8 +1,8 @@
 //! The refinement mapping, which translates states of the Rust implementation into states of the TLA+ specification
 //! `MCPaxosRefine.tla`. The two are compared within the bounds of `MCPaxos.tla`.
 //!
-//! The nodes run [`quorate_paxos::Paxos`] for one key in the model checker's [`System`], with its usual steps, disks
-//! and crashes. The environment follows the specification:
+//! The Rust side of the comparison runs [`quorate_paxos::Paxos`] for one key. The model checker's [`System`] simulates
+//! the disks and crashes. The network and the clients behave as in the specification:
 //!
 //! - The network is the set of all messages ever sent, and receiving a message does not remove it.
 //! - At any time, a proposer may propose its own node number, and a reader may read.
@@ -11,11 +11,12 @@
 //!
 //! [`History`] computes the specification's history variables, which the Rust nodes do not store. `voted` collects each
 //! accepted proposal when its record becomes durable. `answers` collects the result of each read as soon as a step
-//! produces it. If a value is already decided when a read begins, the read must return it, so that value is encoded in
-//! the read's request id.
+//! produces it. A read's request id encodes the value, if any, that was already decided when the read began. The read
+//! must return that value.
 //!
-//! The mapping omits timers, because a key's timer is armed exactly while the node is proposing or reading that key. It
-//! also omits the ids and the order of waiting requests, because these requests are answered together.
+//! The mapping omits timers, because they add no information: a key's timer is armed exactly while the node proposes or
+//! reads the key. The mapping also omits the ids and the order of waiting requests, because the node answers them
+//! together.
 
 use quorate_machine::{NodeId, majority};
 use quorate_model::{Action, Node, Protocol, Request, State, System};
@@ -189,8 +190,8 @@ fn attempt(attempt: &Attempt<u8>) -> Value {
     ])
 }
 
-/// Builds a request id from `number`, which makes it unique, and `must`, which goes into the low byte. For a read,
-/// `must` is the value that was already decided when the read began, so the read must return it. `None` is stored as 0.
+/// Builds a request id from the unique `number`, with `must` in the low byte (0 for `None`). `must` is the value that a
+/// read must return, because the value was already decided when the read began.
 fn identifier(number: u8, must: Option<u8>) -> u64 {
     u64::from(number) << 8 | u64::from(must.unwrap_or(0))
 }
@@ -300,8 +301,8 @@ pub struct History {
     reads: u8,
     /// For each server, every proposal that it has ever durably accepted.
     voted: BTreeMap<NodeId, BTreeSet<(Ballot, u8)>>,
-    /// One pair for each answered read. The first part is the value that was already decided when the read began, or 0
-    /// if there was none. The second part is the value that the read returned.
+    /// One `(required, returned)` pair for each answered read. `required` is the value that was already decided when the
+    /// read began, or 0 if there was none. `returned` is the read's result.
     answers: BTreeSet<(u64, Option<u8>)>,
 }
 
@@ -315,15 +316,15 @@ impl History {
     }
 }
 
-/// The Paxos nodes whose behavior is compared with the specification `MCPaxosRefine.tla`, and the bounds of that
-/// comparison.
+/// The Rust nodes to compare with the specification `MCPaxosRefine.tla`, and the bounds of the comparison.
 pub struct PaxosSubject {
     bounds: Bounds,
     system: System<Members<Member>>,
 }
 
 impl PaxosSubject {
-    /// Creates the nodes and their bounds from the text of a TLC configuration file.
+    /// Creates the Rust nodes to compare with the specification. `text` is a TLC configuration file, which sets the
+    /// bounds.
     ///
     /// # Errors
     ///
@@ -348,8 +349,8 @@ impl PaxosSubject {
         })
     }
 
-    /// Returns whether the bound `MaxRound` lets the node start another ballot. Also returns true if the node knows the
-    /// decided value, because it then answers requests without a ballot.
+    /// Returns whether the node's next ballot would stay within the bound `MaxRound`. A node that knows the decided value
+    /// needs no further ballot, so the result is always true for that node.
     fn may_begin(&self, paxos: &Member) -> bool {
         let above = match paxos.attempts().get(&KEY).map(Attempt::phase) {
             Some(Phase::SetBack { above }) => *above,
@@ -366,8 +367,8 @@ impl PaxosSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => Some(receives(&envelope.message)),
-            // The specification never removes a message from the network, so it has no counterpart of `Deliver` or
-            // `Lose`. `Request` is skipped here because the method `requests` generates the clients' requests.
+            // Skip `Deliver` and `Lose`, because they remove a message from the network, which the specification never
+            // does. Skip `Request`, because the method `requests` generates the clients' requests.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(node, _) => {
                 let paxos = &mapping::up(state, *node)?.machine;
@@ -380,7 +381,7 @@ impl PaxosSubject {
             Action::Sync(_) => Some("Syncs"),
             Action::Crash(_) => Some("Crashes"),
             Action::Recover(_) => Some("Recovers"),
-            // Disks are not lost in the specification.
+            // Skip the actions that lose and restore a disk, because the specification does not model disk loss.
             Action::LoseDisk(_) | Action::Readmit { .. } | Action::Restore { .. } => None,
         }
     }
@@ -413,7 +414,7 @@ impl PaxosSubject {
     }
 }
 
-/// Returns the round of the node's promised ballot plus one, or 1 if it stores no promise.
+/// Returns one more than the round of the node's promised ballot. Returns 1 if the node stores no promise.
 fn next_round(paxos: &Member) -> u64 {
     let instance = paxos.state().instances.get(&KEY);
     let acceptor = instance.and_then(Instance::acceptor);
@@ -487,9 +488,9 @@ impl Subject for PaxosSubject {
             let attempts = up.machine.attempts().get(&KEY).map(attempt);
             (true, up.machine.state(), attempts).hash(hasher);
             (&up.unsynced, &up.timers).hash(hasher);
-            // Hash the messages that the node holds back until its disk syncs. Messages that wait for the same sync are
-            // hashed as a set: they enter the network together, so their order and duplicates do not matter. Outputs
-            // that are held back are not hashed, because `history` already records them.
+            // Hash the outgoing messages that wait for a disk sync. Messages that wait for the same sync enter the
+            // network together, so hash them as a set, ignoring order and duplicates. Skip the outputs that wait for a
+            // sync, because `history` already records them.
             let steps = up.unsynced.iter().map(Vec::len);
             let own = NodeId(0); // The sender is always this node, so a placeholder suffices.
             let promised = mapping::promised(up.gate(), steps, |to, message| {
@@ -579,8 +580,8 @@ impl Subject for PaxosSubject {
     }
 }
 
-/// Returns the ids of the reads that a node may answer in a step: those that already wait, and the one that `action`
-/// submits.
+/// Returns the ids of the reads that `node` may answer while it performs `action`. The result includes the reads that are
+/// already waiting, and any read that `action` submits.
 fn pending_reads(
     before: &State<Members<Member>>,
     node: usize,

@@ -30,8 +30,8 @@ fn base() -> Limits {
     }
 }
 
-/// Limits for two proposers and one `Release` command. They allow only one round and one message in flight, so that the
-/// state space stays small when a configuration adds faults.
+/// Returns limits for two proposers and one `Release` command. Only one round and one message in flight are allowed, so
+/// that the state space stays small even with added faults.
 fn release() -> Limits {
     Limits {
         releases: 1,

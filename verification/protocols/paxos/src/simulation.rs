@@ -48,8 +48,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         config.open_max = open_max;
         config.waiting_max = waiting_max;
     });
-    // A request counts as stuck after 120 seconds. Repeated backoffs can delay a correct proposer by about 15 seconds,
-    // and a resend by up to one second, so the timeout leaves room for several such delays.
+    // Report a liveness failure if a request stays unanswered for 120 simulated seconds. This leaves room for several
+    // normal delays: repeated backoffs can take about 15 seconds, and a resend up to one second.
     SimulatedModel::new(model)
         .think(Time::millis(random.within(10..=200)))
         .liveness_timeout(Time::seconds(120))
@@ -101,8 +101,8 @@ fn is_decided(answer: Answer) -> bool {
 /// Generates the operations of one client. All clients advance through the keys at the same rate, so they compete for
 /// the same keys. No two proposals for a key have the same value.
 fn script(random: &mut Random, client: u8, length: u8) -> Vec<Op> {
-    // In some simulations, client 1 only reads. This tests a node that has no value of its own, and runs phase 2 only
-    // for an accepted value that its read finds in phase 1.
+    // In some simulations, client 1 only reads. This tests a proposer that has no value of its own. That proposer must
+    // still run phase 2 when phase 1 finds an accepted value.
     let is_reader = client == 1 && length.is_multiple_of(4);
     let ops = (0..length).map(|number| {
         let key = number / 2 + random.within(1..=WINDOW) as Key;

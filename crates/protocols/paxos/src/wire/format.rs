@@ -96,8 +96,8 @@ pub(crate) mod record {
     }
 }
 
-/// A command as recorded in a node's event log. Clients do not send this message: they use the API of the service that
-/// runs the machine.
+/// The encoding of a command in a node's event log, which records the node's inputs. This message is never sent over the
+/// network.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub(crate) struct Command {
     #[prost(uint64, tag = "1")]

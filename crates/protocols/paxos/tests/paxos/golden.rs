@@ -22,7 +22,7 @@ use quorate_scripts::{Cluster, Handled, Node, Nodes, Options, Result, Scripted};
 
 type Member = Paxos<String, String>;
 
-/// The Paxos adapter for the script runner. It holds the configuration that all nodes share, apart from their ids.
+/// Lets the script runner in `quorate_scripts` drive Paxos nodes. Every node uses this configuration, with its own id.
 struct PaxosScript(Config);
 
 impl Scripted for PaxosScript {

@@ -1,6 +1,6 @@
-//! Property tests that feed one node arbitrary messages and commands. These include messages that no correct peer
-//! sends, which the model checker never generates. The node must not panic, exceed its configured limits, or break a
-//! promise, an acceptance or a decision.
+//! Property tests that feed one node arbitrary messages and commands. Unlike the model checker, these tests also generate
+//! messages that a correct peer never sends. The node must not panic or exceed its configured limits. It must also keep
+//! its promises, accepted proposals and decided values.
 
 use proptest::prelude::*;
 use quorate_machine::{
@@ -102,7 +102,8 @@ proptest! {
                 }
             }
         }
-        // A restart recovers the state that the node had in memory.
+        // Check that a node restarted from the disk has the same state, and the same state hash (`outline`), as the
+        // running node.
         let restarted = Member::start(&config, &disk, &mut Effects::new());
         prop_assert_eq!(restarted.state(), host.machine.state());
         prop_assert_eq!(restarted.outline(), host.machine.outline());

@@ -38,7 +38,7 @@ fn decide(run: &mut Group, id: NodeId, keys: impl IntoIterator<Item = u64>, abse
     run.isolated.clear();
 }
 
-/// Returns the learned value of each key, and asserts that all members have learned the same one.
+/// Returns the decided value of each key, and asserts that no two members have learned different values for a key.
 fn decisions(run: &Group) -> BTreeMap<u64, u64> {
     let mut decisions = BTreeMap::new();
     for (id, output) in &run.outputs {

@@ -1,12 +1,11 @@
 //! A canonical form of states, which treats two states as equal if all their rounds differ by the same amount.
 //!
-//! Rounds only grow, so two proposers that preempt each other for ever never repeat a state, and the checker would find
-//! no cycle. But Paxos does not depend on the absolute value of a round: it only compares ballots, and adds one to the
-//! highest known round. So all rounds of a state can be lowered by the same amount until the lowest is 1, and the
-//! shifted state has the same steps as the original.
+//! This module lowers all rounds of a state by the same amount, until the lowest round is 1. The checker needs this shift
+//! to detect endless preemption as a cycle: rounds only grow, so the original states never repeat. The shift does not
+//! change how Paxos behaves, because Paxos only compares ballots and adds one to the highest known round.
 //!
-//! The shift is valid only once every node has promised a ballot. A node without a promise computes its next round from
-//! 0, which cannot be lowered. A state with such a node is therefore not shifted.
+//! Rounds are lowered only after every node has promised a ballot. A node that has promised nothing counts its rounds
+//! from 0, and round 0 cannot be lowered.
 
 use super::PaxosLiveness;
 use crate::{Key, Member};
@@ -15,7 +14,8 @@ use quorate_model::liveness::digest;
 use quorate_model::{Node, State, Up};
 use quorate_paxos::{Acceptor, Ballot, Durable, Instance, Message, Phase, Proposal, Record, Timer};
 
-/// The parts of a state that affect its future steps. All rounds are shifted down by the same amount.
+/// The form in which the liveness checker compares states. It keeps only what affects future steps, and lowers all ballot
+/// rounds by the same amount.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct CanonicalState {
     nodes: Vec<u128>,
@@ -211,8 +211,8 @@ struct Running {
     timers: Vec<Timer>,
 }
 
-/// A message or an output that is held back until the disk syncs. A message is stored as `(Some((receiver, message)),
-/// "")`, and an output as `(None, debug_text)`.
+/// A message or an output that the node emits only after a pending disk sync. A message is stored as `(Some((receiver,
+/// message)), "")`, and an output as `(None, debug_text)`.
 type WaitingEffect = (Option<(NodeId, Message<Key, u8>)>, String);
 
 fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
@@ -240,8 +240,8 @@ fn shift_node(node: &Node<Member>, down: u64) -> ShiftedNode {
     }
 }
 
-/// Returns the messages and outputs that the node holds back until its records are durable, with the messages' rounds
-/// lowered by `down`. Each is paired with the number of disk syncs that must complete before it is sent.
+/// Returns the messages and outputs that wait for the node's disk to sync. Each comes with the number of syncs that it
+/// still waits for. The ballot rounds in the messages are lowered by `down`.
 fn waiting(up: &Up<Member>, down: u64) -> Vec<(u64, WaitingEffect)> {
     let shifted = |promise: &Promise<Member>| match promise {
         Promise::Send { to, message: sent } => (Some((*to, message(sent, down))), String::new()),
