@@ -1,8 +1,8 @@
 //! Log compaction: records that rebuild the durable state, one transaction at a time.
 //!
-//! The machine continues to run during a compaction. Open transactions are written before ended ones, so that the
-//! compaction cannot miss a transaction that moves from open to ended in the meantime. A transaction that is forgotten
-//! in the meantime needs no record.
+//! The machine continues to run during a compaction. Open transactions are written before ended ones, so the compaction
+//! cannot miss a transaction that ends in the meantime. If the node forgets a transaction before the compaction reaches
+//! it, the compaction writes no record for it.
 
 use crate::{Commit, Mode, Phase, Record, Stage, TxnId, Work};
 use quorate_machine::NodeId;
@@ -11,7 +11,7 @@ use std::ops::Bound;
 /// The parts of the state, in the order in which a compaction writes them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
-    /// The coordinator's epoch and latest forgotten transaction, and the participant's marks.
+    /// The coordinator's epoch and latest forgotten transaction, and the participant's marks (`Durable::latest`).
     Marks,
     /// The open transactions that have a `Committed` record.
     Committed,
@@ -40,8 +40,8 @@ impl<W: Work> Commit<W> {
                 (Part::Votes, Some(txn))
             }
             Some(Record::Consensus(_)) => (Part::Consensus, None),
-            // Any other record belongs to `Part::Marks`. One call returns all records of that part, so it is complete,
-            // and `Part::Committed` comes next.
+            // Continue with `Part::Committed`. Any other record belongs to `Part::Marks`, and the previous call has
+            // returned all records of that part.
             Some(_) => (Part::Committed, None),
         };
         let parts = PARTS.iter().filter(|one| **one >= part);

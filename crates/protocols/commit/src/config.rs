@@ -8,8 +8,7 @@ use std::collections::BTreeSet;
 /// epoch, so a coordinator must restart fewer than `EPOCHS_APART` times between two changes.
 const EPOCHS_APART: u64 = 1_000_000;
 
-/// Returns the number above which epochs start after `changes` membership changes. Every transaction that begins after
-/// those changes has a higher epoch.
+/// Returns a lower bound for epochs: every transaction that begins after `changes` membership changes has a higher epoch.
 pub fn epochs_above(changes: u64) -> u64 {
     changes.saturating_mul(EPOCHS_APART)
 }
@@ -30,8 +29,8 @@ pub struct Config {
     /// or repeats the decision to its resource.
     pub repeat_ticks: Ticks,
     /// How long an uncertain participant waits before it asks for the decision, or proposes to abort a non-blocking
-    /// transaction. This should exceed `vote_ticks`, because a participant that has not voted yet aborts the
-    /// transaction when it receives an inquiry.
+    /// transaction. Set this above `vote_ticks`. Otherwise an early inquiry can reach a participant that is still
+    /// preparing, which then aborts the transaction.
     pub patience_ticks: Ticks,
     /// The maximum number of open transactions at this coordinator. Further ones are rejected as busy.
     pub max_coordinated: usize,
@@ -39,8 +38,8 @@ pub struct Config {
     pub max_joined: usize,
     /// The maximum number of participants in a transaction.
     pub max_participants: usize,
-    /// The number of committed transactions that a coordinator remembers after they have ended, to answer callers that
-    /// ask for the outcome or repeat their request.
+    /// How many committed transactions a coordinator remembers after all their participants have acknowledged them. The
+    /// coordinator uses them to answer callers that ask for the outcome or repeat a request.
     pub remembered: usize,
     /// The configuration of the consensus that decides non-blocking transactions.
     pub consensus: paxos::Config,

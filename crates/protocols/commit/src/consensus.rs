@@ -135,8 +135,8 @@ fn embed<W: Work>(coordinator: NodeId, part: &mut Effects<Consensus>, fx: &mut F
     );
 }
 
-/// Returns the records that merge a peer's Paxos state into this node's when the members change. The peer's state as a
-/// coordinator and as a participant concerns only the peer, and is not transferred.
+/// Returns the records that merge a peer's Paxos state into this node's Paxos state when the members change. Only Paxos
+/// state is merged: the peer's records as a coordinator and as a participant are not copied.
 pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Record> {
     let parts = peer.consensus.iter().flat_map(|(coordinator, theirs)| {
         let ours = durable.consensus.get(coordinator).cloned();

@@ -94,7 +94,7 @@ impl Coordinator {
         }
     }
 
-    /// The epoch of the latest incarnation that has begun a transaction, which may be the current one.
+    /// The coordinator's latest epoch. A restarted coordinator keeps its previous epoch until it begins a transaction.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -139,8 +139,9 @@ impl Coordinator {
         self.forgotten
     }
 
-    /// Returns whether this coordinator may have begun `txn`. The answer is exact for the current incarnation's epoch.
-    /// For the epoch of an earlier incarnation it is always true, because no record lists the transactions that began.
+    /// Returns whether this coordinator may have begun `txn`. The answer is exact for an epoch that started since the
+    /// last restart. For an earlier epoch, the answer is always true, because the log does not list the transactions that
+    /// began.
     fn was_begun(&self, txn: TxnId) -> bool {
         txn.epoch < self.epoch
             || (txn.epoch == self.epoch && (self.begun == 0 || txn.number <= self.begun))
@@ -182,8 +183,8 @@ impl Coordinator {
         Some((txn, record))
     }
 
-    /// Returns the id of the earliest open transaction. If none is open, returns an id that is at most that of the next
-    /// transaction to begin. `id` must be this node's id.
+    /// Returns the id of the earliest open transaction. If no transaction is open, returns a lower bound for the id of
+    /// the next transaction. `id` must be this node's id.
     fn earliest_open(&self, id: NodeId) -> TxnId {
         let next = TxnId {
             coordinator: id,
@@ -298,9 +299,11 @@ impl<W: Work> Commit<W> {
         });
     }
 
-    /// Answers the inquiry of a member that has [inherited](crate::external) a transaction from the member that it
-    /// replaced. The coordinator sends no answer if it may have forgotten the transaction. Presuming an abort would be
-    /// unsafe, because a commit can end and be forgotten without the new member's acknowledgement.
+    /// Sends the decision on `txn` to a member that has [inherited](crate::external) it: the member's resource has
+    /// prepared `txn`, but the member has no record of it.
+    ///
+    /// Sends nothing if `txn` is undecided or may have been forgotten. A forgotten transaction may have committed without
+    /// this member's acknowledgement, so answering "abort" would be unsafe.
     pub(crate) fn report_outcome(
         &mut self,
         config: &Config,
@@ -379,8 +382,8 @@ impl<W: Work> Commit<W> {
         let Some(open) = self.coordinator.open.get_mut(&txn) else {
             return;
         };
-        // The outcome for the caller, the decision for the participants and any Paxos proposal all wait until this
-        // record is durable. Otherwise the coordinator could announce a commit, crash, and then presume an abort.
+        // Log the commit before notifying the caller or the participants, and before proposing to Paxos. Otherwise the
+        // coordinator could announce a commit, crash, and then presume an abort.
         fx.persist(Record::Committed {
             txn,
             mode: open.mode,
@@ -401,8 +404,8 @@ impl<W: Work> Commit<W> {
     }
 
     fn propose_again(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
-        // Paxos retries a proposal by itself, unless it has rejected the proposal as busy or full. For that case, arm a
-        // timer to propose again.
+        // Arm a timer to propose again, in case Paxos rejects the proposal as busy or full. In all other cases, Paxos
+        // retries by itself.
         fx.arm(Timer::Votes(txn), config.vote_ticks.clone());
         self.propose(config, txn, Decision::Commit, fx);
     }

@@ -28,7 +28,7 @@ pub enum Record {
         /// `txn` itself.
         forgets: Option<TxnId>,
     },
-    /// The coordinator learned that Paxos decided to abort a transaction that it had proposed to commit.
+    /// The coordinator proposed to commit this transaction, and then learned that Paxos decided to abort it.
     Abandoned(TxnId),
     /// The participant voted yes.
     Voted {
@@ -38,8 +38,8 @@ pub enum Record {
         /// All participants.
         participants: Vec<NodeId>,
     },
-    /// The participant raised its mark: it refuses new prepare requests for this transaction and for earlier ones of
-    /// the same coordinator.
+    /// The participant will vote no on new prepare requests for this transaction, and for earlier ones of the same
+    /// coordinator. The record raises the participant's mark (`Durable::latest`) to this transaction.
     Refused(TxnId),
     /// The participant learned the decision.
     Decided { txn: TxnId, decision: Decision },
@@ -60,8 +60,8 @@ pub struct Durable {
     /// The committed transactions that all participants have acknowledged. They are kept to answer callers that ask for
     /// the outcome or repeat their request.
     pub ended: BTreeMap<TxnId, RequestId>,
-    /// The latest committed transaction that the coordinator has forgotten. If a transaction has a later id and the
-    /// coordinator has no record of it, that transaction was never committed.
+    /// The latest committed transaction that the coordinator has forgotten. All later commits are still in `committed` or
+    /// `ended`.
     pub forgotten: Option<TxnId>,
     /// The transactions that this node has voted yes on and not yet forgotten.
     pub votes: BTreeMap<TxnId, Joined>,
@@ -160,14 +160,14 @@ impl Durable {
             || Some(txn) <= self.forgotten
     }
 
-    /// Returns whether the participant's mark is at or after `txn`. If so, the participant refuses a new prepare
-    /// request for `txn`.
+    /// Returns whether the participant has voted yes on, or durably refused, `txn` or a later transaction of the same
+    /// coordinator. If so, the participant refuses a new prepare request for `txn`.
     pub(crate) fn is_settled(&self, txn: TxnId) -> bool {
         self.latest.get(&txn.coordinator) >= Some(&txn)
     }
 
-    /// Returns whether the participant has logged `decision` for `txn`. Also returns true if the participant may have
-    /// forgotten `txn`: it has no record of `txn`, and its mark is at or after `txn`.
+    /// Returns whether the participant has logged `decision` for `txn`, or may have logged and then forgotten it. The
+    /// participant may have forgotten any transaction that is missing from `votes` and is not after its mark in `latest`.
     pub(crate) fn has_decided(&self, txn: TxnId, decision: Decision) -> bool {
         match self.votes.get(&txn) {
             Some(joined) => joined.decision == Some(decision),
@@ -179,7 +179,7 @@ impl Durable {
 /// The Paxos machine that decides the non-blocking transactions of one coordinator.
 pub(crate) type Consensus = paxos::Paxos<TxnId, Decision>;
 
-/// Raises the mark for the coordinator of `txn` to at least `txn`.
+/// Raises the entry in `latest` for the coordinator of `txn` to at least `txn`.
 pub(crate) fn raise_mark(latest: &mut BTreeMap<NodeId, TxnId>, txn: TxnId) {
     let last = latest.entry(txn.coordinator).or_insert(txn);
     *last = txn.max(*last);

@@ -1,23 +1,23 @@
 //! Two-phase commit for a resource that can outlive its member, such as a database on another machine.
 //!
-//! [`Commit`] makes two presumptions that hold only if a resource is lost together with its member's disk. [`External`]
-//! wraps it and avoids both, as the next two sections describe. It uses the same messages and records, so a cluster can
-//! mix both kinds of member.
+//! [`Commit`] presumes the outcome of a transaction in two cases, which the next two sections describe. That is safe only
+//! if a resource is lost together with its member's disk. [`External`] wraps `Commit`, and presumes nothing in these
+//! cases. Both machines use the same messages and records, so a cluster can mix them.
 //!
 //! # Inherited transactions
 //!
-//! A transaction is *inherited* if the resource has prepared it, but the node has no record of it. [`Commit`] aborts
-//! such a transaction, because the node cannot have sent a yes vote. But the member that used this resource before may
-//! have voted yes, so the transaction may be committed. So [`External`] asks all members, and accepts only these
-//! answers, none of which can be a mere presumption:
+//! A transaction is *inherited* if the resource has prepared it, but the node has no record of it. [`Commit`] aborts an
+//! inherited transaction, because the node cannot have sent a yes vote. But an earlier member that used the same resource
+//! may have voted yes, so the transaction may be committed. [`External`] therefore asks all members for the decision. It
+//! accepts only the following answers, which are never guesses:
 //!
 //! - the coordinator's decision, which it gives only while it still knows the outcome;
 //! - a commit from any participant. An abort from a participant is ignored, because a participant also answers abort
 //!   for a commit that it has forgotten;
 //! - the decision of consensus.
 //!
-//! Transaction ids are unique only within one cluster. So the application must not report transactions that another
-//! cluster has left in a resource; `quorate-transactions` recognises a cluster's own transactions by a tag.
+//! A resource must not report prepared transactions that another cluster has left in it, because transaction ids are
+//! unique only within one cluster. The crate `quorate-transactions` tags a cluster's transactions to recognise them.
 //!
 //! # Orphaned transactions
 //!
@@ -25,14 +25,14 @@
 //! remaining participants have voted yes. That is unsafe here: the coordinator may have aborted the transaction in its
 //! own resource, and that resource still exists. So [`External`] accepts only a decision that another participant knows.
 //!
-//! [`External`] also keeps the commit of an orphaned transaction instead of forgetting it, because the member that takes
-//! over the coordinator's resource will ask for the decision.
+//! [`External`] also remembers that an orphaned transaction has committed. A new member may later take over the removed
+//! coordinator's resource, and will then ask for the decision.
 //!
 //! # Resolution
 //!
-//! Until a member answers with the decision, the transaction stays prepared and is reported as [`Output::Unresolved`].
-//! An operator can then look at the other resources, and decide it with [`Command::Resolve`]. XA calls this a heuristic
-//! decision.
+//! An inherited or orphaned transaction stays prepared until a member answers with the decision. Meanwhile, the node
+//! reports it as [`Output::Unresolved`]. An operator can inspect the other resources, and decide the transaction with
+//! [`Command::Resolve`]. The XA standard calls this a heuristic decision.
 
 use crate::participant::notify_resource;
 use crate::{Commit, Decision, Durable, Message, Mode, Phase, Record, Timer, TxnId, Vote, Work};
@@ -48,7 +48,7 @@ use std::hash::{Hash, Hasher};
 pub struct Config {
     /// The configuration of the wrapped machine.
     pub commit: crate::Config,
-    /// Whether the resource can survive the loss of this node. If not, the machine behaves exactly like [`Commit`].
+    /// Whether the resource can survive the loss of this node. If false, the machine behaves exactly like [`Commit`].
     pub outlives_member: bool,
 }
 
@@ -89,12 +89,11 @@ pub enum Output<W> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct External<W> {
     commit: Commit<W>,
-    /// The transactions that the node has asked the resource to prepare since the last restart, and on which the
-    /// resource has not voted yet. A yes vote on one of them is expected, so the node does not treat it as inherited
-    /// from an earlier member.
+    /// The transactions for which the resource has received a prepare request since the last restart, and has not voted
+    /// yet. This set distinguishes an expected yes vote from a report of work that an earlier member left prepared.
     awaited: BTreeSet<TxnId>,
-    /// The inherited transactions, each with its decision once that is known. They need no record, because the resource
-    /// reports them again after a restart.
+    /// The transactions that the resource has prepared, but of which the node has no record. Each maps to its decision,
+    /// if known. This map is not logged, because the resource reports the transactions again after a restart.
     inherited: BTreeMap<TxnId, Option<Decision>>,
 }
 
@@ -106,9 +105,11 @@ impl<W: Work> External<W> {
         &self.commit
     }
 
-    /// Handles an event like the wrapped machine, except that it never presumes the outcome of an inherited or orphaned
-    /// transaction (see the module's introduction). If the event is a timeout for such a transaction and the decision
-    /// is still unknown, returns the transaction, to be reported as unresolved.
+    /// Handles an event like the wrapped machine, but never presumes the outcome of an inherited or orphaned transaction.
+    /// The module's introduction defines both terms.
+    ///
+    /// Returns the id of an inherited or orphaned transaction if its timer fired and its decision is still unknown.
+    /// `step` reports that transaction as unresolved.
     fn step_without_presumptions(
         &mut self,
         config: &crate::Config,
@@ -155,9 +156,9 @@ impl<W: Work> External<W> {
     ) {
         let txn = message.txn();
         let answer = match message {
-            // Drop a vote or an inquiry about an orphaned transaction while this node is uncertain. Through these
-            // messages, the wrapped machine finds out whether all remaining participants are uncertain. If they are, it
-            // commits, although the removed coordinator may have aborted.
+            // Drop the vote or inquiry: this node is uncertain about a blocking transaction whose coordinator was
+            // removed. From these messages, the wrapped machine could learn that all remaining participants are
+            // uncertain. It would then commit, although the removed coordinator may have aborted.
             Message::Voted { .. } | Message::Inquire { .. }
                 if self.is_uncertain_orphan(config, txn) =>
             {
@@ -189,7 +190,8 @@ impl<W: Work> External<W> {
         self.retry_inherited(config, txn, fx);
     }
 
-    /// Asks for the decision on an inherited transaction, or repeats a known decision to the resource.
+    /// Asks for the decision on a transaction in `self.inherited`. If the decision is already known, repeats it to the
+    /// resource instead.
     fn retry_inherited(&mut self, config: &crate::Config, txn: TxnId, fx: &mut Fx<W>) {
         // A removed coordinator cannot finish its transaction, so propose to abort. Do this only if a Paxos instance
         // exists for the transaction, which shows that the transaction is non-blocking.
@@ -233,7 +235,7 @@ impl<W: Work> External<W> {
         self.commit.participant.phase(txn)
     }
 
-    /// Whether `txn` is inherited, and its decision is not known.
+    /// Whether `txn` is in `self.inherited` and has no known decision yet.
     fn is_undecided(&self, txn: TxnId) -> bool {
         self.inherited.get(&txn) == Some(&None)
     }
@@ -249,7 +251,8 @@ impl<W: Work> External<W> {
         consensus.decided(&txn).copied()
     }
 
-    /// The phase of `txn` at this node, if the transaction is orphaned.
+    /// Returns this node's phase in `txn` if the transaction is orphaned: its mode is blocking and its coordinator was
+    /// removed.
     fn orphan_phase(&self, config: &crate::Config, txn: TxnId) -> Option<Phase> {
         let part = self.commit.participant.part(txn)?;
         let is_orphaned = part.mode == Mode::Blocking && !config.is_member(txn.coordinator);
@@ -295,8 +298,9 @@ impl<W: Work> Machine for External<W> {
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         };
-        // After a restart, ask the other participants at once about each orphaned transaction whose decision is
-        // unknown. They can then answer before the first timeout, which would report the transaction as unresolved.
+        // After a restart, ask the other participants at once about each undecided blocking transaction whose coordinator
+        // was removed. Their answers can then arrive before the first timeout, at which the node reports the transaction
+        // as unresolved.
         for txn in durable.votes.keys() {
             if config.outlives_member && node.is_uncertain_orphan(&config.commit, *txn) {
                 node.ask_participants(&config.commit, *txn, &mut inner);
@@ -326,8 +330,8 @@ impl<W: Work> Machine for External<W> {
         });
         fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
         if let Some(txn) = unresolved {
-            // Send `Unresolved` without waiting for the disk. Decisions go to the resource without waiting, so a
-            // delayed `Unresolved` could arrive after the transaction's decision.
+            // Emit `Unresolved` without waiting for the disk, so that it cannot arrive after the transaction's decision.
+            // Decisions reach the resource without waiting too.
             fx.output_before_sync(Output::Unresolved { txn });
         }
     }
@@ -354,8 +358,8 @@ pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Reco
     crate::take_over(&config.commit, durable, peer)
 }
 
-/// The hash of `Output::Commit(output)` equals the hash of `output`. So if a node ran with `outlives_member` set to
-/// false, the plain [`Commit`] machine can replay its event log and get the same hashes.
+/// Gives `Output::Commit(output)` the same hash as `output`. The plain [`Commit`] machine can therefore replay the event
+/// log of a node whose `outlives_member` was false, and get the same hashes.
 impl<W: Hash> Hash for Output<W> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {

@@ -14,7 +14,7 @@ use std::str::FromStr;
 pub struct TxnId {
     /// The coordinating node.
     pub coordinator: NodeId,
-    /// The epoch of the coordinator's incarnation that began the transaction.
+    /// The coordinator's epoch when the transaction began. A coordinator takes a higher epoch after each restart.
     pub epoch: u64,
     /// The number within the epoch, from 1.
     pub number: u64,
@@ -99,7 +99,7 @@ pub enum Decision {
     Abort,
 }
 
-/// Where a transaction is decided.
+/// Who decides a transaction: the coordinator alone, or the members by consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mode {
     /// The coordinator's log holds the decision. A commit takes two rounds of messages and two syncs, but participants
@@ -130,8 +130,8 @@ pub enum Reason {
     TimedOut,
     /// A participant timed out waiting for the coordinator, and consensus decided to abort.
     Overtaken,
-    /// Presumed abort: the coordinator crashed before it had decided, or it has aborted the transaction earlier and no
-    /// longer knows why.
+    /// Presumed abort: the coordinator has no record of the transaction. Either the coordinator crashed before deciding,
+    /// or it aborted the transaction and no longer knows why.
     Presumed,
 }
 

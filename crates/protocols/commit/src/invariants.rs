@@ -4,7 +4,7 @@
 //! `specs/commit` uses the same names. The model checker and the simulator evaluate the invariants, and debug builds
 //! evaluate [`node`] after every step.
 //!
-//! [`Witness`] checks one output at a time, so you can also use it in your own tests.
+//! To check agreement and unanimity in your own tests, pass each vote and each reported decision to a [`Witness`].
 
 use crate::{Commit, Decision, Durable, Mode, Phase, Stage, TxnId, Vote, Work};
 use quorate_machine::NodeId;
@@ -147,8 +147,8 @@ pub fn memory_is_disk<W: Work>(commit: &Commit<W>, disk: &Durable) -> bool {
         && consensus.eq(disk.consensus.iter().map(|(node, known)| (*node, known)))
 }
 
-/// A history of all votes, and of the decisions reported to resources and callers. AC1 to AC3 are checked against it,
-/// even after the nodes have forgotten a transaction.
+/// A history of all votes, and of the decisions reported to resources and callers. It checks each reported decision for
+/// agreement (AC1, AC2) and unanimity (AC3), even after the nodes have forgotten the transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Witness {
     votes: BTreeMap<(TxnId, NodeId), Vote>,

@@ -75,18 +75,18 @@
 //! A reply waits until the records before it are durable, unless the table says "at once". An event that is not listed
 //! changes nothing. The tables assume that the coordinator is still a member.
 //!
-//! A participant's states are those of [`Phase`]. A transaction is *settled* if it is not later than the participant's
-//! mark for its coordinator.
+//! A participant's states are those of [`Phase`]. A transaction is *settled* at a participant that has voted yes on, or
+//! durably refused, that transaction or a later one of the same coordinator.
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
 //! | none | `Prepare` | preparing | | `Prepare` to the resource, at once | The request depends on no record. If an abort of the same transaction is waiting for the disk, the transaction is settled, and the next row applies. |
 //! | none | `Prepare`, if settled or at [`Config::max_joined`] | none | | vote no | A duplicate must not prepare a transaction twice. |
 //! | none | the resource votes yes | none | `Refused`, unless settled | abort to the resource | The transaction was aborted during preparation, or a crash lost the vote. The record prevents a later yes vote for work that the resource has undone. |
-//! | none | `Inquire` | none | `Refused`, unless settled | answer abort | This node never voted yes, or has forgotten the transaction. It forgets a commit only after all participants have committed, so the asker has then decided and ignores the answer. |
+//! | none | `Inquire` | none | `Refused`, unless settled | answer abort | This node never voted yes, or has forgotten the transaction. A commit is forgotten only after all participants have committed. In that case the asker has already decided, and ignores the answer. |
 //! | preparing | the resource votes yes | uncertain | `Voted` | vote yes | The vote survives a crash, here and in the resource. |
 //! | preparing | the resource votes no | none | | vote no | A commit needs this node's yes. |
-//! | preparing | decision to abort | none | | abort to the resource, at once | Abort is presumed. |
+//! | preparing | decision to abort | none | | abort to the resource, at once | The node has not voted yes, so it needs no record to abort. |
 //! | preparing | `Inquire` | none | `Refused`, unless settled | abort to the resource, answer abort | The record prevents a yes after a crash. |
 //! | uncertain | timeout | uncertain | | vote yes again; `Inquire` to the others, or in non-blocking mode a proposal to abort | The node does not decide by itself. |
 //! | uncertain | a decision | decided | `Decided` | the decision to the resource, at once | The decision is durable where it was made, or is a presumed abort. |
@@ -103,7 +103,7 @@
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
 //! | none | `Begin` | voting | `Epoch`, once per incarnation | `Prepare` to all, at once if the [epoch is known to be durable](Coordinator::is_prompt) | The durable epoch makes the transaction id unique. |
-//! | voting | a no, or the timeout | none | | abort to the caller and the participants | No commit was recorded, so a restart presumes the same. |
+//! | voting | a no, or the timeout | none | | abort to the caller and the participants | No commit was recorded, so the coordinator also presumes an abort after a restart. |
 //! | voting | the last yes, in blocking mode | committed | `Committed` | commit to the caller and the participants | The durable record is the decision. |
 //! | voting | the last yes, in non-blocking mode | proposed | `Committed` | a proposal to commit | After a restart, the record prevents a presumed abort. |
 //! | proposed | timeout or restart | proposed | | the proposal again | Consensus decides only once. |
@@ -111,7 +111,7 @@
 //! | proposed | consensus decides to abort | none | `Abandoned` | abort to the caller and the participants | A majority has stored the decision. |
 //! | committed | a vote | committed | | commit to the voter | The voter has missed the decision. |
 //! | committed | the last `Acknowledged` | ended | `Ended` | `Forget` to all; in non-blocking mode also `Release` | `Forget` waits for the record, because a participant that has forgotten does not acknowledge again. |
-//! | none | a yes | none | | abort to the voter | A committed transaction stays open until the voter has acknowledged it. If it has since ended and been forgotten, the vote is a delayed copy, and the voter ignores the answer. |
+//! | none | a yes | none | | abort to the voter | A committed transaction stays open until the voter has acknowledged it. If the transaction has since ended and been forgotten, the vote is a delayed copy, and the voter ignores the answer. |
 //! | none or ended | `Acknowledged` | unchanged | | `Forget` | The transaction has ended, and the participant has missed the `Forget`. |
 //!
 //! # Forgetting transactions
@@ -120,12 +120,12 @@
 //! that it has voted yes on or durably refused. The participant votes no on a prepare request for any unknown
 //! transaction up to the mark. So a delayed duplicate cannot prepare a transaction twice, and the participant need not
 //! remember each refusal. In exchange, it refuses a prepare request that arrives after it has voted yes on a later
-//! transaction of the same coordinator. Connections between nodes preserve order, so this does not happen without a
-//! fault.
+//! transaction of the same coordinator. Connections between nodes preserve order, so only a fault can make a request
+//! arrive that late.
 //!
 //! A coordinator remembers the last [`Config::remembered`] committed transactions that have ended, and the id of the
-//! latest one that it has forgotten. It can therefore answer [`Command::Ask`] at any time without guessing. If it has
-//! no record of a transaction that it began, the outcome is *aborted* if the transaction is later than the forgotten
+//! latest one that it has forgotten. It can therefore answer [`Command::Ask`] without guessing, even for a transaction
+//! that it began but has no record of. The answer is *aborted* if that transaction is later than the latest forgotten
 //! one, and *unknown* otherwise.
 //!
 //! # Messages that do not wait for the disk
@@ -140,8 +140,8 @@
 //! - A commit or abort to a resource reports a decision that is durable elsewhere, or a presumed abort. The exception
 //!   is an abort that results from the node's own refusal, which waits for the `Refused` record.
 //!
-//! So a transaction in blocking mode waits for two consecutive syncs of the log before its last resource is notified,
-//! regardless of the load: one at each participant for the vote, and one at the coordinator for the decision.
+//! So under any load, a transaction in blocking mode waits for only two consecutive log syncs before all resources are
+//! notified. The participants sync their votes in parallel, and then the coordinator syncs the decision.
 //!
 //! # Non-blocking mode
 //!
@@ -154,13 +154,15 @@
 //!   running participant decides, even if the coordinator never restarts.
 //!
 //! The coordinator's `Committed` record now means that it has proposed to commit, and is durable before the proposal is
-//! sent. So abort can still be presumed: a transaction that the coordinator does not know was never proposed for
-//! commit, was aborted by Paxos, or has ended. Unlike in Paxos Commit, the votes do not go through consensus. So voting
-//! costs the same as in blocking mode, and the decision takes two more round trips and two more consecutive syncs.
+//! sent. So the coordinator can still presume an abort for an unknown transaction. That transaction was either never
+//! proposed for commit, or aborted by Paxos, or already acknowledged by all participants.
 //!
-//! The members keep the Paxos state of a transaction until neither it nor an earlier transaction of the same
-//! coordinator is open ([`Message::Release`]). A participant that stays down keeps its transaction open, and so
-//! prevents the release of all later ones.
+//! Unlike in Paxos Commit, the votes do not go through consensus. So voting costs the same as in blocking mode, and the
+//! decision takes two more round trips and two more consecutive syncs.
+//!
+//! The members drop the Paxos state of all transactions before a coordinator's earliest open one ([`Message::Release`]).
+//! A participant that stays down keeps its transaction open. The members then keep the Paxos state of all later
+//! transactions of that coordinator.
 //!
 //! # Membership changes
 //!
@@ -175,8 +177,8 @@
 //!   accepts [`Output::Commit`] and [`Output::Abort`] any number of times, and answers with [`Command::Done`] once the
 //!   result is durable.
 //! - After a restart, a resource repeats `Prepared` for each prepared transaction whose decision it does not know. If
-//!   the crash has lost the node's vote, the node durably refuses the transaction before the resource undoes it,
-//!   because the prepare request may arrive again.
+//!   the crash has lost the node's vote, the node durably refuses the transaction before the resource undoes it. The
+//!   refusal prevents a yes vote if the prepare request arrives again.
 //! - A resource is lost together with its member's disk. For a resource that can outlive its member, use [`external`].
 //! - Members are not Byzantine. A node ignores invalid messages, and does not panic on them.
 
@@ -349,8 +351,8 @@ impl<W: Work> Machine for Commit<W> {
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
         match message {
             Message::Prepare { txn, .. } => txn.epoch <= sender.epoch,
-            // A node sends a yes vote or an inquiry only after it has voted yes on `txn` or durably refused it. Both
-            // raise its mark, so the mark on its disk must be at or after `txn`.
+            // A node sends a yes vote or an inquiry only after it has voted yes on `txn` or durably refused it. So check
+            // that the mark on its disk (`Durable::latest`) is at or after `txn`.
             Message::Voted {
                 txn,
                 vote: Vote::Yes,

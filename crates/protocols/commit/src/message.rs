@@ -27,8 +27,8 @@ pub enum Message<W> {
     Forget { txn: TxnId },
     /// An uncertain participant asks another participant for the decision.
     ///
-    /// A member also sends this for an [inherited](crate::external) transaction, which its resource has prepared but of
-    /// which the member has no record. It then asks all members, and the coordinator answers with `Decided`.
+    /// A member also sends this message to all members if its resource has prepared a transaction of which it has no
+    /// record. The coordinator of that [inherited](crate::external) transaction answers with `Decided`.
     Inquire { txn: TxnId },
     /// The answer to an inquiry, from another participant. The sender either knows the decision, or has not voted yes
     /// and therefore aborts.
@@ -65,8 +65,8 @@ impl<W> Message<W> {
 pub enum Command<W> {
     /// A caller begins a transaction.
     ///
-    /// Repeating a request id does not begin a second transaction while the first one is open, or is committed and
-    /// still remembered. If the first one was aborted, the repeated request begins a new transaction.
+    /// A repeated request id refers to the existing transaction as long as the coordinator has it open or remembers its
+    /// commit. If that transaction was aborted, the repeated request begins a new one.
     Begin {
         /// The caller's request id.
         request: RequestId,
@@ -125,8 +125,10 @@ pub enum Output<W> {
     /// arrives, and again after a restart.
     Commit { txn: TxnId },
     /// Instructs the resource to abort, and to answer with [`Command::Done`]. If the resource does not know the
-    /// transaction, it has nothing to undo. If the node has voted yes, the output is repeated like [`Output::Commit`].
-    /// Otherwise it is repeated whenever the resource reports the transaction as prepared.
+    /// transaction, it has nothing to undo.
+    ///
+    /// A node that has voted yes repeats this output until `Done` arrives, and again after a restart. A node that has not
+    /// voted yes repeats it whenever the resource reports the transaction as prepared.
     Abort { txn: TxnId },
 }
 

@@ -43,7 +43,7 @@ pub enum Phase {
     /// The decision is known.
     Decided {
         decision: Decision,
-        /// Whether the resource has reported, since the node last started, that it has applied the decision.
+        /// Whether the resource has confirmed that it applied the decision. A restart resets this to false.
         done: bool,
     },
 }
@@ -164,12 +164,12 @@ impl<W: Work> Commit<W> {
     /// Handles the resource's vote.
     pub(crate) fn on_prepared(&mut self, config: &Config, txn: TxnId, vote: Vote, fx: &mut Fx<W>) {
         let Some(part) = self.participant.joined.get_mut(&txn) else {
-            // The transaction was aborted while the resource was preparing, or a crash lost the vote. The refusal must
-            // be durable: otherwise a duplicate prepare request could get a yes vote for work that the resource has
-            // undone.
+            // The transaction was aborted while the resource was preparing, or a crash lost the vote. If the resource has
+            // prepared the work, log a refusal and then undo the work. Without that record, a duplicate prepare request
+            // could get a yes vote for work that the resource has undone.
             if vote == Vote::Yes {
                 self.refuse(txn, fx);
-                // This abort waits until the `Refused` record is durable, because no other record holds the decision.
+                // Use `output`, which waits until `Refused` is durable. No other record stores this abort.
                 fx.output(Output::Abort { txn });
             }
             return;
@@ -216,8 +216,8 @@ impl<W: Work> Commit<W> {
                 self.participant.joined.remove(&txn);
                 notify_resource(txn, decision, fx);
             }
-            // Ignore the decision in both cases. A commit is invalid while this node has not voted yes, and a node that
-            // has decided never changes its decision.
+            // Ignore a commit decision while preparing, because this node has not voted yes. Also ignore any decision
+            // after the first, because a decision never changes.
             (Phase::Preparing, Decision::Commit) | (Phase::Decided { .. }, _) => {}
         }
     }
@@ -283,7 +283,8 @@ impl<W: Work> Commit<W> {
         fx.send(from, Message::Answered { txn, decision });
     }
 
-    /// Raises the mark durably, so that this node votes no on any later prepare request for `txn`.
+    /// Ensures that this node votes no on any later prepare request for `txn`. If the participant's mark
+    /// (`Durable::latest`) is below `txn`, raises the mark to `txn` and logs a `Refused` record.
     pub(crate) fn refuse(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         if !self.participant.is_settled(txn) {
             raise_mark(&mut self.participant.latest, txn);
@@ -332,8 +333,9 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Handles a report that `txn` is no longer open at its coordinator. An uncertain participant then aborts, because
-    /// a committed transaction would stay open until this node has acknowledged it.
+    /// Aborts `txn` if this participant is uncertain. Called when `txn` is reported to be no longer open at its
+    /// coordinator. The transaction cannot be committed, because a commit stays open until this participant acknowledges
+    /// it.
     pub(crate) fn on_not_open(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         if self.participant.phase(txn) == Some(Phase::Uncertain) {
             self.on_decided(txn, Decision::Abort, fx);
@@ -362,9 +364,9 @@ pub(crate) struct PrepareRequest<W> {
 
 /// Passes a decision to the resource without waiting for the disk.
 ///
-/// Prepare requests reach the resource without waiting, so a delayed decision could arrive after a later prepare
-/// request. That would break two ordering rules. A decision must arrive before the next transaction's prepare request.
-/// An abort must arrive before a duplicate prepare request for the same transaction.
+/// Prepare requests do not wait for the disk either, so the resource receives decisions and requests in order. A decision
+/// must arrive before the next transaction's prepare request. An abort must arrive before a duplicate prepare request for
+/// the same transaction.
 pub(crate) fn notify_resource<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
     fx.output_before_sync(match decision {
         Decision::Commit => Output::Commit { txn },

@@ -19,7 +19,8 @@ use quorate_machine::{Effects, NodeId};
 type Fx<W> = Effects<Commit<W>>;
 
 impl<W: Work> Commit<W> {
-    /// Returns the other participants that are still members, and are not known to have reached this node's phase.
+    /// Returns the other participants that may lag behind: they are still members, and have not reported reaching this
+    /// node's phase (uncertain or decided).
     pub(crate) fn lagging_participants(&self, config: &Config, txn: TxnId) -> Vec<NodeId> {
         let Some(part) = self.participant.part(txn) else {
             return Vec::new();
@@ -105,11 +106,11 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Finishes a transaction whose coordinator was removed, once all other remaining participants have reached this
-    /// node's phase.
+    /// Finishes a transaction whose coordinator was removed. Does nothing until all other remaining participants are
+    /// known to be in the same phase as this node.
     ///
-    /// If all are uncertain and the mode is blocking, the node commits. If all have decided and this node's resource
-    /// has committed, the node forgets the transaction.
+    /// If all are uncertain and the mode is blocking, the node commits. If all have decided and this node's resource has
+    /// committed, the node forgets the transaction.
     fn continue_termination(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;

@@ -1,7 +1,7 @@
 //! The encoding of messages, records, commands and timers.
 //!
-//! Input from a peer or a disk is parsed once, in this module. A missing field makes the whole message malformed. A
-//! participant's share of the work is nested as opaque bytes in the resource's own encoding.
+//! Input from a peer or a disk is parsed once, in this module. A missing field makes the whole message malformed. The
+//! resource's work type defines its own encoding, which this module embeds as opaque bytes.
 
 use crate::external;
 use crate::{Command, Decision, Message, Mode, Record, RequestId, Timer, TxnId, Vote, Work};

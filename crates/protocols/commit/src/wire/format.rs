@@ -115,7 +115,7 @@ pub(crate) struct Committed {
 pub(crate) struct Ended {
     #[prost(message, optional, tag = "1")]
     pub(crate) txn: Option<Txn>,
-    /// The ended transaction that the coordinator forgets to make room. The field is absent if it forgets none.
+    /// The ended transaction that the coordinator forgets to stay within `Config::remembered`, if any.
     #[prost(message, optional, tag = "2")]
     pub(crate) forgets: Option<Txn>,
 }
@@ -173,8 +173,8 @@ pub(crate) struct Command {
     pub(crate) kind: Option<command::Kind>,
 }
 
-/// An operator's `Resolve` command in an event log. Its field has a tag that [`Command`] does not use, so that a
-/// decoder can distinguish the two types.
+/// An operator's `Resolve` command in an event log. The tag 5 is unused in [`Command`], so a decoder can tell a
+/// `Resolution` from a `Command`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Resolution {
     #[prost(message, optional, tag = "5")]

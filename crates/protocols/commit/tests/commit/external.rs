@@ -57,9 +57,9 @@ fn output(output: Output<()>) -> Promise<Node> {
     Promise::Output(external::Output::Commit(output))
 }
 
-/// Node 3 inherits a transaction: its resource reports a prepared transaction of which the node has no record. The node
-/// may abort only when the coordinator sends `Decided`. It must ignore an abort in `Answered`, because a coordinator of
-/// version 0.5 sends that answer even if it has forgotten a commit.
+/// Node 3's resource reports a prepared transaction of which the node has no record. The node may abort only when the
+/// coordinator sends `Decided`. The node must ignore an abort in `Answered`: a coordinator running Quorate 0.5 also sends
+/// that answer for a commit that it has forgotten.
 #[test]
 fn only_the_coordinators_decision_aborts_an_inherited_transaction() {
     let (txn, decision) = (TXN, Decision::Abort);
