@@ -4,7 +4,7 @@ use quorate_commit::{Command, Decision, Outcome, Output, RequestId, TxnId, Vote}
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
-/// The environment of the nodes: callers and resources. Crashes do not affect it.
+/// The environment of the nodes: callers and resources. They keep their state when a node crashes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Surroundings {
     callers: Vec<Caller>,
@@ -40,8 +40,8 @@ pub struct Answers {
 pub struct Resource {
     /// Whether the resource received a prepare request.
     pub asked: bool,
-    /// The resource's vote. If the resource has voted no or received an abort, a new prepare request clears the vote,
-    /// so that the resource can vote again.
+    /// The resource's vote. A new prepare request clears the vote of a resource that has voted no or received an abort.
+    /// The resource can then vote again.
     pub voted: Option<Vote>,
     /// The first decision that the resource received.
     pub told: Option<Decision>,
@@ -121,7 +121,7 @@ impl Surroundings {
         self.questions
     }
 
-    /// The number of no votes so far.
+    /// The number of votes to abort that the resources have cast so far.
     pub(super) fn refusals(&self) -> u8 {
         self.refusals
     }
@@ -213,8 +213,9 @@ impl Answers {
 impl Resource {
     /// Returns the commands that the resource may submit now for `txn`.
     ///
-    /// `crashed` allows the resource to repeat a yes vote, as it does after a crash. `refuses` allows it to vote no.
-    /// `awaited` means that its node is waiting for `Done`, which allows the resource to repeat `Done`.
+    /// `crashed` allows the resource to repeat a yes vote, as it does after a crash. `refuses` allows the resource to
+    /// vote no. `awaited` allows the resource to repeat `Done`, and is set while the resource's node is waiting for
+    /// `Done`.
     pub(super) fn commands(
         self,
         txn: TxnId,
@@ -224,11 +225,11 @@ impl Resource {
     ) -> impl Iterator<Item = Command<()>> {
         let vote = |vote| Command::Prepared { txn, vote };
         let open = self.asked && self.voted.is_none() && self.told != Some(Decision::Commit);
-        // After a crash, the resource may repeat its yes vote until it has reported `Done`, even if it has already
-        // received the decision.
+        // After a crash, allow the resource to repeat its yes vote, even if it already knows the decision. The resource
+        // stops repeating the vote once it has reported `Done`.
         let doubts = crashed && self.voted == Some(Vote::Yes) && !self.done;
-        // The resource may report `Done` after it has received a decision. It may repeat `Done` if its node is waiting
-        // for that report again, which happens after the node restarts.
+        // Allow `Done` once the resource has received a decision. Allow a repeated `Done` only while the node is waiting
+        // for one (`awaited`), as it does after a restart.
         let done = self.told.is_some() && (awaited || !self.done);
         [
             (open || doubts).then(|| vote(Vote::Yes)),

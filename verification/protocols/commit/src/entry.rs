@@ -1,6 +1,7 @@
 //! Registers two-phase commit in the table of protocols that the verification commands use.
 //!
-//! Unit test builds omit this module, to avoid compiling the generic model checker and simulator for this protocol.
+//! This module is left out of unit test builds, so that they need not compile the model checker and simulator for
+//! two-phase commit.
 
 use crate::{liveness, replacement, simulation};
 use quorate_check::Entry;

@@ -1,17 +1,20 @@
 //! The model of two-phase commit for the model checker and the simulator.
 //!
-//! The nodes run the production code, [`quorate_commit::Commit`]. Callers begin transactions and query their outcomes. Each
-//! node has a resource, which may vote yes or no, and may take any time to apply a decision. After a crash, the resource
-//! repeats its yes vote on each transaction whose decision it has not applied. Callers and resources survive crashes, so the
-//! properties AC1 to AC5 (Bernstein, Hadzilacos and Goodman, 1987, section 7.3) can refer to the outputs that they received.
+//! The nodes run the production code, [`quorate_commit::Commit`]. Callers begin transactions and query their outcomes.
+//! Each node has a resource, which may vote yes or no, and may take any time to apply a decision. After a crash, the
+//! resource repeats its yes vote on each transaction whose decision it has not applied.
 //!
-//! Some configurations demonstrate the known limit of plain two-phase commit: the checker must find a state in which it
-//! blocks. [`liveness`] checks that the non-blocking mode decides in the same situation.
+//! The properties AC1 to AC5 (Bernstein, Hadzilacos and Goodman, 1987, section 7.3) are checked against the outputs that
+//! callers and resources have received. A crash of a node does not erase those outputs.
 //!
-//! [`replacement`] is a second model, in which a resource outlives its member.
+//! Some configurations require the checker to find a state in which plain two-phase commit blocks: uncertain participants
+//! must wait for a crashed coordinator. [`liveness`] checks that in non-blocking mode the participants decide without the
+//! coordinator.
 //!
-//! In this model and in the TLA+ specification, a resource that has undone a transaction can vote on it again if it
-//! receives another prepare request. The checker needs that behaviour to detect two mutants (deliberately injected
+//! [`replacement`] is a second model, in which a new node replaces a lost member and takes over that member's resource.
+//!
+//! A resource that has undone a transaction can vote again if it receives another prepare request. Both this model and
+//! the TLA+ specification allow that second vote. The checker needs it to detect two mutants (deliberately injected
 //! bugs): `a-vote-that-a-crash-took-is-not-refused` and `the-resource-hears-of-a-refusal-before-the-disk`.
 
 mod clients;
@@ -49,7 +52,7 @@ use quorate_machine::{Machine, NodeId};
 use quorate_model::{Bound, Bounds, Field, Liveness, Property, Protocol, Request, State};
 use quorate_paxos as paxos;
 
-/// The machine under test. The work of a transaction is irrelevant here, so it is `()`.
+/// The state machine under test. Its type parameter is the payload of a transaction, which this model does not need.
 pub type Node = Commit<()>;
 
 /// A model of two-phase commit: nodes, transactions, and bounds.
@@ -99,8 +102,8 @@ impl CommitModel {
         }
     }
 
-    /// Returns the transactions that have already begun in the initial state. Each gets the first id of its
-    /// coordinator: number 1 in epoch 1.
+    /// Returns the transactions that have already begun in the initial state. Each has the first transaction id that its
+    /// coordinator would assign: number 1 in epoch 1.
     fn begun(&self) -> impl Iterator<Item = (RequestId, TxnId, &Vec<NodeId>)> {
         let planned = self
             .planned
@@ -217,8 +220,8 @@ impl Protocol for CommitModel {
         !self.limits.away.contains(&node.0)
     }
 
-    /// Returns whether a node whose durable state is `receiver` will always ignore `message`. The checker drops such
-    /// messages to reduce the number of states.
+    /// Returns whether the receiving node will always ignore `message`, given that node's durable state `receiver`. The
+    /// checker drops messages that will be ignored, to reduce the number of states.
     fn is_dead(&self, message: &Message<()>, receiver: &Durable) -> bool {
         let is_over = |txn: &TxnId| {
             let settled = receiver.latest.get(&txn.coordinator) >= Some(txn);
@@ -325,17 +328,17 @@ impl Protocol for CommitModel {
         up.any(|up| {
             let machine = &up.machine;
             match timer {
-                // The coordinator's timer fires only if `limits.impatience` is set. Otherwise the coordinator neither
-                // aborts for missing votes nor repeats its proposal to commit. A repeated proposal is needed only if
-                // Paxos has rejected the first one as busy or full.
+                // Disable the coordinator's timer unless `limits.impatience` is set. The timer has two uses: it aborts a
+                // transaction whose votes are missing, and it repeats a proposal to commit. The repetition is needed only
+                // if Paxos was busy or full and rejected the first proposal.
                 Timer::Votes(_) if !self.limits.impatience => false,
                 // Let Paxos retransmit only when no message is in flight and no sync is pending.
                 Timer::Consensus { .. } => quorate_model::liveness::is_quiet(self, state),
-                // A participant does not time out while its messages or outputs wait for the disk. The message from its
-                // previous timeout may still be waiting, and a second copy would add nothing.
+                // Disable a participant's timer while its messages or outputs wait for a disk sync. A timeout repeats a
+                // message, which is pointless if the previous copy has not been sent yet.
                 Timer::Waiting(_) if up.gate().waiting().len() > 0 => false,
-                // An uncertain participant may time out only after some node has been down. Its timeout is longer than
-                // the coordinator's, so without a failure the coordinator decides first.
+                // Disable an uncertain participant's timer until some node has been down. Without a failure the
+                // coordinator decides first, because its timeout is shorter than the participant's.
                 Timer::Waiting(txn)
                     if !self.limits.impatience
                         && self.limits.away.is_empty()
@@ -472,7 +475,7 @@ impl Protocol for CommitModel {
         )
     }
 
-    // The deprecated name of `display_machine`, for existing callers.
+    // `glance` is a deprecated alias of `display_machine`, kept for code that still calls it.
     fn glance(&self, node: &Node) -> String {
         self.display_machine(node)
     }
@@ -481,7 +484,7 @@ impl Protocol for CommitModel {
         surroundings.display()
     }
 
-    // The deprecated name of `display_clients`, for existing callers.
+    // `glance_clients` is a deprecated alias of `display_clients`, kept for code that still calls it.
     fn glance_clients(&self, surroundings: &Surroundings) -> String {
         self.display_clients(surroundings)
     }

@@ -12,15 +12,15 @@ pub struct Limits {
     pub transactions: Vec<(u32, Vec<u32>)>,
     /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// Whether the transactions alternate between blocking and non-blocking mode. The first one uses `mode`.
+    /// Whether the transactions alternate between blocking and non-blocking mode. The first transaction uses `mode`.
     pub mixes: bool,
-    /// The maximum number of no votes, summed over all resources.
+    /// The maximum number of votes to abort, summed over all resources.
     pub refusals: u8,
     /// The maximum number of outcome queries, summed over all callers.
     pub questions: u8,
     /// Whether a coordinator may time out before all participants have voted.
     pub impatience: bool,
-    /// The number of ended transactions that a coordinator remembers.
+    /// How many committed transactions a coordinator still remembers after all participants have acknowledged them.
     pub remembered: usize,
     /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
@@ -32,9 +32,9 @@ pub struct Limits {
     pub duplications: u8,
     /// The maximum number of messages in flight.
     pub in_flight: usize,
-    /// The maximum number of steps per node that have written records which are not durable yet.
+    /// The maximum number of unsynced writes per node. All records from one step of the node count as one write.
     pub unsynced: usize,
-    /// The maximum number of messages and outputs that a node may hold back until its records are durable.
+    /// The maximum number of messages and outputs per node that may wait for a disk sync before being sent.
     pub promises: usize,
     /// The highest round that a Paxos ballot may have.
     pub rounds: u64,
@@ -44,7 +44,8 @@ pub struct Limits {
     pub away: Vec<u32>,
 }
 
-/// How far a transaction has progressed in the model's initial state. The model fills the nodes' disks accordingly.
+/// How far a transaction has progressed in the model's initial state. The nodes' disks start with the records that the
+/// nodes would have written up to that point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
     /// No node knows of the transaction.

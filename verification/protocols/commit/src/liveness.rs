@@ -1,8 +1,8 @@
-//! Liveness of two-phase commit (AC5: every participant eventually decides), its assumptions and its limits.
+//! Liveness checks for two-phase commit: under which assumptions every participant eventually decides (AC5).
 //!
-//! The assumptions are that the network is fair, disks sync, timers fire, and **every crashed node restarts**. Without
-//! the last assumption, plain two-phase commit blocks, but the non-blocking mode does not. The non-blocking mode is
-//! checked from a state in which the votes are durable, because the earlier steps are the same in both modes.
+//! The checks assume that the network is fair, disks sync, timers fire, and **every crashed node restarts**. If the
+//! coordinator never restarts, plain two-phase commit blocks, but the non-blocking mode still decides. The checks of the
+//! non-blocking mode start with the votes already durable, because voting is the same in both modes.
 
 use super::scopes::base;
 use super::{Begun, CommitModel, Limits};
@@ -16,7 +16,7 @@ type Found = State<CommitModel>;
 pub const DECIDES: &str = "AC5: every participant that has voted decides";
 /// The name of the property that every running participant eventually decides, even if other nodes never restart.
 pub const DECIDES_ALONE: &str = "every running participant decides, even if other nodes stay down";
-/// A committed transaction eventually ends everywhere, so that the nodes can drop its records.
+/// The name of the property that every participant eventually applies a committed transaction and then forgets it.
 pub const ENDS: &str = "a committed transaction takes effect everywhere, and is forgotten";
 
 /// Returns the model configurations whose liveness is checked in `scope`.
@@ -32,8 +32,8 @@ pub fn scope(scope: Scope) -> Vec<CommitModel> {
     all
 }
 
-/// The maximum number of messages in flight. It is high enough that the checker never has to drop a message to stay
-/// within it.
+/// The maximum number of messages in flight. The value is high enough that the limit never forces the checker to drop a
+/// message.
 const IN_FLIGHT_MAX: usize = 24;
 
 fn two() -> Limits {
@@ -62,7 +62,7 @@ fn is_uncertain(state: &Found) -> bool {
     votes.any(|joined| joined.decision.is_none()) || is_running_participant_uncertain(state)
 }
 
-/// Whether a participant that is up is uncertain.
+/// Whether any running participant has voted yes and does not know the decision yet.
 fn is_running_participant_uncertain(state: &Found) -> bool {
     state.machines().any(|machine| {
         let mut joined = machine.participant().joined();
@@ -79,8 +79,7 @@ fn is_unfinished(state: &Found) -> bool {
 
 /// Returns the liveness properties that hold if every crashed node restarts.
 ///
-/// `CommitModel::fires` disables timers in some states. By default, the checker would skip an execution in which a
-/// timer stays disabled forever. `assume_held_back` makes it check those executions too.
+/// `assume_held_back` makes the checker include executions in which `CommitModel::fires` disables a timer forever.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
         .assume_held_back(Pattern::timers())
@@ -90,8 +89,8 @@ pub(super) fn promises() -> Liveness<CommitModel> {
 
 /// Returns a configuration in which every crashed node restarts.
 ///
-/// Each call of `without` below shows that one fairness assumption is necessary: with that assumption dropped, the
-/// checker must find a violation of the given property (`DECIDES` or `ENDS`).
+/// Each call of `without` below drops one fairness assumption, to show that the assumption is necessary. The checker must
+/// then find a violation of the given property (`DECIDES` or `ENDS`).
 fn recovering(name: &str, limits: Limits) -> CommitModel {
     let silent = |kind: &str| Pattern::deliveries_of(kind);
     let liveness = promises()
@@ -131,8 +130,8 @@ fn recovering(name: &str, limits: Limits) -> CommitModel {
     CommitModel::new(format!("{name}, one crash and one loss"), limits).with_liveness(liveness)
 }
 
-/// Returns a model and its liveness checks for a coordinator that never restarts. At most `bad` messages are lost, and
-/// at most `bad` timers fire prematurely, that is, while messages or syncs are still pending.
+/// Returns a model and its liveness checks for a coordinator that never restarts. `bad` limits both the number of lost
+/// messages and the number of premature timeouts. A timeout is premature if messages or syncs are still pending.
 fn without_coordinator(
     name: String,
     limits: Limits,
@@ -145,7 +144,8 @@ fn without_coordinator(
         promises: 9,
         ..limits
     };
-    // Premature timeouts must be bounded, because Paxos cannot decide while proposers keep preempting each other.
+    // `timely` below limits premature timeouts. Each can start a Paxos ballot that preempts the previous ballot, so
+    // without a limit Paxos might never decide.
     let liveness = Liveness::default()
         .assume_held_back(Pattern::timers())
         .fair(Pattern::requests(), Fairness::Weak)

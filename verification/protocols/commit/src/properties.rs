@@ -13,7 +13,7 @@ type Found = State<CommitModel>;
 const AC2: &str = "AC2: no decision is changed";
 /// A transaction aborts only after a failure or a no vote.
 const AC4: &str = "AC4: no abort if all vote yes and nothing fails";
-/// The name of the reachability property for a blocked transaction, whose participants must wait for the coordinator to
+/// The name of the property that some reachable state is blocked: uncertain participants must wait for the coordinator to
 /// restart.
 const BLOCKED: &str =
     "blocked: the coordinator is down, and all the others that are up are uncertain";
@@ -108,8 +108,8 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     all.push(Property::no_deadlock(|state: &Found, _| {
         let mut resources = state.clients().resources();
         let is_lost = state.spent().lost_disks > 0;
-        // A final state is a deadlock if a resource has voted yes and has not received the decision, because that resource
-        // keeps its locks forever. States with a lost disk are exempt, because only an operator can resolve them.
+        // Report a final state as a deadlock if a resource has voted yes but lacks the decision. That resource would keep
+        // its locks forever. Skip this check after a disk loss, when only an operator can decide the transaction.
         is_lost || resources.all(|(_, _, one)| one.voted != Some(Vote::Yes) || one.told.is_some())
     }));
     if limits.refusals == 0 && limits.crashes == 0 && !limits.impatience {
@@ -188,8 +188,8 @@ pub(super) fn is_blocked(state: &Found, model: &CommitModel) -> bool {
     })
 }
 
-/// Returns the properties that must each hold in at least one reachable state. They show that the bounds are wide
-/// enough for the situations that the configuration is meant to check.
+/// Returns the properties that must each hold in at least one reachable state. If one is never reached, the limits are
+/// too tight for the configuration to test that situation.
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
     let mut all = vec![
         Property::sometimes("a transaction commits", |s: &Found, _| {
@@ -269,9 +269,8 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
         all.push(Property::sometimes(
             "a prepare request leaves while records wait for the disk",
             |s: &Found, _| {
-                // Detect a prepare request that did not wait for the disk. `Output::Begun`, which gives the caller the
-                // transaction id, always waits. So look for a prepare request that is in flight before any caller knows
-                // its transaction id.
+                // Detect a prepare request that was sent without waiting for a disk sync. Its transaction id is still
+                // unknown to every caller, because `Output::Begun` reports the id and always waits for the sync.
                 let told = |txn| {
                     let mut callers = s.clients().callers().iter();
                     callers.any(|one| one.txn == Some(txn))
@@ -416,7 +415,8 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
     all
 }
 
-/// The errors that `quorate_commit::invariants::step` can return. A test compares this list with that module's source.
+/// The error messages that `quorate_commit::invariants::step` can return. A test compares this list with the source code
+/// of `invariants`.
 pub(crate) const OF_STEPS: &[&str] = &[
     "a participant stays uncertain until it learns the decision",
     "AC2: a decision is not undone",

@@ -1,18 +1,18 @@
 //! The refinement mapping from the Rust machine to `MCCommit.tla`.
 //!
-//! The nodes run [`quorate_commit::Commit`] in the model checker's [`System`]. As in the specification, the network is
-//! the set of all messages ever sent, and an action is disabled if it would exceed a bound.
+//! The nodes run [`quorate_commit::Commit`] in the model checker's [`System`]. Two rules are copied from the
+//! specification. A message stays in the network after delivery, and an action is disabled if it would exceed a bound.
 //!
-//! [`Surroundings`] holds the callers and resources of `Commit.tla`. Here they are history variables: they record the
-//! nodes' commands and outputs, and are kept outside the model checker's state.
+//! [`Surroundings`] holds the callers and resources of `Commit.tla`. It records the commands that the nodes received and
+//! the outputs that they produced. Like a TLA+ history variable, it is kept beside the model checker's state.
 //!
 //! The specification identifies a transaction by a number, which the mapping derives from the caller's request id. The
 //! mapping omits `Output::Begun`, because the specification has no such output. The comparison has two restrictions:
 //!
-//! - The coordinator must not be a participant. The machine handles messages to itself at once, but the specification
-//!   sends them through the network.
-//! - Only the blocking mode is compared. The specification replaces Paxos with a write-once value. The Paxos machine is
-//!   compared with its own specification separately.
+//! - The coordinator must not be a participant. A Rust node handles a message to itself at once, whereas the
+//!   specification sends that message through the network.
+//! - Only the blocking mode is compared, because the specification replaces Paxos with a write-once value. The Paxos
+//!   crate has its own comparison with a specification.
 
 use crate::{Resource, Surroundings};
 use quorate_commit::{
@@ -38,7 +38,7 @@ pub static COMPARED: Compared = Compared {
     compare: |text, graph| graph.with(&CommitSubject::new(text)?),
 };
 
-/// The machine under test. The work of a transaction is irrelevant here, so it is `()`.
+/// The state machine under test. Its type parameter is the payload of a transaction, which the comparison does not need.
 pub type Member = Commit<()>;
 
 /// The first node coordinates all transactions.
@@ -87,8 +87,8 @@ impl Bounds {
     }
 }
 
-/// The state of the comparison apart from the nodes. It holds the callers and resources, and each transaction's number
-/// in the specification. It also counts no votes and coordinator timeouts, because the specification limits both.
+/// The state that the comparison tracks in addition to the nodes: callers, resources and the specification's transaction
+/// numbers. It also counts the votes to abort and the coordinator's timeouts, because the specification limits both.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     surroundings: Surroundings,
@@ -299,12 +299,12 @@ pub struct CommitSubject {
 }
 
 impl CommitSubject {
-    /// Creates the subject from the text of a TLC configuration file.
+    /// Creates the Rust nodes to compare with the specification, from a TLC configuration's text.
     ///
     /// # Errors
     ///
-    /// Fails if a constant is missing or invalid, or if the configuration uses an option that the comparison does not
-    /// support, such as the non-blocking mode.
+    /// Fails if a constant is missing or invalid. Also fails on an option that the comparison does not support, such as
+    /// the non-blocking mode.
     pub fn new(text: &str) -> Result<Self, BoundsError> {
         let bounds = Bounds::parse(text)?;
         let ids: Vec<NodeId> = (1..=bounds.nodes.len() as u32).map(NodeId).collect();
@@ -320,7 +320,8 @@ impl CommitSubject {
         })
     }
 
-    /// Returns the specification's name for `action`, or `None` if the specification or its bounds exclude it.
+    /// Returns the name of the TLA+ action that corresponds to `action`. Returns `None` if there is no corresponding
+    /// action, or if the specification's bounds disable it.
     fn name(
         &self,
         state: &State<Members<Member>>,
@@ -329,9 +330,9 @@ impl CommitSubject {
     ) -> Option<&'static str> {
         match action {
             Action::Duplicate(envelope) => receives(&envelope.message),
-            // Skip `Deliver` and `Lose`: they remove a message from the network, which the specification never does. A
-            // delivery in the specification corresponds to `Duplicate`, which keeps the message in flight. Skip
-            // `Request` too, because the method `requests` generates the client requests.
+            // Skip `Deliver` and `Lose`, because the specification never removes a message from the network. Deliveries
+            // use `Duplicate` instead, which keeps the message in flight. Skip `Request` too, because the method
+            // `requests` generates the client requests.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(_, Timer::Votes(_)) => {
                 (history.impatience < self.bounds.max_impatience).then_some("LosesPatience")
@@ -346,12 +347,13 @@ impl CommitSubject {
             Action::Sync(_) => Some("Syncs"),
             Action::Crash(_) => Some("Crashes"),
             Action::Recover(_) => Some("Recovers"),
-            // The specification does not model the loss of a disk, or the recovery from that loss.
+            // Skip disk loss and the recovery from it, because the specification does not model them.
             Action::LoseDisk(_) | Action::Readmit { .. } | Action::Restore { .. } => None,
         }
     }
 
-    /// Adds the commands that callers and resources may submit within the bounds.
+    /// Appends to `out` the commands that callers and resources may submit now without exceeding the specification's
+    /// bounds.
     fn requests(
         &self,
         state: &State<Members<Member>>,
@@ -483,8 +485,8 @@ impl Subject for CommitSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Group the waiting messages and outputs by the sync that they wait for, and hash each group as a set. The
-            // specification stores each group as a set, so order and duplicates must not affect the hash.
+            // Hash the unsent messages and outputs as sets, one for each disk sync that they wait for. The specification
+            // also stores them as sets, so order and duplicates must not affect the hash.
             let steps = up.unsynced.iter().map(Vec::len);
             mapping::waiting(&named, NodeId(at as u32 + 1), up.gate(), steps).hash(hasher);
         }

@@ -1,9 +1,11 @@
 //! A model of two-phase commit in which a member is replaced, and its resource survives.
 //!
-//! Nodes 1 and 2 are the initial members, and node 1 coordinates one transaction. At any moment, one of them may be
-//! lost. Node 3 then replaces it and takes over its resource. The nodes run [`External`] within [`Views`], as in
-//! production. An operator decides the transactions that the nodes report as unresolved. The operator commits if the
-//! caller or a resource has received a commit, and aborts otherwise.
+//! Nodes 1 and 2 are the initial members, and node 1 coordinates one transaction. At any moment, node 1 or node 2 may be
+//! lost. Node 3, the *successor*, then replaces the lost node and takes over its resource. As in production, the nodes
+//! run [`External`] (for resources that outlive a node) inside [`Views`] (for membership changes).
+//!
+//! A node that cannot learn the decision reports the transaction as *unresolved*, and a simulated operator decides it.
+//! The operator commits if the caller or a resource has received a commit, and aborts otherwise.
 
 use crate::{CALLERS, Surroundings, resource_of};
 use quorate_commit::external::{self, External};
@@ -27,11 +29,10 @@ const NODES: [NodeId; 3] = [COORDINATOR, OTHER, SUCCESSOR];
 /// The value of `Request::client` for the operator. The caller uses 0, and 1 to 3 are reserved for the resources.
 const OPERATOR: u8 = 4;
 
-/// The name of a bound that stops the search at any state in which a view has settled.
+/// The name of a bound that stops the search once a node learns that a majority has adopted the new membership.
 ///
-/// A *view* is the set of members between two membership changes. A view has *settled* once a node learns that a
-/// majority of the view's members has switched to it. Settling only permits the next membership change, and this model
-/// has just one change.
+/// The node reports this with `Output::Settled`. That output only permits a further membership change, and this model has
+/// just one change.
 const SETTLED: &str = "settled views";
 
 /// The role that the member to be replaced has in the transaction.
@@ -47,7 +48,7 @@ enum Role {
 struct Plan {
     lost: Role,
     mode: Mode,
-    /// The number of ended transactions that a coordinator remembers.
+    /// How many committed transactions a coordinator still remembers after all participants have acknowledged them.
     remembered: usize,
     refusals: u8,
     crashes: u8,
@@ -116,17 +117,18 @@ pub struct ReplacementModel {
     bounds: Bounds,
 }
 
-/// The environment of the nodes: the caller, the resources and the operator. A resource keeps the node id of its
-/// original owner, even after node 3 has taken it over.
+/// The environment of the nodes: the caller, the resources and the operator. A resource is always identified by the id of
+/// its original node, even after node 3 has replaced that node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     surroundings: Surroundings,
     is_replaced: bool,
-    /// The members that have reported the transaction as unresolved, and have not yet passed a decision to their resource.
+    /// The members that have reported that they cannot learn the decision (`Output::Unresolved`). A member is removed
+    /// from this set when it passes a decision to its resource.
     unresolved: BTreeSet<(NodeId, TxnId)>,
     has_resolved: bool,
     has_settled: bool,
-    /// The decision that node 3, which replaces the lost member, has passed to the resource that it took over.
+    /// The decision that node 3 has sent to the lost member's resource after replacing that member.
     inherited: Option<Decision>,
 }
 
@@ -165,8 +167,8 @@ impl ReplacementModel {
                 crashes: plan.crashes,
                 duplications: plan.duplications,
                 in_flight: 2,
-                // This bound must be above 1. A node handles no external event during a sync, but it still handles its
-                // messages to itself, and each of those steps can add records that are not durable yet.
+                // Allow several unsynced writes. During a sync, a node handles no external event, but it still handles
+                // messages to itself. Each of those messages can cause another write.
                 unsynced: 6,
                 own,
             },
@@ -192,18 +194,17 @@ impl ReplacementModel {
         }
     }
 
-    /// Returns the original owner of the resource that `node` uses: the lost member if `node` is its successor, and
-    /// otherwise `node` itself.
+    /// Returns the original owner of the resource that `node` uses. For node 3 (`SUCCESSOR`), that is the lost member.
+    /// Every other node uses its own resource.
     fn first_member(&self, node: NodeId) -> NodeId {
         if node == SUCCESSOR { self.lost() } else { node }
     }
 
     /// Returns the operator's next command for replacing the lost member, if any.
     ///
-    /// The operator announces the new view (the new set of members) to two nodes in turn. The lost member is first: it
-    /// leaves and erases its state, which reduces the number of states to check. Its successor is second, and becomes a
-    /// member. The member that stays needs no command, because it learns of the new view when the successor asks it for
-    /// records.
+    /// The operator first announces the new membership to the lost member. That member leaves and erases its state, which
+    /// reduces the number of states to check. The operator then announces it to node 3, which becomes a member. The
+    /// remaining member needs no command, because it learns of the change when node 3 asks it for records.
     fn next_change(&self, state: &Found) -> Option<Request<Member>> {
         let (lost, kept) = self.lost_and_kept();
         let has_heard = |id| node(state, id).durable().heard_of() > 0;
@@ -350,8 +351,8 @@ impl Protocol for ReplacementModel {
             return;
         }
         self.resource_requests(state, out);
-        // The operator decides a transaction only if it is in blocking mode and its coordinator is lost. In all other
-        // cases, the coordinator or Paxos can still decide.
+        // Let the operator decide only in blocking mode with a lost coordinator. In all other configurations, the
+        // coordinator or Paxos can still decide.
         if self.lost() == COORDINATOR && self.plan.mode == Mode::Blocking {
             let decision = match is_committed(world) {
                 true => Decision::Commit,

@@ -1,5 +1,5 @@
-//! The simulation of two-phase commit, which uses the model's callers, resources and properties with many concurrent
-//! transactions.
+//! Random simulation of two-phase commit with many concurrent transactions. It reuses the callers, resources and
+//! properties of `CommitModel`.
 //!
 //! A simulation run has two to five nodes, each of which can be a coordinator, a participant and a Paxos member.
 //! Transactions have random participants, and alternate between blocking and non-blocking mode.
@@ -37,8 +37,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<CommitModel> {
         config.max_coordinated = max_coordinated;
     });
     let termination_time = Time::millis(400 * u64::from(timeout_ticks + votes));
-    // Do not check liveness if a disk may be lost. A lost disk blocks transactions until its member is removed, and
-    // only the simulation of `quorate-views` removes members.
+    // Check liveness only if no disk can be lost. A lost disk blocks transactions until its node is removed from the
+    // cluster, and this simulation never removes nodes. The simulation of `quorate-views` does.
     let model = match loses_a_disk {
         true => model,
         false => model.with_liveness(liveness::promises()),
@@ -100,8 +100,8 @@ fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
                 .nodes()
                 .flat_map(|node| node.durable().consensus.values());
             let instances: usize = disks.map(|disk| disk.instances.len()).sum();
-            // This statistic is the maximum of `instances` over the run. `count_events` adds up the values that this
-            // closure returns, so return only the increase over the previous maximum.
+            // Return only the increase over the highest `instances` seen so far. `count_events` adds up the returned
+            // values, so the total is the maximum of `instances` during the simulation.
             let more = (instances as u64).saturating_sub(highest);
             highest += more;
             more

@@ -1,8 +1,8 @@
 //! Tests that the Rust machine and the TLA+ specification have the same state graph in a configuration with one crash.
 //! Further tests change the machine, the specification or the mapping between them, and expect the comparison to fail.
 //!
-//! Most tests need the model checker TLC, which the script `specs/check` downloads. `quorate-refinement` compares
-//! larger graphs.
+//! Most tests need the model checker TLC, which the script `specs/check` downloads. The program `quorate-refinement` runs
+//! the same comparison on larger configurations.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
