@@ -67,7 +67,7 @@ impl<P: Payload> Batch<P> {
     }
 }
 
-/// The format is short to keep counterexamples readable.
+/// Prints a batch in a short form, to keep the model checker's traces readable.
 impl<P: fmt::Debug> fmt::Debug for Batch<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}#{}{:?}", self.sender, self.first, self.payloads)?;
@@ -128,7 +128,7 @@ impl<P> Delivery<P> {
     }
 }
 
-/// The format is short to keep counterexamples readable.
+/// Prints a delivery in a short form, to keep the model checker's traces readable.
 impl<P: fmt::Debug> fmt::Debug for Delivery<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "@{} {:?}", self.position, self.batch)

@@ -1,9 +1,8 @@
 //! Log compaction: a short list of records that produces the same ledger as the whole log.
 //!
-//! The order of the records determines the order of delivery, so all records of a compaction are written in one step,
-//! with no other record in between. They are usually small, because they omit the messages that are stable and consumed.
-//! If a member has to keep many messages, a compaction saves little space, because those messages make up most of its
-//! log.
+//! All records of a compaction are written in one step, because another record between them could change the order of
+//! delivery. A compacted log is usually small, because it omits the messages that are both stable and consumed.
+//! Compaction saves little space while the member still has to keep most of the messages in its log.
 
 use crate::{Batch, Clock, Ledger, Payload, Record};
 use quorate_machine::NodeId;
@@ -16,9 +15,8 @@ const RECORD_BYTES: usize = 1 << 20;
 impl<P: Payload> Ledger<P> {
     /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns the records of a compacted log.
     ///
-    /// A caller that already has some of these records passes the last one as `last`, and gets only the remaining ones.
-    /// If the ledger has changed since then, and the compacted log no longer contains `last`, the caller gets all
-    /// records.
+    /// To continue a compaction, pass the last record returned so far as `last`. The result then has only the records
+    /// after `last`. If a change to the ledger has removed `last` from the compacted log, the result has all records.
     pub(crate) fn compacted_after(&self, last: Option<&Record<P>>) -> Vec<Record<P>> {
         if last.is_some_and(|last| last.batches.is_empty() && last.causes.is_empty()) {
             // Only the final record of a compaction has neither batches nor causes. So `last` is the final record, and
@@ -51,9 +49,9 @@ impl<P: Payload> Ledger<P> {
             batch.first > delivered
         };
         let consumed: Vec<_> = kept().filter(is_consumed).collect();
-        // The compacted log includes the batches that are consumed but not yet stable. Replaying the log delivers them
-        // again, which advances the delivery position by `again` messages. So the first record starts `again` positions
-        // before the last consumed position, and the unconsumed batches keep their original positions.
+        // Keep the original positions of the unconsumed batches. The compacted log still has `again` messages that are
+        // consumed but not yet stable, and replaying them advances the delivery position. To compensate, the first record
+        // sets the position to the last consumed position minus `again`.
         let again = consumed.iter().map(|batch| batch.payloads.len() as u64);
         let again: u64 = again.sum();
         let forgotten = self.discarded();
@@ -95,8 +93,8 @@ impl<P: Payload> Ledger<P> {
         let Some(first) = first else {
             return self.causes(sender);
         };
-        // The compacted log needs only the causes of the batches before `first`, but `first.clock` also has the causes of
-        // `first` itself. The extra entries are harmless, because replaying `first` adds them anyway.
+        // Use the timestamp of `first` in place of the timestamp of the batch before it. Some entries may be higher, but
+        // that is harmless: replaying `first` raises them to the same values.
         let mut causes = first.clock.clone();
         causes.set(sender, 0);
         causes

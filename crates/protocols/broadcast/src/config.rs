@@ -66,21 +66,21 @@ impl Config {
         self.members.binary_search(&node).ok()
     }
 
-    /// Whether `node` may have broadcast messages in this group. The configuration does not list former members, so if
-    /// `has_former` is set, any node may be one and the result is always true.
+    /// Whether `node` may have broadcast messages in this group. Always returns true if `has_former` is set: the
+    /// configuration does not list former members, so any node could be a former member.
     pub(crate) fn may_have_sent(&self, node: NodeId) -> bool {
         self.has_former || self.slot(node).is_some()
     }
 
-    /// The maximum number of messages of one sender that a node keeps. The limit is two windows, because the sender may
-    /// learn before this node does that a full window of messages is stable. The sender then broadcasts a second window
-    /// of messages while this node still keeps the first.
+    /// The maximum number of messages of one sender that a node keeps. The limit is twice `window_messages`, because the
+    /// sender may be the first to learn that its messages are stable. The sender can then broadcast `window_messages` new
+    /// messages while this node still keeps the old ones.
     pub fn hold_messages(&self) -> usize {
         self.window_messages.saturating_mul(2)
     }
 
     /// The maximum total size of one sender's payloads that a node keeps, in bytes. The limit is twice `window_bytes`,
-    /// for the same reason as in `hold_messages`.
+    /// because the sender may broadcast a second window of messages before this node has discarded the first.
     pub fn hold_bytes(&self) -> usize {
         self.window_bytes.saturating_mul(2)
     }
@@ -117,7 +117,7 @@ pub enum ConfigError {
     MembersNotAscending,
     /// The named setting is zero, which would prevent all progress.
     ZeroLimit(&'static str),
-    /// A batch would not fit into the window.
+    /// The size limit of a batch is larger than that of the window, in messages or in bytes.
     BatchBeyondWindow,
 }
 

@@ -1,7 +1,7 @@
 //! Invariants of a member, of a step, and of a whole group.
 //!
-//! They correspond to the properties in `specs/broadcast`. The model checker evaluates them in every state, and debug
-//! builds evaluate [`node`] after every step.
+//! The checks in this module correspond to the TLA+ properties in `specs/broadcast`. The model checker evaluates them in
+//! every state, and debug builds evaluate [`node`] after every step.
 
 use crate::{Broadcast, Clock, Config, Ledger, Payload};
 use quorate_machine::NodeId;
@@ -62,7 +62,8 @@ pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(
 /// Checks that a step respects the limits on kept messages. A member's own messages must fit into its window, and the
 /// messages of each peer must fit into `hold_messages` and `hold_bytes`.
 ///
-/// A member that was restored after a lost disk may already exceed these limits, because it copies the messages of all
+/// A member may be above a limit, as long as the step does not increase the excess. This exception is needed after a lost
+/// disk, when the restored member copies the messages of all peers.
 /// peers. So the check only forbids growth beyond a limit.
 ///
 /// # Errors
@@ -104,8 +105,8 @@ pub fn stable_is_durable<'a, P: Payload>(
 /// The earlier name of [`stable_is_durable`].
 pub use stable_is_durable as floor_is_held;
 
-/// Checks that `holder` can still supply every message that it has received and that `other` lacks. Returns the sender
-/// of a message that was discarded too early, if there is one.
+/// Checks that `holder` has not discarded a message that `other` still needs. Returns the sender of a message that was
+/// discarded too early, or `None` if the check passes.
 pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> Option<NodeId> {
     holder.received().iter().find_map(|(sender, number)| {
         let received = other.received().get(sender);

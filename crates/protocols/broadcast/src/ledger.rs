@@ -16,10 +16,9 @@
 //!
 //! # Checking the delivery condition
 //!
-//! A sender's batches are accepted in order, so only its first pending batch is a candidate for delivery. The ledger
-//! remembers the first missing cause of each candidate. After a delivery, it checks only the candidates that waited for
-//! that delivery. There is at most one candidate per sender, so the cost does not depend on the number of pending
-//! batches.
+//! The cost of a delivery does not depend on the number of pending batches. Each sender's batches are delivered in order,
+//! so the ledger checks only the first pending batch of each sender. If that batch is blocked, the ledger remembers its
+//! first missing cause. The ledger checks the batch again only when that cause is no longer missing.
 
 use crate::{Batch, Clock, Delivery, Payload};
 use quorate_machine::NodeId;
@@ -178,8 +177,8 @@ impl<P: Payload> Ledger<P> {
         })
     }
 
-    /// Returns [`Batch::after`] for this member's next batch; `sender` must be this member's id. The result has the
-    /// vector clock's entries for other members, but only those that have grown since this member's previous batch.
+    /// Returns the compressed vector timestamp ([`Batch::after`]) for this member's next batch. It has only the entries
+    /// of other members that have grown since this member's previous batch. `sender` must be this member's id.
     pub(crate) fn causes_since_last(&self, sender: NodeId) -> Clock {
         let mut news = self.delivered.clone();
         news.set(sender, 0);
@@ -212,8 +211,9 @@ impl<P: Payload> Ledger<P> {
         true
     }
 
-    /// Marks the deliveries up to `position` as consumed. A batch is consumed only if `position` covers all its messages.
-    /// If `position` is beyond the last delivery, future deliveries are not consumed in advance.
+    /// Records that the application has finished with (consumed) the deliveries up to `position`. A batch counts only if
+    /// `position` covers all its messages. The call has no effect on future deliveries, even if `position` is beyond the
+    /// last delivery.
     pub fn consume(&mut self, position: u64) {
         while let Some(first) = self.unconsumed.front()
             && first.last() <= position
@@ -226,20 +226,21 @@ impl<P: Payload> Ledger<P> {
         self.discard();
     }
 
-    /// Skips the messages up to `floor` that this ledger has not received: they count as received, delivered and
-    /// consumed. Also raises the last delivery position to `position`.
+    /// Skips the missing messages up to the counts in `floor`, by marking them as received, delivered and consumed. Also
+    /// raises the last delivery position to `position`.
     ///
-    /// A member that has lost its disk skips the messages that all peers have discarded, because it cannot fetch them.
-    /// That member sets `position` at least as high as all its earlier delivery positions, so none is reused.
+    /// A member that has lost its disk calls this function to skip the messages that all peers have discarded. It passes
+    /// an upper bound of its earlier delivery positions as `position`, so that no position is reused.
     ///
-    /// Applying the first record of a compacted log also calls this function, to skip the messages that the log omits.
+    /// Replaying a compacted log also calls this function, to skip the messages that the log omits.
     pub(crate) fn skip_to(&mut self, floor: &Clock, position: u64) {
         self.position = self.position.max(position);
         for (sender, number) in floor.iter() {
             if number <= self.holds.get(sender) {
                 continue;
             }
-            // All stored messages of this sender have sequence numbers below `number`, so remove them as skipped too.
+            // Remove the stored batches of this sender. Their sequence numbers are all below `number`, so they are in the
+            // skipped range.
             let at = self.stream_or_new(sender);
             let stream = &mut self.streams[at];
             stream.batches.clear();
@@ -253,9 +254,10 @@ impl<P: Payload> Ledger<P> {
         self.deliver_ready();
     }
 
-    /// Restores each sender's vector timestamp from a compacted log. A batch carries only the clock entries that have
-    /// changed since its sender's previous batch. The log omits the discarded batches, so `causes` supplies their
-    /// entries, which are needed to compute the full timestamps of later batches.
+    /// Restores each sender's vector timestamp from `causes`, which is stored in the first record of a compacted log.
+    ///
+    /// A batch carries only the clock entries that have changed since its sender's previous batch. So its full timestamp
+    /// depends on earlier batches, which compaction may have removed. `causes` has the entries of the removed batches.
     pub(crate) fn restore_causes(&mut self, causes: &[(NodeId, Clock)]) {
         for (sender, causes) in causes {
             let at = self.stream_or_new(*sender);
@@ -343,8 +345,9 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// Call this after a batch of the stream at index `at` is delivered or skipped. Clears `waits` in every stream whose
-    /// missing cause is no longer missing, so that `deliver_ready` checks that stream's first pending batch again.
+    /// Unblocks the pending batches that waited for a message of `streams[at]` that is now available. Clearing their
+    /// `waits` field makes `deliver_ready` check them again. Call this function after delivering or skipping a batch of
+    /// `streams[at]`.
     fn unblock_waiting(&mut self, at: usize) {
         let sender = self.streams[at].sender;
         for at in 0..self.streams.len() {

@@ -133,7 +133,7 @@ pub struct Broadcast<P> {
     untold: bool,
     /// Whether a request for missing batches is outstanding.
     asking: bool,
-    /// Whether [`Ledger::stable`] or [`Ledger::consumed`] has grown since this member last wrote a record.
+    /// Whether the log is out of date: [`Ledger::stable`] or [`Ledger::consumed`] has grown since the last record.
     unrecorded: bool,
 }
 
@@ -291,8 +291,8 @@ impl<P: Payload> Machine for Broadcast<P> {
     /// Gives a retransmitted `Supply` the same hash as the original, so that the driver can drop the copy while the
     /// original may still be in transit.
     ///
-    /// Copies arise because a peer repeats its `Ask` at each `Timer::Repair`. A later reply to the same `Ask` may have
-    /// more batches, but its first batch of each sender is the same. So only those first batches are hashed.
+    /// A peer repeats its `Ask` at each `Timer::Repair`, so this member may send the same `Supply` several times. Only
+    /// the first batch of each sender is hashed, because a later reply may have additional batches.
     fn hash_retransmitted(message: &Message<P>, hasher: &mut impl Hasher) -> bool {
         let Message::Supply { batches, .. } = message else {
             return false;

@@ -36,8 +36,9 @@ pub enum Command<P> {
 pub enum Refusal {
     /// The window is full: too many of this node's messages are not yet both stable and consumed.
     Full {
-        /// The member that has acknowledged the fewest of this node's messages, probably because it is down or slow. If
-        /// every member has acknowledged all of them, this is the node itself, whose application has not consumed them.
+        /// The member that prevents the window from advancing. Usually this is the peer that has acknowledged the fewest
+        /// of this node's messages, because it is down or slow. If the peers have acknowledged every message, it is this
+        /// node's own id: the local application still has to consume the messages.
         waiting_for: NodeId,
     },
     /// The messages do not fit into one batch.
@@ -113,7 +114,8 @@ pub enum Message<P> {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
     },
-    /// A request for the messages after `holds`. The answer is [`Message::Supply`].
+    /// A request for the broadcast messages that the requesting member lacks, according to its counts in `holds`. The
+    /// answer is [`Message::Supply`].
     Ask {
         /// The number of messages of each member that the sender has on disk.
         holds: Clock,
@@ -154,7 +156,7 @@ impl<P> Message<P> {
     }
 }
 
-/// The format is short to keep counterexamples readable.
+/// Prints a message in a short form, to keep the model checker's traces readable.
 impl<P: fmt::Debug> fmt::Debug for Message<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -171,8 +173,8 @@ impl<P: fmt::Debug> fmt::Debug for Message<P> {
     }
 }
 
-/// One durable write. It has the batches that a step accepted, and says which messages were stable and consumed at the
-/// time of the write.
+/// One record of a member's log. It has the batches that the member accepted while handling one event. It also says which
+/// messages were stable, and which the application had consumed, when the record was written.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Record<P> {
     /// The accepted batches, in the order of their acceptance. A member's own batch must be durable before it is sent
@@ -182,8 +184,9 @@ pub struct Record<P> {
     pub floor: Clock,
     /// The position of the last message that the application has consumed.
     pub consumed: u64,
-    /// For each sender, the causes of its discarded messages, from which the full vector timestamps of its later batches
-    /// are computed. This list is empty except in the first record of a compacted log.
+    /// For each sender, the vector timestamp that summarises the batches that compaction has removed. A batch stores only
+    /// the entries that have changed, so the timestamps of the remaining batches are computed from this one. Only the
+    /// first record of a compacted log fills this list.
     pub causes: Vec<(NodeId, Clock)>,
     /// The sequence number of the first lost message of each former member.
     pub lost: Clock,
@@ -222,8 +225,8 @@ impl<P: fmt::Debug> fmt::Debug for Record<P> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// A timer of zero ticks, which fires at the end of the driver's turn. The member puts the queued messages into one
-    /// batch, and sends one update to each peer.
+    /// A timer of zero ticks, which fires once the driver has handled all events that have arrived. The member then puts
+    /// the queued messages into one batch, and sends one update to each peer.
     Flush,
     /// A periodic timer. When it fires, the member sends an offer to each peer that has not acknowledged all messages.
     Repair,

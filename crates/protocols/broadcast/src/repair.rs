@@ -1,15 +1,18 @@
 //! Repair of a member's damaged log from the logs of its peers, which may be damaged too.
 //!
-//! A *gap* is a place in a log where records are lost. The [*outline*](Machine::outline) is a summary of the ledger that
-//! the runtime stores apart from the records. It describes the log up to some record, so a gap is either before or after
-//! the outline. A repair reads a log as a sequence of *pieces*: intact records, gaps and the outline.
+//! A *gap* is a place in a log where records are lost. The [*outline*](Machine::outline) is a short summary of the
+//! member's `Ledger`, which the runtime stores separately from the records. The outline summarises the records up to some
+//! point in the log. A gap is "before the outline" or "after the outline" if it is before or after that point. A repair
+//! reads a log as a sequence of `Piece` values, each of which is an intact record, a gap or the outline.
 //!
-//! A batch is the same on every member, so any intact copy can replace a lost one. But each member has its own order of
-//! delivery, which no other log records. The repair can reconstruct that order if the log has only one gap, and the gap
-//! held batches of only one sender. It checks the result against the outline. In all other cases, the member delivers its
-//! messages again at new positions, as after a lost disk.
+//! The repair replaces a lost batch with a copy from any log, because a batch is the same on every member. The order of
+//! delivery is harder to recover, because it differs between members and no other log records it. The repair can
+//! reconstruct the order if the log has a single gap whose lost batches all came from one sender. The reconstructed
+//! ledger must match the stored summary (the outline). Otherwise the member delivers its messages again at new positions,
+//! as it does after losing its disk.
 //!
-//! A sender's sequence numbers must be consecutive, so the member cannot continue if one of its own messages has no copy.
+//! The member cannot restart if it needs one of its own messages and no log has an intact copy. The reason is that a
+//! sender's sequence numbers must be consecutive.
 //!
 //! | damage | result |
 //! |---|---|
@@ -18,8 +21,9 @@
 //! | a message without any intact copy | The repair reports the sender and the sequence numbers, and the member does not start. |
 //! | a message without any intact copy, which is stable and which some member has consumed | The member skips that message and the earlier ones of its sender, and continues. |
 //!
-//! A gap after the outline can hide the member's own last messages. If they had reached no other member, nothing shows that
-//! they existed. They are lost, and their sequence numbers are used again, as after a lost disk.
+//! The repair cannot always detect the loss of the member's latest broadcasts. It misses those that were written after
+//! the stored summary (the outline) and had reached no other member. The member reuses their sequence numbers, as it does
+//! after losing its disk.
 
 #[cfg(test)]
 mod tests;
@@ -62,15 +66,16 @@ fn raise(clock: &mut Clock, sender: NodeId, number: u64) {
     clock.set(sender, number.max(clock.get(sender)));
 }
 
-/// Whether `record` is the first record of a compaction. The records of a compaction are written in one step, so they are
-/// all intact if the first one is. They replace all earlier records of the log.
+/// Whether `record` is the first record of a compaction. A compaction replaces all earlier records of the log. Its
+/// records are written in one step, so an intact first record implies that the others are intact too.
 fn begins_compaction<P>(record: &Record<P>) -> bool {
     !record.causes.is_empty()
 }
 
-/// Whether `record` can be the first record of a log: it begins a compaction, or it has a sender's first batch and marks
-/// nothing as consumed. If the oldest record of a log is neither, the start of the log is missing, because a later
-/// compaction has deleted it.
+/// Whether `record` can be the first record of a log.
+///
+/// A complete log starts with a compaction, or with a record that has a sender's first batch and marks no message as
+/// consumed. Any other start means that a later compaction has deleted the earlier records.
 fn begins_log<P>(record: &Record<P>) -> bool {
     let is_first = record.batches.first().is_some_and(|batch| batch.first == 1);
     begins_compaction(record) || (is_first && record.consumed == 0)
@@ -87,13 +92,13 @@ struct Pool<P> {
     lost: Clock,
 }
 
-/// The facts about a member's state before the damage that can be derived from the intact parts of its log.
+/// The member's state before its log was damaged, as far as the intact parts of the log show it.
 #[derive(Default)]
 struct Evidence {
     /// For each sender, a lower bound for the number of messages that the member had received.
     received: Clock,
-    /// Whether `received` is known to be exact, and not only a lower bound. It is exact if it matches the log's outline
-    /// (the stored summary of the ledger), and no records are lost after that outline.
+    /// Whether `received` has the exact counts instead of lower bounds. This is true if the counts match the stored
+    /// summary of the ledger, and all records written after that summary are intact.
     is_exact: bool,
     /// For each sender, the number of messages that the member had discarded, according to the records before the first
     /// damaged place in its log.
@@ -165,10 +170,10 @@ impl<P: Payload> Pool<P> {
     ) -> Evidence {
         let (mut evidence, mut prefix, mut has_gaps) =
             (Evidence::default(), Ledger::default(), false);
-        // The records before the first gap in the log are applied to the ledger `prefix`. The records after it cannot be
-        // applied, so `later` summarises those with batches, to work out below which messages were consumed. An entry is
-        // (total number of messages received before the record, sender of the record's first batch, sequence number just
-        // before that batch).
+        // Apply the records before the first damaged place in the log to the ledger `prefix`. The remaining records
+        // cannot be applied, but they help to find out which messages the application had consumed. So `later` gets a
+        // tuple for each remaining record that has batches. The tuple has the number of messages received before the
+        // record, the sender of its first batch, and the sequence number just before that batch.
         let (mut later, mut consumed, mut offset) = (Vec::new(), 0, None);
         for piece in pieces {
             match piece {
@@ -200,8 +205,8 @@ impl<P: Payload> Pool<P> {
             }
         }
         self.consumed.merge(prefix.consumed_of_each());
-        // A delivery's position is the number of messages delivered so far plus `offset`. The offset is zero unless a
-        // restore or an earlier repair has skipped positions.
+        // Compute `offset`, the number of delivery positions that a restore or an earlier repair has skipped. The n-th
+        // delivered message has the position `n + offset`.
         let offset = offset
             .unwrap_or(0)
             .max(prefix.position().saturating_sub(total(prefix.delivered())));
@@ -249,9 +254,10 @@ impl<P: Payload> Pool<P> {
         self.batches.keys().map(|(sender, _)| *sender).collect()
     }
 
-    /// Tries to reconstruct the member's ledger with the original delivery positions. For each sender in turn, it assumes
-    /// that the lost records held only that sender's messages, and replays the log with copies of them. Returns the first
-    /// result that matches the log's outline (the stored summary of the ledger), or `None` if there is none.
+    /// Tries to reconstruct the member's ledger with the original delivery positions.
+    ///
+    /// The function makes one attempt per sender: it replays the log with that sender's batches in place of the lost
+    /// records. Returns the first ledger that matches the summary stored with the log, or `None` if no attempt matches.
     fn replay(&self, config: &Config, pieces: &[Piece<Record<P>>]) -> Option<Ledger<P>> {
         let is_gap = |piece: &Piece<_>| matches!(piece, Piece::Gap);
         let first = pieces.iter().position(is_gap).unwrap_or(pieces.len());
@@ -299,9 +305,9 @@ impl<P: Payload> Pool<P> {
                         batch.first <= ledger.received().get(batch.sender)
                             || ledger.take(batch.clone())
                     });
-                    // Give up on filling the gap with the messages of `sender` if `record` marks a message as stable or
-                    // consumed that `ledger` lacks. Applying the record would skip that message, so its original delivery
-                    // position could not be reconstructed.
+                    // Abandon the attempt for `sender` if `ledger` lacks a message that `record` marks as stable or
+                    // consumed. Applying the record would skip the missing message, and its original delivery position
+                    // would be lost.
                     let mut floor = record.floor.iter();
                     let is_within =
                         floor.all(|(sender, number)| number <= ledger.received().get(sender));
@@ -317,8 +323,8 @@ impl<P: Payload> Pool<P> {
             })
     }
 
-    /// Builds a ledger from the intact batches of all logs, with new delivery positions. Also returns a text for each
-    /// loss: a set of messages that the member needs, but that no log has intact.
+    /// Builds a ledger from the intact batches of all logs, with new delivery positions. Also returns descriptions of the
+    /// messages that the member needs and that are missing from every log.
     fn rebuild(&self, config: &Config, own: &Evidence) -> (Ledger<P>, Vec<String>) {
         let mut senders = self.senders();
         senders.extend(own.received.iter().map(|(sender, _)| sender));
@@ -339,8 +345,8 @@ impl<P: Payload> Pool<P> {
             }
             start.set(sender, first);
             batches.extend(run);
-            // New delivery positions must be above all old ones. So raise `position` by the most messages of this sender
-            // that the member can have delivered: the number that the logs show, plus one window.
+            // Raise `position` so that the new delivery positions are above all old ones. Add an upper bound for the
+            // messages of `sender` that the member has delivered: the count found in the logs, plus `window_messages`.
             let delivered = end
                 .max(needed)
                 .saturating_add(config.window_messages as u64);
@@ -369,11 +375,12 @@ impl<P: Payload> Pool<P> {
         (ledger, losses)
     }
 
-    /// Returns `(start, batches, end)`: consecutive batches of `sender` that hold its messages `start + 1` to `end`.
+    /// Finds consecutive batches of `sender` in the intact records. Returns `(start, batches, end)`, where `batches` has
+    /// the messages with the sequence numbers `start + 1` to `end`.
     ///
-    /// The search begins after the given sequence number `start`, and stops at the first missing message. The exception
-    /// is a missing message that is stable and consumed, which may have been discarded normally. In that case the search
-    /// drops the batches found so far, and moves `start` past the missing messages.
+    /// The search begins after the given `start`, and normally stops at the first missing message. However, a message
+    /// that is both stable and consumed may be missing because members have discarded it. If the missing messages are
+    /// stable and consumed, the search starts over after them, and returns a higher `start`.
     fn run(&self, sender: NodeId, mut start: u64) -> (u64, Vec<&Arc<Batch<P>>>, u64) {
         let discarded = self.consumed.get(sender).min(self.stable.get(sender));
         let (mut run, mut end) = (Vec::new(), start);

@@ -1,8 +1,7 @@
 //! Recovery of a member that has lost its disk.
 //!
-//! Each message that the member had acknowledged is either still kept by its sender, or was discarded because every
-//! member had it. So the peers together can supply every message that some member may still lack. The restored member
-//! skips the discarded messages.
+//! The restored member copies the messages that its peers still keep, and skips those that they have discarded. No other
+//! member needs the skipped messages, because a message is discarded only after every member has received it.
 //!
 //! The member also gets back those of its own messages that had reached a peer, and continues its sequence numbers
 //! after them. Its messages that had reached no peer are lost, so their numbers can safely be used again.
@@ -49,9 +48,10 @@ pub(crate) fn records<P: Payload>(
     records
 }
 
-/// Returns an upper bound for the delivery positions that this member used before it lost its disk. Flow control keeps
-/// each sender at most one window ahead of `peer`. So from each sender, this member can have delivered at most the
-/// messages that `peer` has received plus one window. The result is the sum of these counts.
+/// Returns an upper bound for the delivery positions that this member used before it lost its disk.
+///
+/// The bound is a sum over all senders. Each sender contributes the number of its messages that `peer` has received, plus
+/// `window_messages`. Flow control prevents a sender from being further ahead of `peer`.
 fn beyond_all_positions<P: Payload>(config: &Config, peer: &Ledger<P>) -> u64 {
     let window = config.window_messages as u64;
     let held = peer.received().iter();

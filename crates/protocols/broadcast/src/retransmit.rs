@@ -1,9 +1,9 @@
 //! Acknowledgements and retransmission: a member finds the messages that a peer lacks, and supplies them.
 //!
-//! A batch is retransmitted only on request. A member reports its messages in a [`Message::Offer`], the peer replies
-//! with [`Message::Ask`], and the member sends a [`Message::Supply`] of limited size. The last two steps repeat until
-//! the peer has caught up. So a lost batch is sent again by one member, not by every member that has it, and a member
-//! that was down for a long time catches up as fast as it can receive.
+//! A batch is retransmitted only on request, so that a peer gets it from one member instead of from all. A member reports
+//! its messages in a [`Message::Offer`]. The peer replies with [`Message::Ask`], and the member sends a
+//! [`Message::Supply`] of limited size. `Ask` and `Supply` repeat without delay until the peer has all messages. So a
+//! member that was down for a long time catches up as fast as it can receive.
 
 use crate::{Batch, Broadcast, Clock, Config, Message, Output, Payload, Record, Timer};
 use quorate_clocks::Causality;
@@ -26,7 +26,7 @@ impl<P: Payload> Broadcast<P> {
             && members.all(|(member, _)| config.may_have_sent(member))
     }
 
-    /// Merges the acknowledgement `holds` into the row of `from` in the matrix clock.
+    /// Records in the matrix clock that the peer `from` has acknowledged the message counts in `holds`.
     pub(crate) fn update_matrix_clock(
         &mut self,
         config: &Config,
@@ -70,8 +70,8 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    /// Whether this member should request messages from a peer whose acknowledgement is `holds`. That is the case if the
-    /// peer has more messages of some sender, and this member has room for another batch of that sender.
+    /// Whether this member should request messages from a peer. `holds` counts the messages that the peer has of each
+    /// sender. Returns true if the peer is ahead for a sender of which this member can store another batch.
     fn needs_messages(&self, config: &Config, holds: &Clock) -> bool {
         let mut theirs = holds.iter();
         theirs.any(|(sender, number)| {
@@ -135,11 +135,11 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    /// Returns batches that a peer lacks, given its acknowledgement `holds`. Stops adding batches once they reach
-    /// `batch_messages` or `batch_bytes` in total.
+    /// Returns batches that a peer lacks. `holds` counts the messages that the peer has acknowledged. Stops adding
+    /// batches once they reach `batch_messages` or `batch_bytes` in total.
     ///
-    /// The senders are served round-robin. Serving one sender completely before the next could stall, because the peer
-    /// may have no room for more messages of the first sender until it receives their causes from another.
+    /// The function takes one batch of each sender at a time (round-robin), to avoid a stall. The peer may have no room
+    /// for more messages of one sender until it receives their causes from another sender.
     fn supply(&self, config: &Config, holds: &Clock) -> Vec<Arc<Batch<P>>> {
         let senders = self.ledger.received().iter();
         let mut streams: Vec<_> = senders
@@ -185,12 +185,12 @@ impl<P: Payload> Broadcast<P> {
         fx.arm(Timer::Repair, config.repair_ticks..=config.repair_ticks);
     }
 
-    /// Finds the messages of former members that pending batches wait for, but that no current member has. Marks them as
-    /// lost, so that the batches stop waiting.
+    /// Marks messages of former members as lost if no current member has them, so that pending batches stop waiting for
+    /// them.
     ///
-    /// A former member no longer broadcasts, so the current members can get its messages only from each other. The peers'
-    /// acknowledgements show the highest sequence number of the former member that any current member has. Once every
-    /// peer has sent an acknowledgement, all messages above that number are known to be lost.
+    /// A former member sends nothing, so its messages can only come from current members. The function waits until every
+    /// peer has reported which messages it has. A missing cause is lost if neither this member nor any peer has received
+    /// it.
     fn detect_lost_messages(&mut self, config: &Config, fx: &mut Effects<Self>) {
         let rows = || {
             let rows = config.members.iter().zip(&self.rows);

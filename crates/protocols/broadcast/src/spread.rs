@@ -99,8 +99,9 @@ impl<P: Payload> Broadcast<P> {
         })
     }
 
-    /// Returns the member to name when the window is full: the peer that has acknowledged the fewest of this member's
-    /// messages, or this member itself if no peer lacks any.
+    /// Returns the member that `Refusal::Full` reports as the reason for a full window. That is the peer that has
+    /// acknowledged the fewest of this member's messages. Returns this member's own id if the peers have acknowledged all
+    /// of them.
     fn slowest_member(&self, config: &Config) -> NodeId {
         let mine = self.ledger.stable().get(config.id);
         let lacks = |(_, row): &(&NodeId, &crate::Clock)| row.get(config.id) <= mine;
@@ -178,8 +179,8 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    /// Accepts each batch that is the next one of its sender, unless this member would then keep too many messages of
-    /// that sender. Returns whether any batch was accepted.
+    /// Stores each batch that has its sender's next sequence number and fits within the storage limit for that sender.
+    /// Returns whether any batch was stored.
     pub(crate) fn accept_batches(
         &mut self,
         config: &Config,
@@ -218,10 +219,10 @@ impl<P: Payload> Broadcast<P> {
             && (kept == 0 || (messages <= config.hold_messages() && bytes <= config.hold_bytes()))
     }
 
-    /// Whether there is room for a batch of the maximum size from `sender`.
+    /// Whether this member can store another batch of the maximum size from `sender`.
     ///
-    /// The limit is per sender to avoid a deadlock. With one limit for all senders, a member could fill up with pending
-    /// messages, and then have no room for the cause that they wait for.
+    /// Each sender has its own storage limit, to avoid a deadlock. With a shared limit, pending messages could use all
+    /// the space, and leave none for the message that they wait for.
     pub(crate) fn has_room(&self, config: &Config, sender: NodeId) -> bool {
         let (kept, kept_bytes) = self.ledger.kept(sender);
         let messages = kept.saturating_add(config.batch_messages);

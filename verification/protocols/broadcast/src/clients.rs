@@ -70,9 +70,9 @@ struct Application {
     told_set: Payloads,
     /// `Some((offset, existed))` if the member has lost its disk.
     ///
-    /// A restored member skips delivery positions. `offset` is its first new position minus one, or `None` until it
-    /// delivers a message. `existed` has the messages that were accepted or delivered anywhere before the loss. The
-    /// member may never deliver those, so the check for missing causes ignores them.
+    /// `offset` is the delivery position just before the member's first delivery after the loss, or `None` until that
+    /// delivery. `existed` has the messages that any member had accepted or delivered before the loss. The restored
+    /// member may skip the messages in `existed`, so they are never reported as missing causes.
     renewed: Option<(Option<u64>, Payloads)>,
     /// The causes of each message that this application has broadcast: the messages that the application had received
     /// before that broadcast.
@@ -121,9 +121,9 @@ impl Applications {
         application.causes.resize(asked, application.told_set);
     }
 
-    /// Handles the refusal of a request to broadcast `messages` messages. `nth` is the number of messages that the
-    /// application had submitted before that request. If it is the application's latest request, it is removed from the
-    /// history, so that the application can submit the same payloads again.
+    /// Removes a refused broadcast request from the history, so that the application can submit the same payloads again.
+    /// Does nothing if the application has made another request since. `messages` is the number of messages in the
+    /// refused request, and `nth` is the number of messages submitted before it.
     pub(super) fn refused(&mut self, slot: usize, nth: u8, messages: usize) {
         let causes = &mut self.each[slot].causes;
         if usize::from(nth) + messages == causes.len() {
@@ -141,20 +141,20 @@ impl Applications {
         self.each[slot].stable
     }
 
-    /// The highest sequence number among the messages of the member at `slot` that were accepted, or delivered to any
-    /// application.
+    /// The highest sequence number that the member at index `slot` is known to have used. A number becomes known when its
+    /// message is accepted, or is delivered to any application.
     pub(super) fn highest_number(&self, slot: usize) -> u64 {
         self.each[slot].numbers.len() as u64
     }
 
-    /// Records that the member at `slot` has lost its disk. Only the first `surviving` messages that it had broadcast are
-    /// on other disks, so it may reuse the sequence numbers above `surviving`.
+    /// Records that the member at index `slot` has lost its disk. Other members have copies of its first `surviving`
+    /// broadcast messages. Its later messages are lost, so the member may reuse their sequence numbers.
     pub(super) fn disk_lost(&mut self, slot: usize, surviving: u64) {
         let named = self.each.iter().flat_map(|one| &one.numbers);
         let told = self.each.iter().flat_map(|one| &one.told);
         let existing: Payloads = named.flatten().chain(told).collect();
-        // `existed` must include every message that was accepted or delivered so far. Each disk loss removes entries from
-        // `numbers` and `told`, so add the sets that earlier losses saved in `renewed`.
+        // Collect in `existed` every message that was ever accepted or delivered. Earlier disk losses have removed some
+        // of these messages from `numbers` and `told`, so also add the sets saved in `renewed`.
         let earlier = self.each.iter().filter_map(|one| one.renewed.as_ref());
         let existed = earlier.fold(existing, |all, (_, existed)| all.union(existed));
         let application = &mut self.each[slot];
@@ -213,8 +213,8 @@ impl Applications {
             excused = *existed;
         }
         let causes = self.each[sender].causes[usize::from(nth)].without(excused);
-        // `later` has the payloads that the sender has broadcast from this message on. They form a range, because each
-        // application uses consecutive numbers as payloads.
+        // `later` has the payloads of this message and of all later messages of its sender. They form a range, because
+        // each application uses consecutive numbers as payloads.
         let later = payload..payload - nth + self.broadcast_count(sender);
         let told = &mut self.each[slot].told;
         let at = (message.position - 1 - before) as usize;
@@ -252,7 +252,7 @@ impl Applications {
         })
     }
 
-    /// Whether any message has a cause from another sender.
+    /// Whether any application has broadcast a message after receiving a message from another member.
     pub(super) fn has_answer(&self) -> bool {
         let answers = |application: &Application| {
             let own = application.numbers.iter().flatten().collect();
@@ -262,8 +262,8 @@ impl Applications {
         self.each.iter().any(answers)
     }
 
-    /// Whether every message that was accepted or delivered anywhere has been delivered to every application. Members
-    /// that have lost their disks are exempt, because they cannot fetch messages that all peers have discarded.
+    /// Whether all applications have received every message that any member has accepted or delivered. The check skips
+    /// members that have lost their disks, because they cannot fetch messages that all peers have discarded.
     pub(super) fn all_delivered(&self) -> bool {
         let numbers = self
             .each

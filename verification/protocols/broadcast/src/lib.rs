@@ -8,8 +8,8 @@
 //! The properties do not trust the machine's vector clocks. They derive causality from the applications alone: the
 //! causes of a message are all messages that were delivered to its sender's application before the broadcast request.
 //!
-//! A member limits the number of messages that it keeps of each sender. This model cannot check that limit, because
-//! correct senders never reach it. A test in `quorate-broadcast` checks it with a sender that ignores its window.
+//! This model does not check the limit on the messages that a member keeps of each sender, because correct senders never
+//! reach it. `tests/members/flood.rs` in `quorate-broadcast` tests the limit with a sender that ignores flow control.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
@@ -92,8 +92,8 @@ impl BroadcastModel {
         before + asked..before + asked + count.min(self.limits.together)
     }
 
-    /// Returns the slot of the application that broadcasts `payload`, and the payload's index among that application's
-    /// messages.
+    /// Finds the application that broadcasts `payload`. Returns the application's index in the group, and the payload's
+    /// index among that application's messages.
     fn owner(&self, payload: u8) -> Option<(usize, u8)> {
         let mut rest = payload;
         for (slot, count) in self.limits.broadcasts.iter().enumerate() {
@@ -252,8 +252,8 @@ impl Protocol for BroadcastModel {
             "waiting promises per member" => Bound::assign(&mut limits.waiting, limit),
             _ => false,
         };
-        // The limits on crashes and lost disks apply only to the members in `crashing`. If that list is empty, let every
-        // member fail, so that the new limit has an effect.
+        // If `crashing` is empty, add all members to it. Only members in that list can crash or lose their disks, so a
+        // limit on these faults would otherwise have no effect.
         if is_set && limits.crashing.is_empty() {
             limits.crashing = self.nodes.iter().map(|node| node.0).collect();
         }
@@ -384,7 +384,7 @@ impl Protocol for BroadcastModel {
     }
 }
 
-/// Builds the id of a broadcast request, from which the function `payloads` can recover the request's payloads. They are
+/// Encodes the payloads of a broadcast request as its id; the function `payloads` decodes them. The payloads are
 /// consecutive numbers, so the id is `first payload + 256 * (number of payloads - 1)`.
 fn identifier(payloads: &[u8]) -> u64 {
     let first = payloads.first().copied().unwrap_or_default();

@@ -19,11 +19,12 @@ pub struct Limits {
     /// If true, an application may broadcast only after it has received a message. The first member's application is
     /// exempt, so that it can send the first message.
     pub replies: bool,
-    /// The members whose `Timer::Repair` may fire. Unless `repair_freely` is set, a member's timer waits until all its
-    /// writes are synced, and until no `Offer`, `Ask` or `Supply` message that it has sent is still in flight.
+    /// The members whose retransmission timer (`Timer::Repair`) may fire. By default, the timer fires only when all of
+    /// the member's writes are synced. In addition, none of the member's `Offer`, `Ask` or `Supply` messages may be in
+    /// flight. `repair_freely` removes both conditions.
     pub repairers: Vec<u32>,
-    /// Whether a member's `Timer::Repair` may fire even while the member has unsynced writes, or while an `Offer`, `Ask`
-    /// or `Supply` message that it has sent is in flight.
+    /// If true, a member's `Timer::Repair` may fire at any time. If false, the timer waits while the member has unsynced
+    /// writes, or has an `Offer`, `Ask` or `Supply` message in flight.
     pub repair_freely: bool,
     /// The maximum number of crashes, for all members together.
     pub crashes: u8,
@@ -38,7 +39,7 @@ pub struct Limits {
     /// The maximum number of writes that one member has started but not yet synced. The records of one step count as one
     /// write.
     pub unsynced: usize,
-    /// The maximum number of messages and outputs that one member holds back until its writes are durable.
+    /// The maximum number of outgoing messages and outputs that may wait for one member's disk writes to finish.
     pub waiting: usize,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! # Guarantees
 //!
-//! Once a message has been accepted, or delivered by any member, it is eventually delivered to every application. This
-//! also holds if its sender crashes. If the sender never restarts, the message must have reached another member.
+//! Every application eventually receives each message that any member has accepted or delivered, even if the message's
+//! sender crashes. If the sender never restarts, the guarantee covers only the messages that had reached another member.
 //!
 //! # Assumptions
 //!
@@ -14,26 +14,27 @@
 //! - **Repair timers fire**: they are weakly fair. They start the retransmissions after lost messages and crashes.
 //! - **Disks work**: syncs are weakly fair. A message that is not on disk is neither delivered nor acknowledged.
 //!
-//! Unlike consensus, broadcast needs no assumption about timing or the order of arrivals. To show that each assumption
-//! above is necessary, the checker drops it, and must then find a lasso: an infinite run that violates the property.
+//! Unlike consensus, broadcast needs no assumption about timing or the order of arrivals. To show that each listed
+//! assumption is necessary, the checker also runs without it. The checker must then find an infinite execution (a lasso)
+//! in which some member never delivers some message.
 
 use super::{BroadcastModel, Limits};
 use quorate_machine::NodeId;
 use quorate_model::{Fairness, Liveness, Pattern, Scope};
 
-/// Some configurations are expected to violate the liveness property. The checker must find the violation within this
-/// number of states.
+/// The maximum number of states to search in a configuration that is expected to violate liveness. The checker must find
+/// the violation within this limit.
 const LASSO_SEARCH_STATES: usize = 60_000;
 
 /// The name of the liveness property.
 pub const DELIVERED: &str = "every member delivers every message";
 
-/// The liveness property, which the simulation also uses: whenever some message is not delivered everywhere, a state
-/// follows in which all messages are.
+/// Returns the liveness property: from any state with an undelivered message, the group eventually reaches a state where
+/// every member has delivered every message. The simulation checks the same property.
 pub(crate) fn eventual_delivery() -> Liveness<BroadcastModel> {
-    // Only the members in `Limits::repairers` fire their repair timers. Tell the checker that the other members' timers
-    // are disabled on purpose, so that the property must hold without them. Otherwise the checker would treat a run in
-    // which only those timers remain as incomplete, and would not report it as a violation.
+    // The model never fires the repair timer of a member outside `Limits::repairers`. `assume_held_back` makes the
+    // checker include the executions in which such a timer stays armed forever. By default, the checker would skip those
+    // executions as incomplete, and could miss a violation.
     let repairs = Liveness::default().assume_held_back(Pattern::timers_of("Repair"));
     repairs.leads_to(
         DELIVERED,

@@ -9,9 +9,9 @@ use quorate_model::{Node, Property, Protocol, State, ensure};
 
 type ModelState = State<BroadcastModel>;
 
-/// The safety properties. Those about deliveries to applications are from Cachin, Guerraoui and Rodrigues (2011),
-/// modules 3.3 and 3.9. The others check the disks: for example, a message must be on every disk before any
-/// member treats it as stable or discards it.
+/// The safety properties. The properties about deliveries are from Cachin, Guerraoui and Rodrigues (2011), modules 3.3
+/// and 3.9. The remaining properties check the disks. For example, a message must be on every disk before any member
+/// treats it as stable or discards it.
 pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
     let never = |name, wrong| {
         Property::always_because(name, move |state: &ModelState, model| {
@@ -172,8 +172,8 @@ fn received(state: &ModelState) -> String {
     Vec::from_iter(disks).join(", ")
 }
 
-/// Whether the disk has the same received and delivered messages as the memory. The disk may lag in the counts of
-/// stable and consumed messages, because those are persisted later.
+/// Whether the ledgers on disk and in memory agree on the received and the delivered messages. The counts of stable and
+/// consumed messages may be lower on disk, because the member persists these counts later.
 fn matches_disk(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
     let positions = (memory.position(), memory.received(), memory.delivered());
     let let_go = disk
@@ -185,9 +185,9 @@ fn matches_disk(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
         && disk.consumed() <= memory.consumed()
 }
 
-/// Checks that members agree on their deliveries. Only running members without unsynced writes are compared. If two of
-/// them have received the same messages, they must have delivered the same set of messages. If all members of the group
-/// have received the same messages, no message may be pending.
+/// Checks that two members that have received the same messages have also delivered the same messages. Once the whole
+/// group has received the same messages, all of them must be delivered. The check skips members that are down or have
+/// unsynced writes.
 fn agreement(state: &ModelState) -> bool {
     let told = state.clients().delivered_sets().enumerate();
     let settled = state.nodes().zip(told).filter_map(|(node, (slot, told))| {

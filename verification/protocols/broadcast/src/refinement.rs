@@ -1,9 +1,9 @@
 //! Compares the state graph of the Rust machine with that of `MCBroadcast.tla`.
 //!
-//! One step of the machine is one step of the specification. So the mapping from Rust states to TLA+ states omits only
-//! three things. It omits the timers, because they follow from the rest of a member's state. It omits the cause that a
-//! pending batch waits for, because that follows from the batch's timestamp. And it omits all outputs except deliveries.
-//! A vector clock has an entry for every member in the specification, but omits zeros in Rust.
+//! One step of the machine is one step of the specification. The mapping from Rust states to TLA+ states omits only three
+//! things: timers, the field `waits`, and outputs other than deliveries. The timers follow from the rest of a member's
+//! state. `waits` names the missing cause of a pending batch, which follows from the batch's timestamp. A vector clock
+//! has an entry for every member in the specification, but omits zeros in Rust.
 //!
 //! The specification has two history variables: `told` records the deliveries to each application, and `asked` records
 //! the causes of each broadcast. This module computes both from the machine's commands and outputs, and keeps them in
@@ -86,8 +86,8 @@ fn members(read: &Constants, name: &'static str) -> Result<Vec<u32>, BoundsError
         .collect()
 }
 
-/// A model that only runs the members' machines, and has no requests or properties of its own. [`BroadcastSubject`]
-/// chooses the enabled actions.
+/// A model that runs the members, without generating requests or checking properties. [`BroadcastSubject`] wraps this
+/// model for the comparison with TLA+, and chooses the enabled actions.
 pub struct Members {
     nodes: Vec<NodeId>,
     configs: Vec<Config>,
@@ -107,9 +107,9 @@ impl Members {
             nodes,
             bounds: quorate_model::Bounds {
                 crashes: bounds.max_crashes,
-                // The specification never removes a message from the network. To match that, the Rust model receives
-                // messages only through `Action::Duplicate`, which leaves the original in flight. Each receipt counts as
-                // a duplication, so this limit must be higher than any execution needs.
+                // Allow as many duplications as possible, because every receipt of a message counts as one. The
+                // specification never removes a message from the network. So the Rust model receives messages only
+                // through `Action::Duplicate`, which leaves the original in flight.
                 duplications: u8::MAX,
                 in_flight: usize::MAX,
                 unsynced: bounds.max_unsynced,
@@ -195,8 +195,8 @@ impl BroadcastSubject {
                 let lost = self.bounds.lossy.contains(&envelope.to.0) && update && news;
                 (!lost).then(|| receives(&envelope.message))
             }
-            // Disallow these actions, because they remove the message from the network, and the specification never does
-            // that.
+            // Disallow `Deliver` and `Lose`, because they remove a message from the network. In the specification, a sent
+            // message stays in the network forever.
             Action::Deliver(_) | Action::Lose(_) => None,
             Action::Timeout(_, Timer::Flush) => Some("Flushes"),
             Action::Timeout(_, Timer::Repair) => {
@@ -341,8 +341,8 @@ impl BroadcastSubject {
         ])
     }
 
-    /// Returns the outgoing messages and deliveries that `node` holds back until its writes are durable, as a TLA+ value.
-    /// They are grouped by `needs`, the number of writes that must be synced before they are released.
+    /// Returns the outgoing messages and deliveries of `node` that wait for a disk sync, as a TLA+ value. They are
+    /// grouped by `needs`, the number of writes that they wait for.
     fn promised(&self, node: NodeId, up: &Up<Broadcast<u8>>) -> Value {
         let mut promises: BTreeMap<u64, (BTreeSet<Value>, BTreeSet<Value>)> = BTreeMap::new();
         let batches = up.unsynced.iter().map(Vec::len);
@@ -459,10 +459,9 @@ impl Subject for BroadcastSubject {
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
-            // Hash the messages and deliveries that wait for a disk write as sets, which `promised` builds. The
-            // specification's network is a set, so the order and duplicates of messages that wait for the same write must
-            // not affect the hash. Deliveries that have already reached the application are hashed below, as part of
-            // `history`.
+            // Hash the messages and deliveries that wait for a disk sync. `promised` returns them as sets, so their order
+            // and duplicates do not affect the hash. This matches the specification, whose network is a set. Deliveries
+            // that have already reached the application are hashed below, as part of `history`.
             self.promised(*id, up).hash(hasher);
         }
         let network = state.network();

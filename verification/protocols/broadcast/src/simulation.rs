@@ -1,7 +1,7 @@
 //! The simulation of causal broadcast, which runs the model's applications and properties with many messages.
 //!
-//! Applications sometimes broadcast several messages at once, and consume messages after a delay. So windows fill up,
-//! and restarted members deliver messages again.
+//! The simulated applications sometimes broadcast several messages at once, and are slow to report deliveries as
+//! consumed. This tests flow control, and the redelivery of messages after a restart.
 
 use crate::{BroadcastModel, Limits, liveness};
 use quorate_broadcast::{Broadcast, Output};
@@ -56,8 +56,8 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
         })
 }
 
-/// Returns a function that counts the messages that an event delivers. It counts only repeated deliveries if `again` is
-/// true, and only first deliveries otherwise.
+/// Returns a function that counts the messages delivered in one simulation event. If `again` is true, the function counts
+/// only redeliveries. Otherwise it counts only first deliveries.
 fn deliveries(
     again: bool,
 ) -> impl Fn(&State<BroadcastModel>, &BroadcastModel, &RunEvent<'_, Broadcast<u8>>) -> u64 {

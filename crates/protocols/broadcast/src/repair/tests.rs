@@ -1,5 +1,5 @@
-//! Tests in which members repair their damaged logs and continue. They check that no message with an intact copy is lost,
-//! and that no sequence number or delivery position is used for two messages.
+//! Tests in which members repair their damaged logs and continue. The tests check that every message with an intact copy
+//! is recovered. They also check that each sequence number and each delivery position identifies only one message.
 
 use crate::{Broadcast, Command, Config, Ledger, Output};
 use quorate_machine::{Machine, NodeId, Piece, Repair};
@@ -35,8 +35,8 @@ fn publish_in_turn(run: &mut Group, messages: &[(NodeId, u64)]) {
     }
 }
 
-/// Returns the payloads that each member has delivered. Asserts that no sequence number, and no position of one member,
-/// is used for two payloads.
+/// Returns the payloads that each member has delivered. Asserts that a sender uses each sequence number for only one
+/// payload, and that a member delivers only one payload at each position.
 fn delivered(run: &Group) -> BTreeMap<NodeId, BTreeSet<u64>> {
     let (mut numbers, mut positions) = (BTreeMap::new(), BTreeMap::new());
     let mut delivered = BTreeMap::<_, BTreeSet<_>>::new();

@@ -23,8 +23,8 @@ pub(crate) struct Batch {
     pub(crate) first: u64,
     #[prost(message, optional, tag = "3")]
     pub(crate) after: Option<Clock>,
-    /// The length of each payload in bytes. `payloads` is their concatenation, so that a batch can be decoded without
-    /// parsing the payloads, and without an allocation for each.
+    /// The length of each payload in bytes. The field `payloads` has all payloads, concatenated. This layout lets the
+    /// decoder split them without parsing them, and without one allocation per payload.
     #[prost(uint32, repeated, tag = "4")]
     pub(crate) sizes: Vec<u32>,
     #[prost(bytes = "bytes", tag = "5")]
@@ -76,9 +76,9 @@ pub(crate) struct Record {
     pub(crate) floor: Option<Clock>,
     #[prost(uint64, tag = "3")]
     pub(crate) consumed: u64,
-    /// The causes of the messages that a compacted log omits. A release that predates this field ignores it. After
-    /// reading a compacted log, such a release reports incomplete vector timestamps, in which some causally related
-    /// messages appear concurrent.
+    /// For each sender, the vector timestamp that summarises the batches that compaction has removed. Older releases
+    /// ignore this field, so they report incomplete timestamps after reading a compacted log. Some causally related
+    /// messages then appear concurrent.
     #[prost(message, repeated, tag = "4")]
     pub(crate) causes: Vec<Causes>,
     #[prost(message, optional, tag = "5")]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 const SENDER: NodeId = NodeId(1);
 const ME: NodeId = NodeId(2);
-/// A third member that acknowledges nothing, so that no message becomes stable and is discarded.
+/// A third member that never acknowledges a message. No message becomes stable, so the tested member cannot discard any.
 const ABSENT: NodeId = NodeId(3);
 
 const WINDOW: usize = 6;
@@ -62,8 +62,8 @@ proptest! {
         batches in proptest::collection::vec(1_usize..=3, 12..64),
         consumes: bool,
     ) {
-        // The member accepts every batch that fits into its limit of `2 * WINDOW` messages, and a batch has at most 3
-        // messages. So after the flood, the member must be fewer than 3 messages below that limit.
+        // The flood must fill the member to within 2 messages of its limit, `2 * WINDOW`. With room for 3 messages, the
+        // member would have accepted another batch, because no batch is larger than that.
         prop_assert!(kept_after_flood(&batches, consumes) > 2 * WINDOW - 3);
     }
 }

@@ -1,7 +1,7 @@
 //! Golden tests of causal broadcast. Each file in `../scripts/` has the commands of one scenario and their expected
 //! output.
 //!
-//! The commands are those of `quorate_scripts` and of [`crate::group`].
+//! A script can use the general commands of `quorate_scripts`, and the broadcast commands listed in [`crate::group`].
 
 quorate_scripts::scripts! {
     crate::group::Applications:

@@ -91,8 +91,8 @@ fn check_compacted(node: &Node<Member>) {
     }
 }
 
-/// Whether `first` happened before `second`: the member that broadcast `second` delivered `first` earlier than its own
-/// `second`.
+/// Whether `first` happened before `second`. This is true if the sender of `second` delivered the two messages in that
+/// order.
 fn happened_before(applications: &Applications, first: &Name, second: &Name) -> bool {
     let seen = &applications.seen[&second.0];
     let place = |name| seen.iter().position(|other| other == name);
