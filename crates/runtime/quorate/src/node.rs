@@ -716,7 +716,8 @@ impl Node {
 
     /// Stops all groups gracefully. Replicas accept no more requests, answer the pending ones, and hand over the
     /// leadership. They give up after a second, for example without a majority. Disk writes in flight complete, and the messages and outputs that waited for them
-    /// are released. Then the connections are closed and the data directory is unlocked.
+    /// are released. Then the connections are closed and the data directory is unlocked. It can be opened again once
+    /// all clones of the node and of its replicas are dropped.
     ///
     /// # Errors
     ///

@@ -36,7 +36,7 @@ struct Waiting<R, A> {
     bytes: usize,
     stopped: bool,
     /// See [`Pending::set_congested`].
-    is_congested: bool,
+    room: Option<u32>,
     /// See [`Pending::set_paused`].
     is_paused: bool,
     /// Whether [`Pending::remind`] will be called again.
@@ -95,7 +95,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 requests: HashMap::default(),
                 bytes: 0,
                 stopped: false,
-                is_congested: false,
+                room: None,
                 is_paused: false,
                 has_reminders: false,
             }),
@@ -138,9 +138,8 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
-        let is_full = too_long
-            || (waiting.is_congested && bytes > 0 && !is_urgent)
-            || waiting.requests.len() >= self.limit;
+        let room = waiting.room.filter(|_| bytes > 0 && !is_urgent);
+        let is_full = too_long || room == Some(0) || waiting.requests.len() >= self.limit;
         if reminder.is_some() && !std::mem::replace(&mut waiting.has_reminders, true) {
             self.needs_reminders.notify_one();
         }
@@ -160,6 +159,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                     is_old: false,
                 });
                 waiting.bytes = waiting.bytes.saturating_add(bytes);
+                if let Some(room) = room {
+                    waiting.room = Some(room - 1);
+                }
                 Ok(Entered { answer, new: true })
             }
         }
@@ -208,9 +210,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         due.into_iter().for_each(Waker::wake);
     }
 
-    /// While `is_congested`, rejects new requests that have contents as busy.
-    pub(crate) fn set_congested(&self, is_congested: bool) {
-        self.waiting.lock().is_congested = is_congested;
+    /// Accepts only `room` more requests that have contents, and rejects further ones as busy. `None` ends the congestion.
+    pub(crate) fn set_congested(&self, room: Option<u32>) {
+        self.waiting.lock().room = room;
     }
 
     /// While `is_paused`, rejects all requests as busy.

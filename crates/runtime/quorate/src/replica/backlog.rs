@@ -25,13 +25,18 @@ pub(crate) enum Admission {
     Accept,
     /// The caller waits. A call that cannot wait is accepted.
     Delay,
-    Refuse,
+    /// So many commands are accepted, and further ones are refused. Without a number, all callers that have waited would enter
+    /// together as soon as there is room for one.
+    Limit(u32),
 }
 
 impl Admission {
     pub(super) fn put_into_effect<S: StateMachine>(self, shared: &Shared<S>) {
         // First, so that a caller that has waited is refused.
-        shared.waiting.set_congested(self == Admission::Refuse);
+        shared.waiting.set_congested(match self {
+            Admission::Limit(room) => Some(room),
+            Admission::Accept | Admission::Delay => None,
+        });
         (shared.delays_commands).store(self == Admission::Delay, Ordering::SeqCst);
     }
 }
@@ -43,8 +48,8 @@ pub(crate) struct Backlog {
     applied: Index,
     /// The total time of the consecutive batches that have run out of time.
     behind_for: Duration,
-    /// The estimate after the previous one of them.
-    estimate: Duration,
+    /// The time for one entry in the latest of them.
+    pace: Duration,
 }
 
 impl Backlog {
@@ -58,20 +63,23 @@ impl Backlog {
     ) -> Admission {
         let before = std::mem::replace(&mut self.applied, applied);
         let Some(duration) = overrun else {
-            (self.behind_for, self.estimate) = (Duration::ZERO, Duration::ZERO);
+            (self.behind_for, self.pace) = (Duration::ZERO, Duration::ZERO);
             return Admission::Accept;
         };
         let count =
             |from: Index, to: Index| u32::try_from(to.0.saturating_sub(from.0)).unwrap_or(u32::MAX);
-        let each = duration / count(before, applied).max(1);
-        let estimate = each.saturating_mul(count(applied, last));
-        let previous = std::mem::replace(&mut self.estimate, estimate);
-        self.behind_for += duration;
+        let (pace, waiting) = (duration / count(before, applied).max(1), count(applied, last));
         // One slow batch refuses nothing, because the process may only have been paused.
-        match estimate > ESTIMATE_MAX {
-            true if previous > ESTIMATE_MAX && self.behind_for > BURST_MAX => Admission::Refuse,
-            true => Admission::Delay,
-            false => Admission::Accept,
+        let lasting_pace = std::mem::replace(&mut self.pace, pace).min(pace);
+        self.behind_for += duration;
+        match ESTIMATE_MAX.as_nanos().checked_div(lasting_pace.as_nanos()) {
+            Some(most) if self.behind_for > BURST_MAX => {
+                // A command that takes longer than the limit by itself must still be able to wait for its turn.
+                let most = u32::try_from(most).unwrap_or(u32::MAX).max(2);
+                Admission::Limit(most.saturating_sub(waiting))
+            }
+            _ if pace.saturating_mul(waiting) > ESTIMATE_MAX => Admission::Delay,
+            _ => Admission::Accept,
         }
     }
 }
@@ -83,7 +91,7 @@ pub(super) fn watch<S: StateMachine>(
     let (mut backlog, mut present) = (Backlog::default(), Admission::Accept);
     move |applied, last, overrun| {
         let admission = backlog.note(applied, last, overrun);
-        if std::mem::replace(&mut present, admission) != admission {
+        if std::mem::replace(&mut present, admission) != admission || overrun.is_some() {
             admission.put_into_effect(&shared);
         }
     }

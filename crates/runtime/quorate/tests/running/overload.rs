@@ -149,3 +149,24 @@ fn abandoned_commands_do_not_pile_up_before_a_slow_store() {
         assert!(matches!(next, Ok(Ok(_))), "{next:?}");
     });
 }
+
+/// The callers of a store wait for room instead of being refused, so their number grows.
+#[uses_simulation]
+#[test]
+fn waiting_callers_enter_a_slow_store_only_as_it_has_room() {
+    simulate(1, async || {
+        let (cluster, controls) = stored::cluster(stored::RAFT, StoreOptions::default()).await;
+        controls.apply_millis.store(100, Relaxed);
+        let replica = &cluster[cluster.leader().await.unwrap()];
+        let (mut callers, mut most_waiting) = (JoinSet::new(), 0);
+        for number in 0..300 {
+            let caller = replica.clone();
+            callers.spawn_boxed(async move { caller.apply(number).await });
+            sleep(Duration::from_millis(40)).await;
+            let last = replica.log().last_entry().await.unwrap();
+            most_waiting = most_waiting.max(last.0 - replica.store_status().applied.0);
+        }
+        // Two seconds are 20 commands. The log also has an entry for each new session.
+        assert!((20..120).contains(&most_waiting), "{most_waiting} entries");
+    });
+}

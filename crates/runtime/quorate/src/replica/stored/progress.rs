@@ -182,18 +182,19 @@ impl State {
             let overrun = began.filter(|_| is_cut_short).map(|began| began.elapsed());
             let (applied, last) = (applied.unwrap_or_default(), last.unwrap_or_default());
             self.estimated = self.backlog.note(applied, last, overrun);
-            self.update_congestion();
+            self.update_congestion(overrun.is_some());
         }
     }
 
-    fn update_congestion(&mut self) {
+    /// Reports a change. With `renews`, it also reports the same limit again, because commands may have used it up.
+    fn update_congestion(&mut self, renews: bool) {
         let admission = match self.applier.is_congested() {
-            true => Admission::Refuse,
+            true => Admission::Limit(0),
             // No further batch would end the delay.
             false if self.is_stopping => Admission::Accept,
             false => self.estimated,
         };
-        if std::mem::replace(&mut self.admission, admission) != admission {
+        if std::mem::replace(&mut self.admission, admission) != admission || renews {
             (self.report_congestion)(admission);
         }
     }
@@ -312,7 +313,7 @@ impl Progress {
     }
 
     fn wake(&self, mut state: MutexGuard<'_, State>) {
-        state.update_congestion();
+        state.update_congestion(false);
         if state.applier.has_commands() {
             self.has_commands.notify_one();
         }
