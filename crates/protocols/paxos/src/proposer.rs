@@ -98,7 +98,7 @@ impl<V> Attempt<V> {
         self.waiting.len()
     }
 
-    /// The number that stands for this attempt's key in the retry timer. Each attempt in progress has a different number.
+    /// The number that identifies this attempt's retry timer. Each attempt in progress has a different number.
     pub fn slot(&self) -> Slot {
         self.slot
     }

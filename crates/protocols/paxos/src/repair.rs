@@ -48,7 +48,7 @@ struct Log<K> {
 /// records that precede the stored digest.
 struct Shortfall<K> {
     difference: Digest,
-    /// For each key that has a value in the intact records, the hash of the key and the value.
+    /// Maps each key with a value in the intact records to the hash of its `(key, value)` pair.
     values: BTreeMap<K, u64>,
     /// For each key that is undecided in the intact records, the hash of the key and its ballots.
     ballots: Vec<(K, u64)>,

@@ -47,7 +47,7 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Creates the statement that `entry` was known to be committed in `term`.
+    /// Describes a committed `entry` that the leaders of `term` and of all later terms have.
     pub fn new(term: Term, entry: Position) -> Self {
         Committed { term, entry }
     }

@@ -31,8 +31,8 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Chooses the follower that should take over the leadership. Only voters whose logs are known to match the
-    /// leader's qualify. Followers that have replied since the last quorum check come first, and the highest matchIndex
+    /// Chooses the follower that should take over the leadership. Only voters to which the leader is streaming
+    /// entries qualify. Followers that have replied since the last quorum check come first, and the highest matchIndex
     /// breaks a tie. If `to` is given, only that node is considered.
     pub(crate) fn successor(&self, config: &Config<S>, to: Option<NodeId>) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else {

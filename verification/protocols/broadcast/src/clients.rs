@@ -153,8 +153,8 @@ impl Applications {
         let named = self.each.iter().flat_map(|one| &one.numbers);
         let told = self.each.iter().flat_map(|one| &one.told);
         let existing: Payloads = named.flatten().chain(told).collect();
-        // Collect in `existed` every message that was ever accepted or delivered. Earlier disk losses have removed some
-        // of these messages from `numbers` and `told`, so also add the sets saved in `renewed`.
+        // Collect in `existed` every message that was ever accepted or delivered. A disk loss erases a part of
+        // an application's history, so also include the messages that were saved at earlier losses.
         let earlier = self.each.iter().filter_map(|one| one.renewed.as_ref());
         let existed = earlier.fold(existing, |all, (_, existed)| all.union(existed));
         let application = &mut self.each[slot];

@@ -1,6 +1,6 @@
 //! Maps the state of the Raft machine to the variables of `specs/raft/Raft.tla`.
 //!
-//! One step of a Rust node is one step of the specification, so the mapping omits only the following:
+//! Each step of a Rust node matches one step of the specification. The mapping omits:
 //!
 //! - Timers, which follow from the rest of a server's state.
 //! - The replicated state, which follows from the log.

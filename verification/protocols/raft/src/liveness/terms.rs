@@ -4,7 +4,7 @@
 //! growing. This module renumbers the terms so that the cycle appears.
 //!
 //! Renumbering is safe because Raft only compares terms. For the terms of log entries and positions, Raft tests which of
-//! two is higher, or whether they are equal. The *live terms* are the current terms of nodes, disks and messages. For
+//! two is higher, or whether they are equal. A *live term* is a node's currentTerm, in memory, on disk or in a message. For
 //! live terms, Raft also tests whether one directly follows another.
 //!
 //! Two states count as the same if they are equal after **renumbering**. Let *m* be the lowest live term. Terms below *m*
