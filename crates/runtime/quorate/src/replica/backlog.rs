@@ -68,7 +68,10 @@ impl Backlog {
         };
         let count =
             |from: Index, to: Index| u32::try_from(to.0.saturating_sub(from.0)).unwrap_or(u32::MAX);
-        let (pace, waiting) = (duration / count(before, applied).max(1), count(applied, last));
+        let (pace, waiting) = (
+            duration / count(before, applied).max(1),
+            count(applied, last),
+        );
         // One slow batch refuses nothing, because the process may only have been paused.
         let lasting_pace = std::mem::replace(&mut self.pace, pace).min(pace);
         self.behind_for += duration;
