@@ -137,6 +137,11 @@ impl<C: Measured, R: Measured> Applier<C, R> {
         self.queue.back().map(|last| last.index)
     }
 
+    /// The number of commands up to `index` that wait for the store.
+    pub fn backlog_through(&self, index: Index) -> usize {
+        self.queue.partition_point(|it| it.index <= index)
+    }
+
     /// The length of the committed entries after the saved marker.
     pub fn log_bytes(&self) -> u64 {
         self.cut.log_bytes()

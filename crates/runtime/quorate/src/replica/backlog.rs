@@ -44,34 +44,27 @@ impl Admission {
 /// The recent work of a replica or a store.
 #[derive(Default)]
 pub(crate) struct Backlog {
-    /// The last entry that was applied.
-    applied: Index,
     /// The total time of the consecutive batches that have run out of time.
     behind_for: Duration,
-    /// The time for one entry in the latest of them.
+    /// The time for one command in the latest of them.
     pace: Duration,
 }
 
 impl Backlog {
-    /// Notes that a batch has ended at `applied`, while the entries up to `last` wait. `overrun` is the duration of the
+    /// Notes that a batch has ended after `applied` commands, while others are `waiting`. `overrun` is the duration of the
     /// batch if it has run out of time.
     pub(crate) fn note(
         &mut self,
-        applied: Index,
-        last: Index,
+        applied: u64,
+        waiting: u64,
         overrun: Option<Duration>,
     ) -> Admission {
-        let before = std::mem::replace(&mut self.applied, applied);
         let Some(duration) = overrun else {
-            (self.behind_for, self.pace) = (Duration::ZERO, Duration::ZERO);
+            *self = Backlog::default();
             return Admission::Accept;
         };
-        let count =
-            |from: Index, to: Index| u32::try_from(to.0.saturating_sub(from.0)).unwrap_or(u32::MAX);
-        let (pace, waiting) = (
-            duration / count(before, applied).max(1),
-            count(applied, last),
-        );
+        let [applied, waiting] = [applied, waiting].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+        let pace = duration / applied.max(1);
         // One slow batch refuses nothing, because the process may only have been paused.
         let lasting_pace = std::mem::replace(&mut self.pace, pace).min(pace);
         self.behind_for += duration;
@@ -87,13 +80,16 @@ impl Backlog {
     }
 }
 
-/// Returns the function that gets the arguments of [`Backlog::note`] after each turn of a replica in memory.
+/// Returns the function to call after each turn of a replica in memory, with the last applied entry, the end of the log, and
+/// the turn's overrun.
 pub(super) fn watch<S: StateMachine>(
     shared: Arc<Shared<S>>,
 ) -> impl FnMut(Index, Index, Option<Duration>) + Send + 'static {
     let (mut backlog, mut present) = (Backlog::default(), Admission::Accept);
-    move |applied, last, overrun| {
-        let admission = backlog.note(applied, last, overrun);
+    let mut applied_before = 0;
+    move |Index(applied), Index(last), overrun| {
+        let count = applied.saturating_sub(std::mem::replace(&mut applied_before, applied));
+        let admission = backlog.note(count, last.saturating_sub(applied), overrun);
         if std::mem::replace(&mut present, admission) != admission || overrun.is_some() {
             admission.put_into_effect(&shared);
         }

@@ -158,15 +158,18 @@ fn waiting_callers_enter_a_slow_store_only_as_it_has_room() {
         let (cluster, controls) = stored::cluster(stored::RAFT, StoreOptions::default()).await;
         controls.apply_millis.store(100, Relaxed);
         let replica = &cluster[cluster.leader().await.unwrap()];
-        let (mut callers, mut most_waiting) = (JoinSet::new(), 0);
-        for number in 0..300 {
-            let caller = replica.clone();
-            callers.spawn_boxed(async move { caller.apply(number).await });
-            sleep(Duration::from_millis(40)).await;
-            let last = replica.log().last_entry().await.unwrap();
-            most_waiting = most_waiting.max(last.0 - replica.store_status().applied.0);
+        let mut callers = JoinSet::new();
+        for _ in 0..4 {
+            for number in 0..75 {
+                let caller = replica.clone();
+                callers.spawn_boxed(async move { caller.apply(number).await });
+                sleep(Duration::from_millis(40)).await;
+            }
+            // A query waits for the commands that were accepted before it.
+            let queried = timeout(Duration::from_secs(4), replica.query(|_| ())).await;
+            assert_eq!(queried, Ok(Ok(())));
         }
-        // Two seconds are 20 commands. The log also has an entry for each new session.
-        assert!((20..120).contains(&most_waiting), "{most_waiting} entries");
+        let applied = replica.query_local(|it| it.state.numbers.len()).await;
+        assert!((100..300).contains(&applied.unwrap()), "callers still wait");
     });
 }

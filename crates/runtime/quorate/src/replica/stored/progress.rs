@@ -98,8 +98,8 @@ pub(super) struct State {
     /// The store's own error, if that is the fault.
     pub(super) error: Option<Arc<dyn Error + Send + Sync>>,
     pub(super) failed_command: Option<Index>,
-    /// The last command of the batch that the store's thread is applying.
-    batch_end: Option<Index>,
+    /// The length and the end of the batch that the store's thread is applying.
+    batch: Option<(usize, Index)>,
     backlog: Backlog,
     /// The verdict of `backlog`.
     estimated: Admission,
@@ -175,13 +175,15 @@ impl State {
 
     /// Estimates the backlog after a task of the store's thread. A sync between two batches leaves the estimate as it is.
     fn end_task(&mut self) {
-        let (began, batch_end) = (self.busy_since.take(), self.batch_end.take());
-        let (applied, last) = (self.applied(), self.applier.backlog_end());
-        if batch_end.is_some() || applied.is_none() || last.is_none() {
-            let is_cut_short = applied.zip(batch_end).is_some_and(|(it, end)| it < end);
+        let (began, batch) = (self.busy_since.take(), self.batch.take());
+        let waiting = self.applier.backlog_through(Index(u64::MAX));
+        if batch.is_some() || waiting == 0 || self.applier.needed_image().is_some() {
+            let (length, end) = batch.unwrap_or_default();
+            let left = self.applier.backlog_through(end);
+            let is_cut_short = (1..length).contains(&left);
             let overrun = began.filter(|_| is_cut_short).map(|began| began.elapsed());
-            let (applied, last) = (applied.unwrap_or_default(), last.unwrap_or_default());
-            self.estimated = self.backlog.note(applied, last, overrun);
+            let applied = length.saturating_sub(left) as u64;
+            self.estimated = self.backlog.note(applied, waiting as u64, overrun);
             self.update_congestion(overrun.is_some());
         }
     }
@@ -278,7 +280,7 @@ impl Progress {
             fault: None,
             error: None,
             failed_command: None,
-            batch_end: None,
+            batch: None,
             backlog: Backlog::default(),
             estimated: Admission::Accept,
             admission: Admission::Accept,
@@ -351,7 +353,7 @@ impl Progress {
                 let is_timed = !matches!(task, Task::Import(_) | Task::Begin(_) | Task::Stop);
                 state.busy_since = is_timed.then(Instant::now);
                 if let Task::Work(Work::Apply(batch)) = &task {
-                    state.batch_end = Some(batch.through);
+                    state.batch = Some((batch.commands.len(), batch.through));
                 }
                 return task;
             }
