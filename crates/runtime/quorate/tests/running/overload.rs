@@ -7,7 +7,8 @@ use quorate::testing::{Cluster, simulate};
 use quorate::{GroupId, Index, Replica, RequestError, StateMachine, Tick, Timers, Tuning};
 use quorate_test_macros::uses_simulation;
 use serde::{Deserialize, Serialize};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -88,13 +89,27 @@ fn an_overloaded_replica_answers_busy_and_its_timers_fire() {
         let cluster = start().await;
         let leader = cluster.leader().await.unwrap();
         let follower = crate::service::others(&cluster, leader)[0];
-        for id in [leader, follower] {
+        for (id, as_leader) in [(leader, false), (follower, false), (leader, true)] {
             let (replica, began) = (cluster[id].clone(), Instant::now());
             let set = replica.apply(Command::Set(Duration::from_secs(3)));
             set.await.unwrap();
+            let (session, sequence) = (
+                replica.new_session().await.unwrap(),
+                Arc::new(AtomicU64::new(1)),
+            );
             let callers = impatient_callers(began + Duration::from_secs(12), move || {
-                let replica = replica.clone();
-                async move { replica.apply(Command::Work { ms: 20 }).await }
+                let (replica, sequence) = (replica.clone(), sequence.fetch_add(1, Relaxed));
+                async move {
+                    let work = Command::Work { ms: 20 };
+                    match as_leader {
+                        true => Ok(replica
+                            .as_leader()
+                            .write(session, sequence, work)
+                            .await
+                            .map(drop)?),
+                        false => replica.apply(work).await,
+                    }
+                }
             });
             let fired = cluster[id].wait_for(|state| state.0.is_empty().then_some(()));
             assert_eq!(timeout(Duration::from_secs(10), fired).await, Ok(Ok(())));

@@ -89,6 +89,9 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             // This member may only be behind. Otherwise `begin_write` refuses the command.
             let _ = self.0.require_version(needed, self.0).await;
         }
+        if self.0.0.relay.delays_commands() {
+            Box::pin(self.0.0.relay.wait_out_delay()).await;
+        }
         Ok(self.begin_write(session, sequence, command)?.await?)
     }
 

@@ -226,9 +226,8 @@ where
             state: State::Outside,
         };
         let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
-        // A command that is abandoned here never reaches the log.
-        while bytes > 0 && shared.delays_commands.load(Ordering::Relaxed) {
-            Box::pin(sleep(PAUSE)).await;
+        if bytes > 0 && self.delays_commands() {
+            Box::pin(self.wait_out_delay()).await;
         }
         let mut retrying = None;
         loop {
@@ -299,6 +298,18 @@ where
                 verdict => return verdict.map_err(unless_taken),
             }
             Box::pin(sleep(PAUSE)).await;
+        }
+    }
+
+    /// Whether new commands must wait because of a [backlog](crate::replica::backlog).
+    pub(super) fn delays_commands(&self) -> bool {
+        self.0.shared.delays_commands.load(Ordering::Relaxed)
+    }
+
+    /// A command that is abandoned during this wait never reaches the log.
+    pub(super) async fn wait_out_delay(&self) {
+        while self.delays_commands() {
+            sleep(PAUSE).await;
         }
     }
 
@@ -465,7 +476,7 @@ where
         span.attempt_here(spans, self.0.shared.leader());
         // A follower applies commands only as fast as its leader commits them, so it does not notice the backlog itself.
         // After this refusal, its caller waits and asks again.
-        let requested = match bytes > 0 && self.0.shared.delays_commands.load(Ordering::Relaxed) {
+        let requested = match bytes > 0 && self.delays_commands() {
             true => Err(SubmitError::NotLeader { leader: None }),
             false => self.request(command, bytes),
         };

@@ -47,6 +47,9 @@ pub struct StoreOptions {
     /// Members compare [checksums](super::Store::checksum) only if this number is equal. Raise it when you change how they are
     /// computed, or a rolling upgrade would replace intact stores. Default: 0.
     pub checksum_version: u32,
+    /// Whether new commands wait while the store needs over two seconds for those that it has. Default: true.
+    #[doc(hidden)]
+    pub limits_backlog_time: bool,
 }
 
 impl Default for StoreOptions {
@@ -65,6 +68,7 @@ impl Default for StoreOptions {
             backup: None,
             reject: None,
             checksum_version: 0,
+            limits_backlog_time: true,
         }
     }
 }

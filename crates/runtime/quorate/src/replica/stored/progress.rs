@@ -3,6 +3,7 @@
 use super::hold::Holds;
 use super::origin::WAITING;
 use super::rejection::Rejection;
+use super::worker::BATCH_TIME;
 use super::{Checksum, Encoded, StoreError, StoreStatus};
 use crate::replica::backlog::{Admission, Backlog};
 use crate::{Bytes, Index, NotReady};
@@ -10,7 +11,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use quorate_process::task::Tasks;
 use quorate_replicated::versions::FIRST;
 use quorate_stored::origin::Origin;
-use quorate_stored::{Batch, Notes, Work};
+use quorate_stored::{Batch, Limits, Notes, Work};
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -100,7 +101,8 @@ pub(super) struct State {
     pub(super) failed_command: Option<Index>,
     /// The length and the end of the batch that the store's thread is applying.
     batch: Option<(usize, Index)>,
-    backlog: Backlog,
+    /// `None` if the time for the waiting commands is not limited.
+    pub(super) backlog: Option<Backlog>,
     /// The verdict of `backlog`.
     estimated: Admission,
     /// The admission that was last reported, which also reflects the applier's limits on bytes.
@@ -176,14 +178,20 @@ impl State {
     /// Estimates the backlog after a task of the store's thread. A sync between two batches leaves the estimate as it is.
     fn end_task(&mut self) {
         let (began, batch) = (self.busy_since.take(), self.batch.take());
+        let Some(backlog) = &mut self.backlog else {
+            return;
+        };
         let waiting = self.applier.backlog_through(Index(u64::MAX));
         if batch.is_some() || waiting == 0 || self.applier.needed_image().is_some() {
             let (length, end) = batch.unwrap_or_default();
             let left = self.applier.backlog_through(end);
-            let is_cut_short = (1..length).contains(&left);
-            let overrun = began.filter(|_| is_cut_short).map(|began| began.elapsed());
+            // A short batch with a slow commit proves nothing, because the next one can share its commit among more commands.
+            let was_full = (1..length).contains(&left)
+                || (length >= Limits::default().batch_commands && left == 0 && waiting > 0);
+            let duration = began.map(|began| began.elapsed());
+            let overrun = duration.filter(|it| was_full && *it >= BATCH_TIME);
             let applied = length.saturating_sub(left) as u64;
-            self.estimated = self.backlog.note(applied, waiting as u64, overrun);
+            self.estimated = backlog.note(applied, waiting as u64, overrun);
             self.update_congestion(overrun.is_some());
         }
     }
@@ -281,7 +289,7 @@ impl Progress {
             error: None,
             failed_command: None,
             batch: None,
-            backlog: Backlog::default(),
+            backlog: None,
             estimated: Admission::Accept,
             admission: Admission::Accept,
             report_congestion: Box::new(drop),

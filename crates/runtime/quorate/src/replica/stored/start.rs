@@ -14,6 +14,7 @@ use super::{Damaged, Inner, Ordered, Store, StoreError, StoreOptions, StoredRepl
 use crate::checksums::Checksums;
 use crate::node::GroupFile;
 use crate::replica::TooOld;
+use crate::replica::backlog::Backlog;
 use crate::replica::start::StoreHooks;
 use crate::replica::versions::Versions;
 use crate::{Consensus, ConsensusError, GroupId, Node, ObserverStartError, Replica, StartError};
@@ -172,6 +173,7 @@ impl<S: Store> StoredReplica<S> {
         let promised = promise.read().map_err(unreadable)?;
         progress.change(|state| {
             (state.damage, state.version) = (damage, version);
+            state.backlog = options.limits_backlog_time.then(Backlog::default);
             state.rejection.rejected = rejected;
             (state.rejection.suspect, state.rejection.promised) = (options.reject, promised);
         });

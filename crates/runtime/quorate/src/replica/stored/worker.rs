@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// A batch ends after the command that exceeds this time, so that its callers and reads do not wait for the rest.
-const BATCH_TIME: Duration = Duration::from_millis(50);
+pub(super) const BATCH_TIME: Duration = Duration::from_millis(50);
 
 /// The shortest time between two batches that record a [`Witness`].
 const WITNESS_EVERY: Duration = Duration::from_millis(100);
