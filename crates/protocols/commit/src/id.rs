@@ -99,7 +99,7 @@ pub enum Decision {
     Abort,
 }
 
-/// Who decides a transaction: the coordinator alone, or the members by consensus.
+/// Whether the coordinator decides a transaction alone, or the members decide it by consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mode {
     /// The coordinator's log holds the decision. A commit takes two rounds of messages and two syncs, but participants

@@ -261,7 +261,8 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         self.finished.notify_waiters();
     }
 
-    /// Rejects new requests, and returns once all pending ones are answered or abandoned.
+    /// Rejects new requests, and returns once all pending ones are answered or abandoned. A replica's callers that repeat an
+    /// abandoned command are awaited too.
     pub async fn finish(&self) {
         loop {
             // This sees every notification from now on, even before it is polled.

@@ -22,17 +22,17 @@ enum Way {
     FromItself,
 }
 
-/// What the driver is doing while time passes and the event then arrives.
+/// The driver's activity while time passes and the event then arrives.
 #[derive(Clone, Copy, Debug)]
 enum Moment {
     Idle,
-    /// It has begun a turn, and has not taken the waiting events yet.
+    /// The driver has begun a turn, and has not taken the waiting events yet.
     BeforeTakingEvents,
-    /// It steps the first event of a turn.
+    /// The driver steps the first event of a turn.
     InStep,
-    /// It steps the first event of a turn, and a batch of commands is already queued behind that event.
+    /// The driver steps the first event of a turn, and a batch of commands is already queued behind that event.
     InStepBeforeBatch,
-    /// The same, but the batch is left for the next turn.
+    /// Like `InStepBeforeBatch`, but the batch is left for the next turn.
     InFullTurn,
 }
 

@@ -18,7 +18,7 @@ const ESTIMATE_MAX: Duration = Duration::from_secs(2);
 /// Callers are refused only after the replica has been behind for this time without a break.
 const BURST_MAX: Duration = Duration::from_secs(1);
 
-/// What becomes of a new command.
+/// Whether a new command is accepted, delayed or refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Admission {
     #[default]

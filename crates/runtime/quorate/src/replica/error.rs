@@ -108,8 +108,8 @@ pub enum SubmitError {
         /// The leader to try next, if known.
         leader: Option<NodeId>,
     },
-    /// Too many requests or bytes are pending, a command is too long, a query panicked, or a leadership transfer failed.
-    /// The request had no effect and will have none.
+    /// Too many requests or bytes are pending, the replica is seconds behind, a command is too long, a query panicked, or a
+    /// leadership transfer failed. The request had no effect and will have none.
     #[error(
         "too many pending requests (see max_waiting and max_waiting_bytes), a command that is too long, a query that panicked, or a failed leadership transfer"
     )]
@@ -201,7 +201,7 @@ pub enum RequestError {
         /// The leader.
         leader: NodeId,
     },
-    /// Too many requests or bytes are pending. The request had no effect and will have none.
+    /// Too many requests or bytes are pending, or the replica is seconds behind. The request had no effect and will have none.
     #[error("too many pending requests")]
     Busy,
     /// The command is too long to be replicated. It had no effect and will have none.

@@ -1,4 +1,4 @@
-//! What the callers of each kind of replica see during a graceful stop, and after a restart.
+//! The answers of each kind of replica during a graceful stop, and after a restart.
 
 use crate::service::inventory::{Inventory, Response};
 use crate::service::{self, MULTI_PAXOS, Protocol, RAFT, ZAB, apples, others, receive};

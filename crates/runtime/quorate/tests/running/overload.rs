@@ -64,16 +64,19 @@ fn impatient_callers<F, T>(
 where
     F: Future<Output = Result<T, RequestError>> + Send,
 {
-    const PATIENCE: Duration = Duration::from_millis(100);
+    const CALL_TIMEOUT: Duration = Duration::from_millis(100);
     let mut callers = JoinSet::new();
     for _ in 0..100 {
         let call = call.clone();
         callers.spawn_boxed(async move {
             let mut refused = 0;
             while Instant::now() < end {
-                if matches!(timeout(PATIENCE, call()).await, Ok(Err(RequestError::Busy))) {
+                if matches!(
+                    timeout(CALL_TIMEOUT, call()).await,
+                    Ok(Err(RequestError::Busy))
+                ) {
                     refused += 1;
-                    sleep(PATIENCE).await;
+                    sleep(CALL_TIMEOUT).await;
                 }
             }
             refused

@@ -37,7 +37,7 @@ pub(crate) enum Mistake {
     SavesBatchThatHasPanicked,
 }
 
-/// What a store that changes its state in place does after a failed batch.
+/// The reaction to a failed batch, for a store that changes its state in place.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Undo {
     Restores,
