@@ -101,6 +101,8 @@ impl Tlc {
         let file = File::create(&output).map_err(io_error)?;
         let mut java = Command::new("java");
         java.args(["-XX:+UseParallelGC", &format!("-Xmx{}", self.heap)])
+            // TLC writes numbers with the separators of Java's locale.
+            .args(["-Duser.language=en", "-Duser.country=US"])
             .arg(format!("-Djava.io.tmpdir={}", scratch.display()))
             .arg("-cp")
             .arg(jar)
