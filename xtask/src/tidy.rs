@@ -11,6 +11,9 @@ const FAULTS: &str = "tests/faults.md";
 /// The maximum length of a source file. A longer file should be split.
 const LINES_MAX: usize = 800;
 
+/// The one generated file, which cannot be split. `tests/generated` compares it with the generator's output.
+const GENERATED: &str = "crates/runtime/transport/src/proto.rs";
+
 /// Files that every protocol has; `{}` stands for its name, and `*` for any folder.
 const PROTOCOL_FILES: [&str; 4] = [
     "crates/*/{}/src/lib.rs",
@@ -300,7 +303,7 @@ fn readable(root: &Path, file: &Path, complaints: &mut Vec<String>) {
         return complaints.push(format!("{name}: not UTF-8"));
     };
     let lines = text.lines().count();
-    if lines > LINES_MAX {
+    if lines > LINES_MAX && !file.ends_with(GENERATED) {
         complaints.push(format!("{name}: {lines} lines, {LINES_MAX} at most"));
     }
     if !text.starts_with("//!") && !text.starts_with("#!") {

@@ -109,8 +109,7 @@ pub use starts::Start;
 pub use transport::{Inbound, Transport};
 pub use versions::PROTOCOL_VERSIONS;
 
-/// The generated wire format. Parsed into domain types by [`frame`].
+// The generated wire format, which `frame` parses into domain types.
 #[allow(unreachable_pub, clippy::all)]
-mod proto {
-    tonic::include_proto!("quorate.peer.v1");
-}
+#[rustfmt::skip]
+mod proto;

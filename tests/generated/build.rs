@@ -1,13 +1,12 @@
-//! Compiles the wire format. protox is a protobuf compiler in Rust, so no `protoc` is needed.
+//! Compiles the transport's wire format. protox is a protobuf compiler in Rust, so no `protoc` is needed.
 
 use std::error::Error;
 
-/// The files of the wire format, relative to `proto/`.
-const FILES: &[&str] = &["peer.proto"];
+const FOLDER: &str = "../../crates/runtime/transport/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed=proto");
-    let descriptors = protox::compile(FILES, ["proto"])?;
+    println!("cargo::rerun-if-changed={FOLDER}");
+    let descriptors = protox::compile(["peer.proto"], [FOLDER])?;
     // `Bytes` instead of `Vec<u8>`: a payload is a slice of the buffer that was received.
     tonic_prost_build::configure()
         .bytes(".")
