@@ -18,8 +18,9 @@ const SHOWN_FIELDS: [&str; 2] = ["role: ", "voted_for: "];
 /// The introduction, and the head of the table.
 pub(super) fn header() -> String {
     let introduction = "\
-Model-checking the code that runs in production, in every order of messages, timeouts, disk syncs
-and crashes. Safety also allows any message to be lost. Liveness assumes fair scheduling.";
+Model-checking the code that runs in production, in every order of events that the bounds allow.
+Safety also allows any message to be lost. Liveness assumes fair scheduling, no lost messages, and
+in Raft and Paxos no premature timeouts.";
     let head = line(
         "",
         "states in Quorate's model",
