@@ -14,6 +14,21 @@ import workspace
 ROOT = Path(__file__).resolve().parents[3]
 MANUAL = ROOT / "docs"
 
+# The service depends only on the crates of Quorate that configure TLS, because all others would be compiled again for its rustls.
+RING_SERVICE = """[package]
+name = "ring-service"
+edition = "2024"
+
+[dependencies]
+quorate-certificates = { path = "../quorate/tests/certificates" }
+quorate-otlp = { path = "../quorate/crates/runtime/otlp" }
+quorate-tls = { path = "../quorate/crates/runtime/tls" }
+rustls = { version = "0.23", default-features = false, features = ["ring"] }
+tokio = { version = "1", features = ["io-util", "macros", "net", "rt"] }
+tokio-rustls = { version = "0.26", default-features = false }
+tonic = { version = "0.14", default-features = false, features = ["channel"] }
+"""
+
 
 class Crates:
     """Crates in a directory of their own, far from the workspace."""
@@ -61,13 +76,37 @@ class Crates:
         command = ["cargo", task, "--quiet", "--locked", "--config", str(self.profile), *arguments]
         return self.run(self.directory / name, command, **options)
 
-    def run(self, crate, command, status=0, **options):
+    def run(self, crate, command, status=0, environment=None, **options):
         print(f"{crate.name}: {' '.join(map(str, command))}", flush=True)
-        ended = subprocess.run(command, cwd=crate, env=self.environment, text=True, check=False, **options)
+        ended = subprocess.run(command, cwd=crate, env=environment or self.environment, text=True, check=False, **options)
         if ended.returncode != status:
             sys.stdout.write(ended.stdout or "")
             raise SystemExit(f"failed: {crate.name}: status {ended.returncode}, not {status}")
         return ended.stdout
+
+
+def check_ring_service(crates):
+    """With `ring` beside AWS-LC, Quorate's TLS works, and the service's own panics unless it follows the manual."""
+    crate = crates.directory / "ring-service"
+    source = (ROOT / "tests/outside/ring_service.rs").read_text()
+    remedy = re.search(r"`(rustls::[^`]*install_default[^`]*)`", (MANUAL / "library/bare-node.md").read_text())
+    if not remedy or remedy[1] not in "".join(source.split()):
+        raise SystemExit("failed: ring_service.rs does not have the remedy of bare-node.md")
+    (crate / "src").mkdir(parents=True)
+    (crate / "src/main.rs").write_text(source)
+    (crate / "Cargo.toml").write_text(RING_SERVICE)
+    crates.add(crate.name)
+    crates.cargo(crate.name, "build")
+
+    environment = {"OTEL_EXPORTER_OTLP_ENDPOINT": "https://127.0.0.1:1", "OTEL_EXPORTER_OTLP_CERTIFICATE": "ca.crt"}
+    for arguments, status, last in (
+            ([], 101, "Could not automatically determine the process-level CryptoProvider"),
+            (["--install"], 0, "the service's TLS works")):
+        output = crates.run(
+            crate, [crates.target / "debug" / crate.name, *arguments], status, environment,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)
+        if last not in output.partition("Quorate's TLS works")[2]:
+            raise SystemExit(f"failed: {crate.name}: Quorate's TLS must work, and `{last}` must follow:\n{output}")
 
 
 def main(binary, reuse):
@@ -104,7 +143,10 @@ def main(binary, reuse):
         if subprocess.run([*alone, "true"], check=False, stderr=subprocess.DEVNULL).returncode == 0:
             running = alone + running
         crates.run(directory, running)
-    print("passed: the crates of `new`, the embedding guide and the tutorial")
+
+        check_ring_service(crates)
+    print("passed: the crates of `new`, the embedding guide and the tutorial, and a service with `ring`")
 
 
-main(Path(sys.argv[1]).resolve(), "--reuse" in sys.argv[2:])
+if __name__ == "__main__":
+    main(Path(sys.argv[1]).resolve(), "--reuse" in sys.argv[2:])

@@ -17,6 +17,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
+use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -202,7 +203,12 @@ fn grpc_tls() -> Result<ClientTlsConfig> {
 }
 
 fn http_tls() -> Result<ClientConfig> {
-    let tls = ClientConfig::builder().with_root_certificates(roots()?);
+    // `ClientConfig::builder` panics in a program that enables two providers and installs none. tonic makes the same choice for gRPC.
+    let installed = CryptoProvider::get_default().cloned();
+    let provider = installed.unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()));
+    let tls = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots()?);
     let Some((certificate, key)) = identity()? else {
         return Ok(tls.with_no_client_auth());
     };

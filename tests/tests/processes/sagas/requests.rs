@@ -20,6 +20,7 @@ use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, version};
@@ -236,7 +237,9 @@ async fn a_participant_may_speak_only_tls_1_2() {
     let scene = Scene::start().await;
     let issued = Authority::new(scene.cluster.dir(), "ca").issue("shop", &["127.0.0.1"]);
     let cert = CertificateDer::from_pem_file(issued.cert).unwrap();
-    let config = ServerConfig::builder_with_protocol_versions(&[&version::TLS12])
+    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_protocol_versions(&[&version::TLS12])
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(
             vec![cert],
