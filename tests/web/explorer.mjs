@@ -60,6 +60,20 @@ for (const part of ["#nodes", "#diagram g[data-step='1']", "#diagram g[data-step
 assert.deepEqual(await page.evaluate(() => [scrollY, document.getElementById("diagram").scrollTop]), [0, 0]);
 await screenshot("commit");
 
+// The playground offers no search, and lists the main invariants first.
+assert.equal(await page.locator("#checks button:visible").count(), 0);
+assert.match(await page.locator("#properties li").first().textContent(), /^always: election safety/);
+
+// On half a screen, all next steps and all nodes are in sight, and the list has the words of the diagram.
+await page.setViewportSize({ width: 720, height: 790 });
+await page.locator("#diagram .number").first().waitFor();
+const lastChoice = await page.locator("#choices > .choice").last().boundingBox();
+assert.ok(lastChoice.y + lastChoice.height <= 790, "the next steps are in sight");
+assert.ok(await page.locator("#diagram").evaluate((box) => box.scrollWidth <= box.clientWidth), "all nodes are in sight");
+await page.locator("#steps").getByText("[t1:append 1]").first().waitFor();
+await screenshot("half");
+await page.setViewportSize({ width: 1440, height: 790 });
+
 // An earlier step is selected, and the run stays whole.
 await page.locator("#diagram g[data-step='16'] text").first().click();
 await title(16);
@@ -202,7 +216,7 @@ for (const [width, height] of [[1440, 900], [900, 900], [420, 900]]) {
   const lanes = page.locator("#diagram svg .lane");
   const [first, last] = [await lanes.first().boundingBox(), await lanes.last().boundingBox()];
   assert.ok(first.x > 0 && last.x < width, `all nodes are in sight in the diagram at ${width} pixels`);
-  if (width < 700) {
+  if (width <= 850) {
     assert.ok(last.x - first.x > width / 2, "the diagram has the width of the page");
     await page.locator("#diagram").scrollIntoViewIfNeeded();
     await screenshot(width);
@@ -235,7 +249,9 @@ await title(1);
 assert.equal(await page.getByText(/holds in all/).count(), 0);
 await page.unroute("**/state");
 
-// A configuration for liveness has verdicts on whole runs, and its counterexamples can be walked.
+// A configuration for liveness has verdicts on whole runs, and its counterexamples can be walked. The search needs no timer,
+// which a browser would delay in a hidden tab.
+await page.evaluate(() => { window.setTimeout = () => 0; });
 await page.locator("#title").selectOption("votes are lost without limit");
 await page.locator("#properties").getByText("liveness: a leader is elected").waitFor();
 await page.locator("#search").click();

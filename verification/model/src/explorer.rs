@@ -10,6 +10,7 @@ mod background;
 mod lassos;
 mod menu;
 mod nodes;
+mod polled;
 mod recorded;
 mod search;
 mod server;
@@ -18,16 +19,18 @@ mod settle;
 pub(crate) use background::Background;
 pub(crate) use lassos::{Lasso, of_liveness};
 pub(crate) use menu::Group;
+pub(crate) use polled::UNPOLLED_MAX;
 pub use recorded::RecordedRun;
 pub(crate) use search::Searched;
 pub(crate) use server::{Answer, answer, content, path};
 
 use self::nodes::Nodes;
+use self::polled::Polled;
 use self::settle::Settle;
 use crate::search::actors::{ActorNetwork, QuorateProtocol};
 use crate::system::any::AnyProtocol;
 use crate::system::look::Look;
-use crate::{Bound, Counterexample, Cycle, Protocol, System, Tuning};
+use crate::{Bound, Counterexample, Cycle, Expectation, Protocol, System, Tuning};
 use serde::Serialize;
 use stateright::Model;
 use std::io;
@@ -36,6 +39,14 @@ use std::sync::Arc;
 
 type AnySystem = System<AnyProtocol>;
 type AnyAction = <AnySystem as Model>::Action;
+
+/// The number of invariants that the page lists first. `check` names as many in its summary.
+pub(crate) const MAIN_INVARIANTS_MAX: usize = 3;
+
+const NO_SEARCH_OF_PLAYGROUND: &str =
+    "A playground is too large to search. For examples and verdicts, select another configuration.";
+const NO_SEARCH_OF_SIMULATION: &str =
+    "The model of a simulated run is not searched, because it may be too large.";
 
 /// Serves a page for `protocol` at `address`, until the process ends: the states, step by step, as one chooses.
 ///
@@ -99,7 +110,7 @@ pub struct Explorable {
     group: Group,
     heading: Heading,
     subject: Box<dyn Subject>,
-    search: Option<Box<dyn Searching>>,
+    search: Option<Polled>,
     /// The lassos that a search has found or a file has led to. Their steps alone do not say where the cycle begins.
     lassos: Vec<Lasso>,
 }
@@ -115,8 +126,10 @@ pub(crate) struct Heading {
     /// The property that a known-bad design or a recorded run breaks.
     pub(crate) breaks: Option<String>,
     pub(crate) bounds: Vec<Bound>,
-    /// See [`Explorable::playground`].
-    pub(crate) is_playground: bool,
+    /// The reason why the page offers no search, for a configuration that no check searches.
+    pub(crate) no_search: Option<&'static str>,
+    /// The invariants that the model declares first. The page lists them above the other properties.
+    pub(crate) main_invariants: Vec<&'static str>,
     /// The liveness properties, which the page shows instead of the properties of states.
     pub(crate) promises: Vec<String>,
 }
@@ -183,7 +196,9 @@ pub(crate) struct View {
     pub(crate) notice: Option<String>,
     /// The sequence diagram; empty for a subject without nodes.
     pub(crate) svg: String,
-    /// The effect of each step as text, for a subject without nodes.
+    /// Each step in the words of the diagram, for a subject with nodes.
+    pub(crate) headlines: Vec<String>,
+    /// The effect of each step as text. A subject with nodes only marks the steps that have none.
     pub(crate) changes: Vec<String>,
     /// The last step and then its effects, for a subject with nodes.
     pub(crate) details: Vec<String>,
@@ -196,11 +211,10 @@ pub(crate) fn impossible(taken: usize, step: &str) -> String {
     format!("Step {} is not possible here: {step}", taken + 1)
 }
 
-/// A search in the background.
+/// A search in the background. Dropping it ends its threads.
 pub(crate) trait Searching {
+    /// The progress so far. This is not called again once the search is done.
     fn progress(&mut self) -> Searched;
-    /// Ends the search, and returns its progress up to then.
-    fn stop(self: Box<Self>) -> Searched;
 }
 
 impl Explorable {
@@ -281,12 +295,13 @@ impl Explorable {
     pub fn playground(mut self, title: &str, about: &str) -> Self {
         title.clone_into(&mut self.title);
         self.heading.about += about;
-        (self.group, self.heading.is_playground) = (Group::Playground, true);
+        self.group = Group::Playground;
+        self.heading.no_search = Some(NO_SEARCH_OF_PLAYGROUND);
         self
     }
 
-    pub(crate) fn is_playground(&self) -> bool {
-        self.heading.is_playground
+    pub(crate) fn heading(&self) -> &Heading {
+        &self.heading
     }
 
     /// Replaces the description.
@@ -299,6 +314,7 @@ impl Explorable {
     pub(crate) fn simulated(mut self, title: &str) -> Self {
         title.clone_into(&mut self.title);
         self.group = Group::Named("Simulated runs".to_owned());
+        self.heading.no_search = Some(NO_SEARCH_OF_SIMULATION);
         self
     }
 
@@ -314,9 +330,19 @@ impl Explorable {
         self.subject.actors(network)
     }
 
+    /// See [`Subject::view`]. Without a search there are no examples, so a `sometimes` property is listed only where it is true.
+    fn view(&self, route: &Route<'_>) -> View {
+        let mut view = self.subject.view(route);
+        if self.heading.no_search.is_some() {
+            let properties = &mut view.now.properties;
+            properties.retain(|one| one.holds || one.expectation == Expectation::Always);
+        }
+        view
+    }
+
     /// The progress of the search, which the first call begins.
     fn search(&mut self) -> Searched {
-        let begin = || self.subject.search();
+        let begin = || Polled::new(self.subject.search());
         let searched = self.search.get_or_insert_with(begin).progress();
         searched
             .lassos

@@ -60,7 +60,7 @@ impl Explorer {
     }
 
     /// The result of a search, once it has ended.
-    fn search(&self, title: &str) -> Value {
+    pub(crate) fn search(&self, title: &str) -> Value {
         loop {
             let searched = self.post("/search", title);
             if searched["done"] == true {

@@ -7,6 +7,7 @@ mod actors;
 mod check;
 mod checkpoint;
 mod explore;
+mod lassos;
 mod new;
 mod playgrounds;
 mod prove;

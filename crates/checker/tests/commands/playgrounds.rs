@@ -152,14 +152,19 @@ fn a_request_is_answered_without_a_fault_on_both_pages() {
 
 #[test]
 fn a_participant_can_vote_no() {
-    let place = play(
-        &Explorer::start(&["commit"]),
-        &["begin", "n2: vote yes", "n3: vote no"],
-    );
+    let explorer = Explorer::start(&["commit"]);
+    let place = play(&explorer, &["begin", "n2: vote yes", "n3: vote no"]);
     assert!(summary(&place).contains("r0 → aborted"), "{place}");
-    let mut properties = place["now"]["properties"].as_array().unwrap().iter();
-    let timeout = properties.find(|property| property["name"] == "a coordinator times out");
-    assert_eq!(timeout.unwrap()["holds"], false);
+    // A playground lists a `sometimes` property only where it is true.
+    let has_timed_out = |place: &Value| {
+        let mut properties = place["now"]["properties"].as_array().unwrap().iter();
+        properties.any(|property| property["name"] == "a coordinator times out")
+    };
+    assert!(!has_timed_out(&place));
+    assert!(has_timed_out(&play(
+        &explorer,
+        &["begin", "n1 timer fires"]
+    )));
 }
 
 #[test]
@@ -175,6 +180,12 @@ fn requests_are_spelled_out_and_their_bounds_named() {
         !place["svg"].as_str().unwrap().contains("s1000#0"),
         "{place}"
     );
+    let headlines = place["headlines"].to_string();
+    assert!(
+        headlines.contains("[t1:append 1]") && !headlines.contains("s1000#0"),
+        "{headlines}"
+    );
+    assert_eq!(place["main_invariants"][0], "election safety");
     assert_eq!(choice(&place, "append 1")["is_repeated"], true);
     assert_eq!(choice(&place, "append 2")["is_repeated"], false);
 

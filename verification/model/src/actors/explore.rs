@@ -4,14 +4,18 @@
 //! steps below all properties. So stateright listens on a port of the loopback interface, and a small server in front of
 //! it replaces the name, adds a script to the page and summarises the initial state. Other answers pass through unchanged.
 
+mod pausable;
+
+use self::pausable::Pausable;
 use super::ActorNetwork;
-use crate::explorer::{Answer, answer, content, path};
+use crate::explorer::{Answer, UNPOLLED_MAX, answer, content, path};
 use crate::search::actors::IN_FULL;
 use crate::{Explorable, escape};
 use serde_json::{Map, Value};
 use stateright::Model;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
 use tiny_http::{Request, Response, Server};
@@ -24,10 +28,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const OPEN_ON_STEPS: &str = include_str!("open_on_steps.js");
 const THEIR_SCRIPT: &str = "<script src=\"app.js\">";
 
-/// The button that starts stateright's search, which can be neither stopped nor limited in memory.
+/// The button that starts stateright's search, which can be paused, but neither ended nor limited in memory.
 const THEIR_SEARCH: &str =
     r#"<button type="submit" onclick="runToCompletion()">Run to completion</button>"#;
 const NO_SEARCH: &str = "To search, select another configuration with --configuration.";
+/// The bounds of a liveness configuration rely on its assumptions, which the actor model lacks, so its search may not end.
+const NO_LIVENESS: &str = "This page neither shows nor searches the liveness properties of this configuration. For those, run explore without --stateright.";
 
 /// Serves stateright's explorer for the actor model of `configuration` at `address`, until the process ends.
 ///
@@ -65,27 +71,31 @@ pub fn explore_in_stateright_as(
 ) -> io::Result<()> {
     let listener = TcpListener::bind(address)?;
     let address = listener.local_addr()?;
-    let stateright = start(configuration, network)?;
+    let gate = Arc::default();
+    let stateright = start(configuration, network, Arc::clone(&gate))?;
+    let heading = configuration.heading();
+    let no_search = match heading.promises.is_empty() {
+        true => heading.no_search.and(Some(NO_SEARCH)),
+        false => Some(NO_LIVENESS),
+    };
     let title = match configuration.title() {
         title if title == name => title.to_owned(),
         title => format!("{name}: {title}"),
     };
     let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
     ready(address);
-    for request in server.incoming_requests() {
-        if configuration.is_playground() && path(&request) == "/.runtocompletion" {
-            answer(
-                request,
-                Response::from_string(NO_SEARCH).with_status_code(409),
-            );
+    loop {
+        let request = next_request(&server, &gate)?;
+        if let (Some(reason), "/.runtocompletion") = (no_search, path(&request)) {
+            answer(request, Response::from_string(reason).with_status_code(409));
             continue;
         }
         // stateright's server ends only by a panic, which has printed its reason.
         let Ok((status, mut body)) = forward(&request, stateright) else {
             break;
         };
-        if configuration.is_playground() && path(&request) == "/" {
-            body = body.replacen(THEIR_SEARCH, NO_SEARCH, 1);
+        if let (Some(reason), "/") = (no_search, path(&request)) {
+            body = body.replacen(THEIR_SEARCH, reason, 1);
         }
         let response = adapted(path(&request), body, &title).with_status_code(status);
         answer(request, response);
@@ -93,10 +103,24 @@ pub fn explore_in_stateright_as(
     Err(io::Error::other("stateright's explorer has stopped"))
 }
 
+/// Waits for a request. If none arrives for a while, the page has been closed, and the search pauses until the next one.
+fn next_request(server: &Server, gate: &RwLock<()>) -> io::Result<Request> {
+    if let Some(request) = server.recv_timeout(UNPOLLED_MAX)? {
+        return Ok(request);
+    }
+    let _closed = gate.write();
+    server.recv()
+}
+
 /// Starts stateright's server, and returns its address once it accepts connections.
-fn start(configuration: &Explorable, network: ActorNetwork) -> io::Result<SocketAddr> {
+fn start(
+    configuration: &Explorable,
+    network: ActorNetwork,
+    gate: Arc<RwLock<()>>,
+) -> io::Result<SocketAddr> {
     let model = configuration.actors(network);
     let model = model.ok_or_else(|| io::Error::other("a plain model has no actor model"))?;
+    let model = Pausable { model, gate };
     // stateright panics if it cannot bind an address, and does not report the port that it got.
     let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let server = thread::spawn(move || drop(model.checker().serve(address)));

@@ -1,6 +1,7 @@
 //! A check on a thread of its own, whose progress the page polls.
 
 use super::{Searched, Searching};
+use crate::text::panic_text;
 use crate::{CheckError, Options};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,7 +14,6 @@ pub(crate) struct Background {
     check: Option<JoinHandle<Checked>>,
     interrupt: Arc<AtomicBool>,
     states: Arc<AtomicUsize>,
-    result: Searched,
 }
 
 impl Background {
@@ -37,40 +37,33 @@ impl Background {
             check: Some(thread::spawn(move || check(&options))),
             interrupt,
             states,
-            result: Searched::default(),
         })
     }
 }
 
 impl Searching for Background {
     fn progress(&mut self) -> Searched {
-        let failed = |reason: String| Searched {
+        let failed = |error: CheckError| Searched {
             done: true,
             stopped: true,
-            reason: Some(reason),
+            reason: Some(error.to_string()),
             ..Searched::default()
         };
-        match self
-            .check
-            .take_if(|check| check.is_finished())
-            .map(JoinHandle::join)
-        {
-            Some(Ok(Ok(searched))) => self.result = searched,
-            Some(Ok(Err(error))) => self.result = failed(error.to_string()),
-            Some(Err(_)) => self.result = failed("the search has panicked".to_owned()),
-            None if self.result.done => {}
-            None => self.result.states = self.states.load(Ordering::Relaxed),
+        let finished = self.check.take_if(|check| check.is_finished());
+        match finished.map(JoinHandle::join) {
+            Some(Ok(Ok(searched))) => searched,
+            Some(Ok(Err(error))) => failed(error),
+            Some(Err(panic)) => failed(CheckError::Worker(panic_text(&*panic))),
+            None => Searched {
+                states: self.states.load(Ordering::Relaxed),
+                ..Searched::default()
+            },
         }
-        self.result.clone()
     }
+}
 
-    fn stop(mut self: Box<Self>) -> Searched {
+impl Drop for Background {
+    fn drop(&mut self) {
         self.interrupt.store(true, Ordering::Relaxed);
-        let so_far = self.progress();
-        Searched {
-            stopped: so_far.stopped || !so_far.done,
-            done: true,
-            ..so_far
-        }
     }
 }

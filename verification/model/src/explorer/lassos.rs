@@ -1,9 +1,8 @@
 //! The explorer's search for lassos of liveness properties.
 
-use super::nodes::walk;
-use super::{AnySystem, Background, Searched, Searching};
+use super::{Background, Searched, Searching};
 use crate::liveness::decide_any;
-use crate::search::replay::LOST;
+use crate::system::any::AnyProtocol;
 use crate::{Counterexample, Cycle, LivenessFinding, LivenessReport, Stop, Trace, Tuning, Verdict};
 use std::sync::Arc;
 
@@ -24,25 +23,16 @@ impl Lasso {
 }
 
 /// Starts the liveness check of a protocol.
-pub(super) fn begin(system: AnySystem, tuning: Tuning) -> Box<dyn Searching> {
+pub(super) fn begin(protocol: Arc<AnyProtocol>, tuning: Tuning) -> Box<dyn Searching> {
     Background::begin(move |options| {
-        let covered = decide_any(Arc::clone(&system.protocol), options(), &tuning)?;
-        Ok(of_liveness(&covered.report, |lasso| steps(&system, lasso)))
+        let covered = decide_any(protocol, options(), &tuning)?;
+        Ok(of_liveness(&covered.report, steps))
     })
 }
 
-/// The steps of a lasso. The explorer does not offer a delivery that changes nothing; a loss has the same effect.
-pub(super) fn steps(system: &AnySystem, lasso: &Trace) -> Vec<String> {
-    let mut steps = Counterexample::new("", "", lasso).steps;
-    loop {
-        let taken = walk(system, &steps, false).path.len();
-        match steps.get_mut(taken) {
-            Some(step) if !step.starts_with(LOST) && step.contains(" → ") => {
-                step.insert_str(0, LOST)
-            }
-            _ => return steps,
-        }
-    }
+/// The steps of a protocol's lasso, as the file of a check has them.
+pub(super) fn steps(lasso: &Trace) -> Vec<String> {
+    Counterexample::new("", "", lasso).steps
 }
 
 /// The findings of a liveness check. `steps_of` gives the explorer's steps for a trace; one of them may precede the trace's own.

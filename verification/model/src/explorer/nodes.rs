@@ -2,18 +2,22 @@
 
 use super::settle::{Settle, settle};
 use super::{AnyAction, AnySystem, Heading, Lasso, Route, Searching, Subject, View};
-use super::{impossible, lassos, search};
+use super::{MAIN_INVARIANTS_MAX, impossible, lassos, search};
 use crate::report::trace::COPY;
 use crate::search::actors::{ActorNetwork, QuorateProtocol};
 use crate::system::any::AnyProtocol;
 use crate::system::record::PathStep;
+use crate::system::step::lose;
 use crate::text::{Spelling, line};
 use crate::{
     Action, CRASH_LOSES, Counterexample, Effect, Protocol, Replay, Request, State, System,
 };
-use crate::{Trace, TraceStep, Tuning, What};
+use crate::{Expectation, REPAIRABLE, Trace, TraceStep, Tuning, What};
 use stateright::Model;
 use std::sync::Arc;
+
+/// The mark of a delivery that its receiver ignores.
+const NO_EFFECT: &str = "no effect";
 
 /// A configuration of a protocol.
 pub(super) struct Nodes {
@@ -46,7 +50,11 @@ impl Nodes {
 }
 
 pub(super) fn heading(protocol: &AnyProtocol) -> Heading {
+    let own = protocol.properties().into_iter();
+    let own = own.filter(|one| one.expectation == Expectation::Always && one.name != REPAIRABLE);
+    let invariants = own.map(|one| one.name).chain(protocol.step_properties());
     Heading {
+        main_invariants: invariants.take(MAIN_INVARIANTS_MAX).collect(),
         about: protocol.about(),
         notation: protocol.notation(),
         bounds: protocol.bounds().list(protocol.nodes().len()),
@@ -84,6 +92,10 @@ impl Subject for Nodes {
         let taken = path
             .iter()
             .filter_map(|(state, action)| Some(system.step(state, action.as_ref()?)));
+        let changes = Vec::from_iter(path.iter().map(|(state, action)| match action {
+            Some(action) if system.successor(state, action).is_none() => NO_EFFECT.to_owned(),
+            _ => String::new(),
+        }));
         let mut view = View {
             steps: taken.collect(),
             wrong,
@@ -110,9 +122,11 @@ impl Subject for Nodes {
                 steps.any(|step| matches!(&step.what, What::Crash { lost } if !lost.is_empty()));
         }
         let details = |first: usize| {
-            let steps = trace.steps.iter().skip(first);
-            let lines =
-                steps.flat_map(|step| std::iter::once(step.headline()).chain(step.details()));
+            let steps = trace.steps.iter().zip(&changes).skip(first);
+            let lines = steps.flat_map(|(step, change)| {
+                let lines = [step.headline(), change.clone()].into_iter();
+                lines.filter(|line| !line.is_empty()).chain(step.details())
+            });
             lines.map(|line| spelling.of(&line)).collect()
         };
         let chosen = trace.steps.iter().rposition(|step| step.what != What::Sync);
@@ -125,6 +139,8 @@ impl Subject for Nodes {
         for underway in &mut trace.in_flight {
             underway.message = spelling.of(&underway.message);
         }
+        view.headlines = trace.steps.iter().map(TraceStep::headline).collect();
+        view.changes = changes;
         trace.cycle = route.cycle.cloned();
         view.svg = trace.to_overview_svg();
         view
@@ -132,7 +148,10 @@ impl Subject for Nodes {
 
     fn search(&self) -> Box<dyn Searching> {
         match self.is_for_liveness {
-            true => lassos::begin(self.searched(), Tuning::of(&self.system.bounds)),
+            true => lassos::begin(
+                Arc::clone(&self.system.protocol),
+                Tuning::of(&self.system.bounds),
+            ),
             false => search::begin(self.searched()),
         }
     }
@@ -149,7 +168,7 @@ impl Subject for Nodes {
             ..counterexample.clone()
         };
         match crate::liveness::replay(protocol, &own, &Tuning::of(&self.system.bounds)) {
-            Ok(Replay::Violated(trace)) => Lasso::new(&trace, lassos::steps(&self.system, &trace)),
+            Ok(Replay::Violated(trace)) => Lasso::new(&trace, lassos::steps(&trace)),
             _ => None,
         }
     }
@@ -211,6 +230,25 @@ impl Walk {
         let Some(next) = system.next_state(&self.at, action.clone()) else {
             return false;
         };
+        self.push(system, action, next);
+        true
+    }
+
+    /// Takes the delivery called `step`, which changes nothing at its receiver, and returns whether there is one. The message
+    /// leaves the network, as in the search for lassos.
+    fn take_ignored(&mut self, system: &AnySystem, offers: &[AnyAction], step: &str) -> bool {
+        let is_wanted = |action: &&AnyAction| is_named(system, &self.at, action, step);
+        match offers.iter().find(is_wanted) {
+            Some(action @ Action::Deliver(sent)) if !system.protocol().keeps_delivered() => {
+                let next = lose(&self.at, sent).build();
+                self.push(system, action, next);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn push(&mut self, system: &AnySystem, action: &AnyAction, next: State<AnyProtocol>) {
         if self.bound.is_none() {
             self.bound = match system.exceeded(&self.at) {
                 Some(name) => Some(system.bound(name)),
@@ -220,7 +258,6 @@ impl Walk {
         }
         let before = std::mem::replace(&mut self.at, next);
         self.path.push((before, Some(action.clone())));
-        true
     }
 }
 
@@ -235,19 +272,33 @@ pub(super) fn walk(system: &AnySystem, steps: &[String], renamed: bool) -> Walk 
         let mut offers = Vec::new();
         system.unbounded_actions(&walk.at, &mut offers);
         // A file does not number equal texts, and the first of them may change nothing.
-        let is_named = |action: &&AnyAction| {
-            let text = text(system, action);
-            step.starts_with(&text)
-                && (text == *step || system.step(&walk.at, action) == *step)
-                && system.successor(&walk.at, action).is_some()
+        let action = offers.iter().find(|action| {
+            is_named(system, &walk.at, action, step) && system.successor(&walk.at, action).is_some()
+        });
+        let is_taken = match action {
+            Some(action) => walk.take(system, action),
+            None if walk.take_ignored(system, &offers, step) => true,
+            None => {
+                let action = earlier(system, &offers, step).filter(|_| renamed);
+                action.is_some_and(|action| walk.take(system, action))
+            }
         };
-        let action = offers.iter().find(is_named);
-        let action = action.or_else(|| earlier(system, &offers, step).filter(|_| renamed));
-        if !action.is_some_and(|action| walk.take(system, action)) {
+        if !is_taken {
             break;
         }
     }
     walk
+}
+
+/// Whether `step` is the text of `action` in `state`, with or without the number that tells equal texts apart.
+fn is_named(
+    system: &AnySystem,
+    state: &State<AnyProtocol>,
+    action: &AnyAction,
+    step: &str,
+) -> bool {
+    let text = text(system, action);
+    step.starts_with(&text) && (text == step || system.step(state, action) == step)
 }
 
 /// The action that an earlier release called `step`: messages and commands of known-bad designs have had other names. It is the

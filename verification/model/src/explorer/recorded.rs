@@ -133,8 +133,4 @@ impl Searching for Searched {
     fn progress(&mut self) -> Searched {
         self.clone()
     }
-
-    fn stop(self: Box<Self>) -> Searched {
-        *self
-    }
 }

@@ -2,15 +2,17 @@
 
 use super::{AnySystem, Lasso, Searching};
 use crate::search::check::Watched;
+use crate::text::panic_text;
 use crate::watchdog::memory::used_bytes;
-use crate::{Counterexample, Stop, default_memory_limit};
+use crate::{CheckError, Counterexample, Stop, default_memory_limit};
 use serde::Serialize;
 use stateright::{Checker, Model};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-const MEMORY_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the workers and the memory are checked.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress and the findings of a search.
 #[derive(Clone, Default, Serialize)]
@@ -35,10 +37,18 @@ pub(crate) struct Searched {
 }
 
 /// A search in the background.
-struct Search<C> {
+struct Search<C: Checker<AnySystem>> {
     checker: Arc<C>,
-    /// Whether the memory limit has ended the search. Locked while the system is stopped, as paths cannot be followed then.
-    is_limited: Arc<Mutex<bool>>,
+    /// Locked while the system is stopped at the memory limit, because paths cannot be followed then.
+    status: Arc<Mutex<Status>>,
+}
+
+/// The state of the workers. stateright's `is_done` cannot replace this, because it is also true after a worker has panicked.
+#[derive(Default)]
+struct Status {
+    have_ended: bool,
+    /// The limit or the panic that has ended the workers before they had seen all states.
+    failure: Option<String>,
 }
 
 /// Starts a search. It needs a system of its own, because a stopped system has no successors any more.
@@ -49,60 +59,57 @@ pub(super) fn begin(system: AnySystem) -> Box<dyn Searching> {
     let workers = checker.handles();
     let search = Search {
         checker: Arc::new(checker),
-        is_limited: Arc::default(),
+        status: Arc::default(),
     };
-    let (checker, is_limited) = (Arc::clone(&search.checker), Arc::clone(&search.is_limited));
-    // The page may be closed at any time, so the limit cannot depend on its requests.
-    thread::spawn(move || limit_memory(workers, checker.model(), &is_limited));
+    let (checker, status) = (Arc::clone(&search.checker), Arc::clone(&search.status));
+    // The server may be busy with a request, so the memory limit needs a thread of its own.
+    thread::spawn(move || supervise(workers, checker.model(), &status));
     Box::new(search)
 }
 
 impl<C: Checker<AnySystem>> Searching for Search<C> {
     fn progress(&mut self) -> Searched {
-        let is_limited = self
-            .is_limited
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
         Searched {
-            stopped: *is_limited,
-            reason: is_limited.then(|| Stop::Memory.text().to_owned()),
-            ..progress(&*self.checker)
-        }
-    }
-
-    fn stop(mut self: Box<Self>) -> Searched {
-        let so_far = self.progress();
-        self.checker.model().stop();
-        Searched {
-            stopped: so_far.stopped || !so_far.done,
-            done: true,
-            ..so_far
+            done: status.have_ended,
+            stopped: status.failure.is_some(),
+            reason: status.failure.clone(),
+            ..findings(&*self.checker)
         }
     }
 }
 
-fn limit_memory(workers: Vec<JoinHandle<()>>, system: &AnySystem, is_limited: &Mutex<bool>) {
-    let limit = default_memory_limit();
-    while used_bytes() < limit {
-        if workers.iter().all(JoinHandle::is_finished) {
-            return;
-        }
-        thread::sleep(MEMORY_INTERVAL);
+impl<C: Checker<AnySystem>> Drop for Search<C> {
+    fn drop(&mut self) {
+        self.checker.model().stop();
     }
-    let mut is_limited = is_limited.lock().unwrap_or_else(PoisonError::into_inner);
-    *is_limited = true;
+}
+
+/// Waits for the workers, stops them at the memory limit, and records why they have ended.
+fn supervise(workers: Vec<JoinHandle<()>>, system: &AnySystem, status: &Mutex<Status>) {
+    let limit = default_memory_limit();
+    let mut failure = None;
+    while !workers.iter().all(JoinHandle::is_finished) {
+        if used_bytes() >= limit {
+            failure = Some(Stop::Memory.text().to_owned());
+            break;
+        }
+        thread::sleep(SUPERVISION_INTERVAL);
+    }
+    let mut status = status.lock().unwrap_or_else(PoisonError::into_inner);
     system.stop();
-    for worker in workers {
-        // A worker that has panicked has printed its message.
-        let _ = worker.join();
+    for panic in workers.into_iter().filter_map(|worker| worker.join().err()) {
+        failure = Some(CheckError::Worker(panic_text(&*panic)).to_string());
     }
     system.resume();
+    *status = Status {
+        have_ended: true,
+        failure,
+    };
 }
 
-fn progress(search: &impl Checker<AnySystem>) -> Searched {
+fn findings(search: &impl Checker<AnySystem>) -> Searched {
     let system = search.model();
-    // Read before the discoveries, so that none is missed at the end.
-    let done = search.is_done();
     let mut paths = search.discoveries();
     let listed = system.listed();
     let found = listed.iter().enumerate().map(|(slot, (name, _))| {
@@ -117,7 +124,6 @@ fn progress(search: &impl Checker<AnySystem>) -> Searched {
     Searched {
         verdicts: verdicts.collect(),
         found: found.collect(),
-        done,
         states: search.unique_state_count(),
         ..Searched::default()
     }

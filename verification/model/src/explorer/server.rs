@@ -6,6 +6,7 @@
 //! | `POST /sync` | as for `/state` | the state once all disks have synced |
 //! | `POST /quiet` | as for `/state` | the state once all messages have arrived too |
 //! | `POST /search`, `POST /stop` | a configuration's title | the progress of its search |
+//! | `POST /pause` | nothing | `null`, once it is time to poll again |
 
 use super::menu::{Group, Section, sections};
 use super::{Explorable, Heading, Route, Settle, View};
@@ -15,7 +16,8 @@ use serde::Serialize;
 use std::io::{self, Cursor, Read, Write};
 use std::net::TcpListener;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::SystemTime;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
 use tiny_http::{HTTPVersion, Header, Method, Request, Response, Server};
 
 /// The files of the page: address, type and content.
@@ -46,6 +48,13 @@ const LIVENESS: &str = " (liveness)";
 /// The largest request that is read.
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
 
+/// The time between two polls of a page. The server measures it, because a browser delays the timers of a hidden tab by up to a
+/// minute, and the search would then end as if its page had been closed.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// How often the server looks for abandoned searches while no request arrives.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
 pub(crate) type Answer = Response<Cursor<Vec<u8>>>;
 
 pub(super) fn serve(
@@ -74,7 +83,21 @@ pub(super) fn serve(
         configurations,
         run,
     };
-    for mut request in server.incoming_requests() {
+    loop {
+        let waiting_since = Instant::now();
+        let request = server.recv_timeout(IDLE_INTERVAL)?;
+        // The interval is exceeded if the process was suspended, and pages could not poll in that time.
+        explorer.end_abandoned_searches(waiting_since.elapsed().min(IDLE_INTERVAL));
+        let Some(mut request) = request else {
+            continue;
+        };
+        if (request.method(), path(&request)) == (&Method::Post, "/pause") {
+            thread::spawn(move || {
+                thread::sleep(PAUSE);
+                answer(request, json(&()));
+            });
+            continue;
+        }
         // A panic in the user's model fails one request, and the other states can still be explored.
         let response = catch_unwind(AssertUnwindSafe(|| explorer.respond(&mut request)));
         let response = response.unwrap_or_else(|panic| {
@@ -83,7 +106,6 @@ pub(super) fn serve(
         });
         answer(request, response);
     }
-    Ok(())
 }
 
 /// Numbers each title that an earlier configuration has too. The later one could not be selected otherwise.
@@ -156,7 +178,10 @@ impl Explorer<'_> {
             (Method::Post, "/sync") => json(&self.open(&text, Some(Settle::Disks))),
             (Method::Post, "/quiet") => json(&self.open(&text, Some(Settle::Quiet))),
             (Method::Post, "/search") => match self.position(&text) {
-                Some(place) => json(&self.configurations[place].search()),
+                Some(place) => match self.configurations[place].heading.no_search {
+                    Some(reason) => Response::from_string(reason).with_status_code(409),
+                    None => json(&self.configurations[place].search()),
+                },
                 None => not_found(),
             },
             (Method::Post, "/stop") => {
@@ -165,6 +190,13 @@ impl Explorer<'_> {
                 search.map_or_else(not_found, |search| json(&search.stop()))
             }
             _ => not_found(),
+        }
+    }
+
+    fn end_abandoned_searches(&mut self, waited: Duration) {
+        for one in &mut self.configurations {
+            one.search
+                .take_if(|search| search.is_abandoned_after(waited));
         }
     }
 
@@ -250,7 +282,7 @@ impl Explorer<'_> {
             groups: &self.groups,
             title: &configuration.title,
             heading: &configuration.heading,
-            view: configuration.subject.view(route),
+            view: configuration.view(route),
             cycle: None,
         }
     }

@@ -5,7 +5,7 @@ mod walk;
 use self::walk::{Walk, guarded, offers};
 use super::trace::trace;
 use super::{ModelScenario, SharedModel, liveness, replay, safety};
-use crate::explorer::{Background, Group, Heading, Kind, Lasso, Route};
+use crate::explorer::{Background, Group, Heading, Kind, Lasso, MAIN_INVARIANTS_MAX, Route};
 use crate::explorer::{Searched, Searching, Subject, View, impossible, of_liveness};
 use crate::system::look::{Choice, Judged, Look, NodeLook};
 use crate::text::{line, split};
@@ -34,7 +34,10 @@ fn explorable<M: SharedModel>(
     group: Group,
     promises: Vec<String>,
 ) -> Explorable {
+    let properties = scenario.properties.iter();
+    let invariants = properties.filter(|one| one.expectation == Expectation::Always);
     let heading = Heading {
+        main_invariants: Vec::from_iter(invariants.map(|one| one.name).take(MAIN_INVARIANTS_MAX)),
         kind: Kind::Plain,
         bounds: scenario.bounds(),
         promises,

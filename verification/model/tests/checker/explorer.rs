@@ -3,6 +3,7 @@
 mod automatic;
 mod bounds;
 mod plain;
+mod searches;
 mod table;
 
 use crate::toys::*;
@@ -244,6 +245,37 @@ fn lasso_has_its_cycle_after_a_search_or_from_a_file() {
     assert_ne!(opened["started"], place["started"]);
     for part in ["title", "steps", "cycle"] {
         assert_eq!(opened[part], place[part]);
+    }
+}
+
+#[test]
+fn lasso_keeps_a_delivery_that_its_receiver_ignores() {
+    let configurations = || {
+        let group = |me, all: &[_]| Group {
+            me,
+            all: all.to_vec(),
+        };
+        let bounds = Toy::<Inert>::new(2).bounds;
+        let deaf = Scenario::<Greeter<true>>::new("deaf", 2, group).bounds(bounds);
+        vec![Explorable::for_liveness(
+            deaf.eventually("never", |_| false),
+        )]
+    };
+    let (address, delivery) = (serve(configurations), "n1 → n2: ()");
+    assert_eq!(
+        texts(&body(&search(address, "deaf"))["found"][0]),
+        [delivery]
+    );
+    let file = format!("configuration: deaf\nviolates: never\n{delivery}");
+    for place in [
+        after(address, "/state", "deaf", &[delivery]),
+        body(&ask(serve(configurations), "POST", "/state", &file)),
+    ] {
+        assert_eq!(texts(&place["steps"]), [delivery]);
+        assert_eq!(texts(&place["changes"]), ["no effect"]);
+        assert_eq!(texts(&place["details"]), [delivery, "no effect"]);
+        assert_eq!(place["cycle"]["after"], 1);
+        assert_eq!(place["now"]["choices"], json!([]));
     }
 }
 

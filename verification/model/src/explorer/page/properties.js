@@ -14,6 +14,9 @@ let started;
 
 const isWhole = (search) => Boolean(search?.done && !search.stopped);
 
+/** Whether a search may still find an example. One that the user has stopped can start again; one with a reason has ended for good. */
+const canFindMore = (search) => !here.no_search && !isWhole(search) && !search?.reason;
+
 const states = (search) => `${search.states.toLocaleString("en")} ${search.states === 1 ? "state" : "states"}`;
 
 /** The bounds of the configuration. Faults with the limit 0 are listed too, because the search leaves them out. */
@@ -36,14 +39,21 @@ function verdict({ expectation, holds, reason }, number, search) {
   return undecided ? ["bad", undecided] : ["good", `holds in all ${states(search)} within the bounds`];
 }
 
+/** The place of a property in the list: violations, the main invariants, the examples, and then the other invariants. */
+function rank({ name, expectation, holds }, found) {
+  if (expectation === "sometimes") return 2;
+  if (found || !holds) return 0;
+  return here.main_invariants.includes(name) ? 1 : 3;
+}
+
 function line(property, number, search) {
   const [found, always] = [search?.found[number], property.expectation === "always"];
   const [className, text] = verdict(property, number, search);
   const words = element("span", [`${property.expectation}: ${property.name} `, element("span", text, { className, title: bounds() })]);
   const name = always ? "counterexample" : "example";
   const example = element("button", wanted === number ? "searching…" : name, { title: property.name, onclick: () => want(number) });
-  const content = found || !always && !isWhole(search) ? [words, example] : words;
-  return { element: element("li", content), rank: found && always ? 0 : always ? 2 : 1 };
+  const content = found || !always && canFindMore(search) ? [words, example] : words;
+  return { element: element("li", content), rank: rank(property, found) };
 }
 
 /** The line of a liveness property. Only a search can judge it, because it is about whole runs. */
@@ -64,15 +74,14 @@ export function showProperties() {
   keepFocus(() => {
     byId("properties").replaceChildren(...lines.map((one) => one.element));
     byId("search").textContent = isRunning ? "Stop the search" : "Search all states";
-    byId("search").disabled = isWhole(search);
+    byId("search").disabled = !isRunning && !canFindMore(search);
+    byId("search").hidden = Boolean(here.no_search);
     byId("mistake").hidden = !here.breaks;
     const show = here.kind === "recorded" ? "Show the violation" : "Show the mistake";
     byId("mistake").textContent = here.breaks && wanted === mistake() ? "Searching for the mistake…" : show;
   });
   const extent = isRunning ? "so far" : isWhole(search) ? search.reason ?? "all within the bounds" : `until it was stopped${search?.reason ? ` (${search.reason})` : ""}`;
-  byId("searched").textContent = search ? `${states(search)}, ${extent}` : here.is_playground
-    ? "The playground may have too many; the other configurations are made for this."
-    : "for examples and counterexamples";
+  byId("searched").textContent = search ? `${states(search)}, ${extent}` : here.no_search ?? "for examples and counterexamples";
   byId("bounds").textContent = bounds();
 }
 
@@ -103,13 +112,9 @@ function showWanted() {
   wanted = undefined;
   showProperties();
   if (steps) go(here.title, steps);
-  // This search would continue until the memory is full.
-  if (here.is_playground && running.has(here.title)) stopping.add(here.title);
 }
 
-const pause = () => new Promise((resolve) => { setTimeout(resolve, 250); });
-
-/** Searches the states of a configuration, and shows how far that is until it ends. */
+/** Searches the states of a configuration, and shows the progress. The program ends a search that is not polled any more. */
 async function search(title) {
   if (running.has(title)) return;
   running.add(title);
@@ -123,7 +128,8 @@ async function search(title) {
         if (wanted !== undefined) showWanted();
         else if (progress.done && here.promises.length) refresh();
       }
-      if (!progress.done) await pause();
+      // A timer would not do, because browsers throttle those of a hidden tab.
+      if (!progress.done) await ask("/pause");
     }
   } catch (error) {
     // The program has ended, and its search with it.

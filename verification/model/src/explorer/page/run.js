@@ -4,7 +4,7 @@ import { byId, element } from "./show.js";
 import { at, run, walk } from "./walk.js";
 
 /** Whether there is no room for the text beside the arrows. The steps are listed below them instead. */
-const isNarrow = matchMedia("(max-width: 700px)");
+const isNarrow = matchMedia("(max-width: 850px)");
 
 /** The height of the nodes' names at the top of the diagram. */
 const NAMES_HEIGHT = 20;
@@ -29,6 +29,17 @@ function narrow(drawing) {
   return left;
 }
 
+/** Writes “no effect” after the steps that have none. */
+function markIgnored(drawing) {
+  for (const step of drawing.querySelectorAll("g[data-step]")) {
+    const change = run.changes[step.dataset.step - 1];
+    if (!change) continue;
+    const mark = document.createElementNS(drawing.namespaceURI, "tspan");
+    mark.append(` (${change})`);
+    step.querySelector("text").append(mark);
+  }
+}
+
 /** Highlights the selected step, and fades those after it. */
 function select(drawing) {
   drawing.querySelector(`.target[data-step="${at()}"]`)?.classList.add("selected");
@@ -49,6 +60,7 @@ function showDiagram() {
   const left = isNarrow.matches ? narrow(drawing) : 0;
   drawing.setAttribute("viewBox", `${left} 0 ${right - left} ${height}`);
   drawing.setAttribute("width", right - left);
+  if (!isNarrow.matches) markIgnored(drawing);
   select(drawing);
   // The names of the nodes stay in sight.
   const names = drawing.cloneNode();
@@ -66,7 +78,7 @@ function showList() {
   const item = (step, index) => {
     const classes = { selected: index + 1 === at(), later: index + 1 > at(), cycle: index >= (run.cycle?.after ?? Infinity) };
     const className = Object.keys(classes).filter((name) => classes[name]).join(" ");
-    const content = [element("button", step, { onclick: () => walk(index + 1) }), " ", element("span", run.changes[index] ?? "", { className: "soft" })];
+    const content = [element("button", run.headlines[index] ?? step, { onclick: () => walk(index + 1) }), " ", element("span", run.changes[index] ?? "", { className: "soft" })];
     return element("li", content, { className });
   };
   byId("steps").replaceChildren(...run.steps.map(item));

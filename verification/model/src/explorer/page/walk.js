@@ -31,7 +31,7 @@ export const length = () => run.steps.length;
 export async function ask(path, body) {
   const answer = await fetch(`.${path}`, { method: "POST", body }).catch(() => null);
   if (answer?.ok) return answer.json();
-  if (answer?.status === 500) throw new Error(await answer.text());
+  if ([409, 500].includes(answer?.status)) throw new Error(await answer.text());
   throw new Error("The explorer’s program does not answer. Once it runs again, this page continues from here.");
 }
 
