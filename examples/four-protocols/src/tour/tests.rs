@@ -45,6 +45,15 @@ fn the_tour_passes_and_fits_on_one_screen() {
 }
 
 #[test]
+fn the_verbose_tour_lists_the_bound_on_members_that_crash() {
+    let mut out = Vec::new();
+    tour(&[SMALL], unsaved_vote::checks(), true, &mut out).unwrap();
+    let text = String::from_utf8(out).unwrap();
+    let bounds = text.lines().find(|line| line.starts_with("  within "));
+    assert!(bounds.unwrap().contains("members that crash: 1"), "{text}");
+}
+
+#[test]
 fn a_violated_invariant_fails_the_tour() {
     // The table does not name this invariant, and the main properties hold.
     let wrong = Searches {

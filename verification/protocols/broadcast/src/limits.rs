@@ -69,7 +69,7 @@ impl Default for Limits {
 /// Converts the limits to the checker's bounds, with the names that reports print.
 pub(super) fn bounds(limits: &Limits) -> Bounds {
     let broadcasts = limits.broadcasts.iter().map(|count| u64::from(*count));
-    Bounds {
+    let mut bounds = Bounds {
         crashes: limits.crashes,
         duplications: limits.duplications,
         in_flight: limits.in_flight,
@@ -84,5 +84,10 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
             ("members that repair", limits.repairers.len() as u64),
             ("waiting promises per member", limits.waiting as u64),
         ],
+    };
+    let crashing = limits.crashing.len();
+    if (1..limits.broadcasts.len()).contains(&crashing) {
+        bounds.own.push(("members that crash", crashing as u64));
     }
+    bounds
 }
