@@ -11,7 +11,7 @@ mod tests;
 use crate::unsaved_vote;
 use protocols::Protocol;
 use quorate_check::{
-    Checks, Evidence, Run, Settings, Summary, Table, conclusion, passed, undecided,
+    Checks, Evidence, Run, Settings, Summary, Table, conclusion, passed, undecided_reasons,
 };
 use quorate_commands::{Failure, Outcome, ProgressDisplay};
 use quorate_model::Trace;
@@ -95,9 +95,10 @@ fn counterexample(runs: &[Run]) -> Option<&Trace> {
     }
 }
 
-/// Prints the runs as `check` does, with every counterexample in full.
+/// Prints the runs as `check` does, with every counterexample in full, but without advice on options that the tour lacks.
 fn print_failures(out: &mut dyn Write, runs: &[Run]) -> Result<Outcome, Failure> {
-    let (summary, undecided, conclusion) = (Summary(runs), undecided(runs), conclusion(runs));
+    let (summary, undecided, conclusion) =
+        (Summary(runs), undecided_reasons(runs), conclusion(runs));
     print(out, &format!("\n{summary}\n{undecided}{conclusion}\n"))?;
     Ok(Outcome::Refuted)
 }

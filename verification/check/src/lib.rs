@@ -116,6 +116,8 @@ pub use table::Table;
 pub use tuned::PLAYGROUND;
 pub use undecided::undecided;
 #[doc(hidden)]
+pub use undecided::undecided_reasons;
+#[doc(hidden)]
 pub use write::stem as file_stem;
 pub use write::{
     write_counterexamples, write_counterexamples_with_runs, write_diagrams, write_report,

@@ -13,6 +13,17 @@ const REASON_LINES_MAX: usize = 4;
 
 /// The undecided properties of each run, with why it stopped, how far it got, and advice; empty if there are none.
 pub fn undecided(runs: &[Run]) -> String {
+    let (reasons, advice) = reasons_and_advice(runs);
+    reasons + &advice
+}
+
+/// [`undecided`] without the advice, which names options of `check` that another command may lack.
+#[doc(hidden)]
+pub fn undecided_reasons(runs: &[Run]) -> String {
+    reasons_and_advice(runs).0
+}
+
+fn reasons_and_advice(runs: &[Run]) -> (String, String) {
     let mut text = String::new();
     let (mut is_vacuous, mut is_stalled, mut is_limited) = (false, false, false);
     let mut lacks_seeds = false;
@@ -66,6 +77,7 @@ pub fn undecided(runs: &[Run]) -> String {
         1 => text += "undecided: 1 more check had not begun\n",
         count => text += &format!("undecided: {count} more checks had not begun\n"),
     }
+    let reasons = std::mem::take(&mut text);
     if is_stalled {
         text += "Either the protocol is stuck after these steps, or the bound ends a run that would reach the goal. Keep the bounded\n\
                  number from growing in the model, or see \"Liveness and bounds\" in Quorate's docs/checker/verdicts.md.\n";
@@ -81,7 +93,7 @@ pub fn undecided(runs: &[Run]) -> String {
         text += "A simulation passes only if all its seeds were run. Run it again with a higher limit (--timeout; in a test\n\
                  QUORATE_CHECK_TIMEOUT), divide the seeds (--shard I/N), or choose their number with `simulate --runs N`.\n";
     }
-    text
+    (reasons, text)
 }
 
 fn has_violation(run: &Run) -> bool {

@@ -78,6 +78,16 @@ fn a_violated_liveness_property_fails_the_tour() {
 }
 
 #[test]
+fn an_undecided_tour_gives_the_reason_and_advises_no_option() {
+    let mut protocol = SMALL;
+    protocol.own.safety = |_| boxed(vec![broadcast_safety(0)]);
+    let (outcome, text) = run(&[protocol], unsaved_vote::checks());
+    assert_eq!(outcome.unwrap(), Outcome::Refuted, "{text}");
+    assert!(text.contains("the bound `messages in flight: 0`"), "{text}");
+    assert!(!text.contains("--bound"), "{text}");
+}
+
+#[test]
 fn a_main_property_that_no_search_decides_fails_the_tour() {
     let mut protocol = SMALL;
     protocol.safety.name = "a property that the model lacks";
