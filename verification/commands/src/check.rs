@@ -453,11 +453,16 @@ impl CheckArgs {
     fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {
         let runs = &results.runs[..];
         let mut out = stdout();
-        write!(out, "{}", refuted(runs, &self.descriptions))?;
+        let designs = refuted(runs, &self.descriptions);
+        write!(out, "{designs}")?;
+        // The last line is the only summary that a single refuted design needs.
+        let is_one_design = runs.len() == 1 && !designs.is_empty() && passed(runs);
         match self.tables {
             true => writeln!(out, "scope {}\n\n{}", self.scope.text(), Table(runs))?,
             false => {
-                results.write_rest(&mut out)?;
+                if !is_one_design {
+                    results.write_rest(&mut out)?;
+                }
                 if runs.iter().any(Run::omits_steps) {
                     writeln!(
                         out,

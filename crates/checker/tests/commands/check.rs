@@ -92,6 +92,16 @@ fn a_protocol_is_a_line_unless_more_is_asked_for() {
 }
 
 #[test]
+fn a_single_known_bad_design_has_one_verdict() {
+    let design = "an expiring lock without a token";
+    let output = quorate(&["check", "known-bad-designs", "--configuration", design]);
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(text.matches("passed: ").count(), 1, "{text}");
+    let last = text.lines().last().unwrap();
+    assert!(last.contains("1 refuted as expected"), "{text}");
+}
+
+#[test]
 fn each_of_several_protocols_is_reported_once() {
     let output = quorate(&["check", "--engine", "safety", "--configuration", "counter"]);
     let text = String::from_utf8(output.stdout).unwrap();
