@@ -76,7 +76,7 @@ export function showProperties() {
     byId("search").textContent = isRunning ? "Stop the search" : "Search all states";
     byId("search").disabled = !isRunning && !canFindMore(search);
     byId("search").hidden = Boolean(here.no_search);
-    byId("mistake").hidden = !here.breaks;
+    byId("mistake").hidden = !here.breaks || Boolean(here.no_search);
     const show = here.kind === "recorded" ? "Show the violation" : "Show the mistake";
     byId("mistake").textContent = here.breaks && wanted === mistake() ? "Searching for the mistake…" : show;
   });
@@ -118,6 +118,8 @@ function showWanted() {
 async function search(title) {
   if (running.has(title)) return;
   running.add(title);
+  // The previous search may have ended before its stop was sent.
+  stopping.delete(title);
   try {
     while (running.has(title)) {
       const progress = await ask(stopping.delete(title) ? "/stop" : "/search", title);
