@@ -354,7 +354,7 @@ impl<P: Safety> Protocol for Model<P> {
         let events = events.iter().filter(|(limit, _)| *limit > 0);
         let events = Vec::from_iter(events.map(|(_, name)| *name)).join(" and ");
         sentences.push(self.own.about().to_owned());
-        sentences.extend((!events.is_empty()).then(|| format!("A search includes {events}.")));
+        sentences.extend((!events.is_empty()).then(|| format!("The bounds allow {events}.")));
         sentences.retain(|sentence| !sentence.is_empty());
         sentences.join(" ")
     }

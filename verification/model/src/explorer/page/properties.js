@@ -122,7 +122,9 @@ async function search(title) {
   stopping.delete(title);
   try {
     while (running.has(title)) {
-      const progress = await ask(stopping.delete(title) ? "/stop" : "/search", title);
+      // The page shows no progress and no button for the search of another configuration.
+      const stops = stopping.delete(title) || title !== here.title;
+      const progress = await ask(stops ? "/stop" : "/search", title);
       searches.set(title, progress);
       if (progress.done) running.delete(title);
       if (title === here.title) {
