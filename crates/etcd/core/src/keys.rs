@@ -1,6 +1,7 @@
 //! Ranges of keys.
 
 use bytes::Bytes;
+use quorate_intervals::Interval;
 
 /// The longest key that can be stored. With its prefix and suffix, it must fit the 64 KiB of the table's keys.
 pub const KEY_BYTES_MAX: usize = 65_000;
@@ -55,14 +56,14 @@ impl KeyRange {
         }
     }
 
-    /// A prefix of every key in the range.
-    pub(crate) fn stem(&self) -> Bytes {
-        match self {
-            KeyRange::One(only) => only.clone(),
-            KeyRange::From(_) => Bytes::new(),
-            KeyRange::Between(first, end) => {
-                first.slice(..first.iter().zip(end).take_while(|(a, b)| a == b).count())
+    pub(crate) fn interval(&self) -> Interval {
+        match self.clone() {
+            KeyRange::One(only) => {
+                let end = [&only[..], &[0]].concat();
+                Interval::new(only, Some(end.into()))
             }
+            KeyRange::From(first) => Interval::new(first, None),
+            KeyRange::Between(first, end) => Interval::new(first, Some(end)),
         }
     }
 }

@@ -7,8 +7,6 @@
 //!
 //! A watcher ends when its client loses the right to read its range, before it gets any later event.
 
-mod index;
-
 use crate::access::{Access, cancel_reason};
 use crate::log::{Accounts, Caller};
 use crate::pb::watch_request::Request;
@@ -16,8 +14,8 @@ use crate::pb::{Event, EventType, WatchCreateRequest, WatchResponse};
 use crate::view::Change;
 use crate::{KeyRange, Result, Revision, Slice, View, header};
 use bytes::Bytes;
-use index::Index;
 use prost::Message;
+use quorate_intervals::IntervalTree;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Identifies a gRPC stream, which has any number of watchers.
@@ -89,7 +87,8 @@ pub struct Watches {
     /// The shared cursor: watchers that are not behind have been sent everything up to this revision.
     sent: Revision,
     watchers: BTreeMap<Address, Watcher>,
-    index: Index,
+    /// The ranges of all watchers.
+    index: IntervalTree<Address>,
     /// The watchers that are behind. Of those with equal cursors, the first is served.
     behind: VecDeque<Address>,
     next_ids: BTreeMap<StreamId, i64>,
@@ -109,7 +108,7 @@ impl Watches {
             fragment_bytes,
             sent: 0,
             watchers: BTreeMap::new(),
-            index: Index::default(),
+            index: IntervalTree::default(),
             behind: VecDeque::new(),
             next_ids: BTreeMap::new(),
             progress_requests: BTreeMap::new(),
@@ -211,7 +210,7 @@ impl Watches {
             is_quiet: true,
         };
         self.behind.extend(watcher.cursor.map(|_| (stream, id)));
-        self.index.insert(&watcher.range, (stream, id));
+        self.index.insert(watcher.range.interval(), (stream, id));
         self.watchers.insert((stream, id), watcher);
     }
 
@@ -228,7 +227,7 @@ impl Watches {
         let Some(watcher) = self.watchers.remove(&address) else {
             return false;
         };
-        self.index.remove(&watcher.range, address);
+        self.index.remove(&watcher.range.interval(), address);
         if watcher.cursor.is_some() {
             self.behind.retain(|other| *other != address);
         }
@@ -423,7 +422,7 @@ impl Watches {
             if revision > covered {
                 break;
             }
-            for address in self.index.candidates(&change.kv.key) {
+            for address in self.index.containing(&change.kv.key) {
                 let Some(watcher) = self.watchers.get_mut(&address) else {
                     continue;
                 };

@@ -13,7 +13,7 @@
 //! - [`KvService`] (`service.rs`) is the gRPC service: it passes requests to the replica and converts the results to
 //!   gRPC responses.
 //! - `waiters.rs` has the clients that wait for locks and barriers; `quorate-claims` is the state of these, a part of [`Map`].
-//! - `recent.rs` keeps the latest changes, so that a watcher that has lost its member goes on at another one.
+//! - `recent.rs` keeps the latest changes, so that a watcher can resume at any member, and wakes the watchers of each changed key.
 //! - [`Client`] (`client.rs`) finds the leader by itself and retries safely.
 //!
 //! Reads and writes are linearizable, and a write of a [`Client`] is applied once, however often it had

@@ -1,19 +1,22 @@
 //! The latest changes on a member, retained for watchers that reconnect.
 //!
-//! One task follows the replica and keeps what it reports, up to a limit. A watcher reads from there, each at its own
-//! pace and from the revision that it names; one that is behind the oldest change that is kept learns so.
+//! One task follows the replica and keeps its changes in a [`History`], up to a limit. Each watcher reads from there with a
+//! [`Cursor`], at its own pace. A change wakes only the watchers of its key.
 
-use crate::extension::ResponseView;
-use crate::proto::WatchResponse;
+mod cursor;
+mod history;
+
+use crate::extension::{CommandView, Extension, ResponseView};
 use crate::revisions::Revisions;
 use crate::service::events;
 use crate::state::{Command, Map, Response};
 use crate::waiters::Waiters;
 use bytes::Bytes;
+pub(crate) use cursor::{Cursor, Watched};
+use history::{Compacted, History};
 use parking_lot::Mutex;
 use quorate::replica::ChangeBatches;
 use quorate::{Change, Index, Replica};
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -24,22 +27,8 @@ pub(crate) const CHANGES_MAX: usize = 16 << 10;
 /// ... and so many bytes of their keys and values, which the store may hold no longer.
 pub(crate) const BYTES_MAX: usize = 16 << 20;
 
-/// Changes that a watcher takes at once.
-const BATCH: usize = 64;
-
 /// The interval at which the task checks whether the member still follows a leader.
 const LOOK: Duration = Duration::from_millis(50);
-
-/// The revisions that a watcher asks for are no longer kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "compacted: changes after revision {after} were asked for, and those up to {compacted} are no longer kept; read the \
-     range and watch from its revision"
-)]
-pub(crate) struct Compacted {
-    after: u64,
-    compacted: u64,
-}
 
 /// Why a watcher gets no more changes from this member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,45 +49,38 @@ pub(crate) enum Ended {
 /// The latest changes. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Recent {
-    kept: Arc<Mutex<Kept>>,
-    /// Whether the member follows a leader, sent again with every change. Its sender ends with the replica.
-    news: watch::Receiver<Result<(), Ended>>,
+    history: Arc<Mutex<History>>,
+    /// Whether the member can serve watches. Its sender ends with the replica.
+    health: watch::Receiver<Result<(), Ended>>,
     waiters: Waiters,
     revisions: Revisions,
     /// The last entry that was applied before changes were kept.
     start: Index,
 }
 
-struct Kept {
-    changes: VecDeque<WatchResponse>,
-    bytes: usize,
-    /// All changes after this revision are kept, up to the last that was applied.
-    compacted: u64,
-}
-
 impl Recent {
     /// Keeps the changes of `replica` from now on. Must be called within a tokio runtime.
     pub(crate) fn follow(replica: Replica<Map>, revisions: Revisions) -> Self {
-        let (sender, news) = watch::channel(Ok(()));
+        let (sender, health) = watch::channel(Ok(()));
         let changes = replica.subscribe_in_batches();
         // Read after the subscription: what it misses was applied before.
         let start = replica.status().applied;
-        let kept = Arc::new(Mutex::new(Kept::after(0)));
+        let history = Arc::new(Mutex::new(History::default()));
         let waiters = Waiters::default();
         replica.node().tasks().clone().spawn(
             "recent changes",
             keep(
                 replica,
                 changes,
-                kept.clone(),
+                history.clone(),
                 sender,
                 waiters.clone(),
                 (revisions.clone(), start),
             ),
         );
         Recent {
-            kept,
-            news,
+            history,
+            health,
             waiters,
             revisions,
             start,
@@ -110,13 +92,12 @@ impl Recent {
         &self.waiters
     }
 
-    /// A watcher of the changes after a revision, if they are still kept.
-    pub(crate) async fn after(&self, after: u64) -> Result<Cursor, Ended> {
+    /// Adds a watcher, if the changes that it asks for are still kept.
+    pub(crate) async fn watch(&self, watched: Watched) -> Result<Cursor, Ended> {
         let start = self.revisions.at(self.start).await;
-        Kept::after(start.map_err(|_| Ended::Stopped)?).check(after)?;
-        self.kept.lock().check(after)?;
-        let recent = self.clone();
-        Ok(Cursor { recent, after })
+        Compacted::check(watched.after, start.map_err(|_| Ended::Stopped)?)?;
+        let (history, health) = (self.history.clone(), self.health.clone());
+        Ok(Cursor::open(history, health, watched)?)
     }
 }
 
@@ -124,8 +105,8 @@ impl Recent {
 async fn keep(
     replica: Replica<Map>,
     mut changes: ChangeBatches<Map>,
-    kept: Arc<Mutex<Kept>>,
-    news: watch::Sender<Result<(), Ended>>,
+    history: Arc<Mutex<History>>,
+    health: watch::Sender<Result<(), Ended>>,
     waiters: Waiters,
     (revisions, mut previous): (Revisions, Index),
 ) {
@@ -140,16 +121,15 @@ async fn keep(
                 if !is_running {
                     return;
                 }
-                let mut changed = false;
                 for change in batch.drain(..) {
                     let Ok(change) = change else {
-                        // The next change tells where the gap ends; until then no watcher may take it for silence.
-                        (has_gap, changed) = (true, true);
+                        // Only the next change shows where the gap ends, but watchers must not wait for that.
+                        has_gap = true;
                         waiters.tell_all();
                         let Ok(applied) = revisions.at(replica.status().applied).await else {
                             return;
                         };
-                        *kept.lock() = Kept::after(applied);
+                        history.lock().add_gap(applied);
                         continue;
                     };
                     if let Response::Claimed(applied) = &change.response {
@@ -162,11 +142,11 @@ async fn keep(
                     let Ok(revision) = revisions.at(change.index).await else {
                         return;
                     };
-                    let after_gap = std::mem::take(&mut has_gap);
-                    changed |= kept.lock().record(&change, revision, after_gap);
-                }
-                if changed {
-                    news.send_modify(|_| {});
+                    let mut history = history.lock();
+                    if std::mem::take(&mut has_gap) {
+                        history.add_gap(revision - 1);
+                    }
+                    record(&mut history, &change, revision);
                 }
             }
             _ = look.tick() => {
@@ -178,11 +158,11 @@ async fn keep(
                     None if leader_known.elapsed() > max_wait => Err(Ended::NoLeader(max_wait)),
                     None => Ok(()),
                 };
-                if *news.borrow() != now {
+                if *health.borrow() != now {
                     if matches!(now, Err(Ended::Stalled(_))) {
                         waiters.tell_all();
                     }
-                    news.send_modify(|known| *known = now);
+                    health.send_modify(|known| *known = now);
                 }
             }
         }
@@ -193,154 +173,25 @@ fn is_extension(command: &Command) -> bool {
     matches!(command, Command::On(_, inner) if matches!(**inner, Command::Claim(_)))
 }
 
-impl Kept {
-    /// Adds all changes of a revision together. Returns whether watchers must be woken.
-    fn record(&mut self, change: &Change<Map>, revision: u64, after_gap: bool) -> bool {
-        if after_gap {
-            *self = Kept::after(revision - 1);
+/// Adds all changes of a command, whose entry has `revision`.
+fn record(history: &mut History, change: &Change<Map>, revision: u64) {
+    match change.response.view() {
+        ResponseView::Deleted(_, deleted) if deleted.count > deleted.keys.len() as u64 => {
+            history.add_large_deletion(&deleted_prefix(&change.command), revision);
         }
-        if let ResponseView::Deleted(_, deleted) = change.response.view()
-            && deleted.count > deleted.keys.len() as u64
-        {
-            *self = Kept::after(revision);
-            return true;
-        }
-        let mut changed = false;
-        events(change, revision, |event| {
-            changed = true;
-            self.add(event);
-        });
-        changed
-    }
-
-    /// Nothing yet, and nothing up to `revision` ever.
-    fn after(revision: u64) -> Self {
-        Kept {
-            changes: VecDeque::new(),
-            bytes: 0,
-            compacted: revision,
-        }
-    }
-
-    fn add(&mut self, change: WatchResponse) {
-        self.bytes += size(&change);
-        self.changes.push_back(change);
-        while self.changes.len() > CHANGES_MAX || self.bytes > BYTES_MAX {
-            let Some(oldest) = self.changes.pop_front() else {
-                return;
-            };
-            self.bytes -= size(&oldest);
-            self.compacted = oldest.revision;
-        }
-    }
-
-    fn check(&self, after: u64) -> Result<(), Compacted> {
-        let compacted = self.compacted;
-        match after < compacted {
-            true => Err(Compacted { after, compacted }),
-            false => Ok(()),
-        }
-    }
-
-    /// The first changes after a revision, and with one all others of its revision.
-    fn batch(&self, after: u64) -> Result<Vec<WatchResponse>, Compacted> {
-        self.check(after)?;
-        let first = self
-            .changes
-            .partition_point(|change| change.revision <= after);
-        let changes = self.changes.range(first..).enumerate();
-        let mut last = None;
-        let batch = changes.take_while(|(number, change)| {
-            let same = last.replace(change.revision) == Some(change.revision);
-            *number < BATCH || same
-        });
-        Ok(batch.map(|(_, change)| change.clone()).collect())
+        _ => events(change, revision, |event| history.add(event)),
     }
 }
 
-fn size(change: &WatchResponse) -> usize {
-    change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
-}
-
-/// Where a watcher is.
-pub(crate) struct Cursor {
-    recent: Recent,
-    after: u64,
-}
-
-impl Cursor {
-    /// The revision up to which it was given all changes.
-    pub(crate) fn revision(&self) -> u64 {
-        self.after
+/// A prefix of all keys that `command` can delete.
+fn deleted_prefix(command: &Command) -> Bytes {
+    if let Command::On(_, inner) = command
+        && let CommandView::Extension(Extension::DeletePrefix(prefix)) = inner.view()
+    {
+        return prefix;
     }
-
-    /// The next changes, at least one. Nothing is lost if this is dropped before it is ready.
-    pub(crate) async fn next(&mut self) -> Result<Vec<WatchResponse>, Ended> {
-        loop {
-            self.recent.news.borrow_and_update().clone()?;
-            let batch = self.recent.kept.lock().batch(self.after)?;
-            if let Some(last) = batch.last() {
-                self.after = last.revision;
-                return Ok(batch);
-            }
-            let news = self.recent.news.changed().await;
-            news.map_err(|_| Ended::Stopped)?;
-        }
-    }
+    Bytes::new()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn change(revision: u64, bytes: usize) -> WatchResponse {
-        WatchResponse {
-            key: Bytes::from(vec![0; bytes]),
-            revision,
-            ..WatchResponse::default()
-        }
-    }
-
-    fn revisions(kept: &Kept, after: u64) -> Result<Vec<u64>, Compacted> {
-        let batch = kept.batch(after)?;
-        Ok(batch.iter().map(|change| change.revision).collect())
-    }
-
-    #[test]
-    fn a_watcher_gets_what_comes_after_its_revision() {
-        let mut kept = Kept::after(4);
-        [5, 7, 8]
-            .into_iter()
-            .for_each(|revision| kept.add(change(revision, 1)));
-        assert_eq!(revisions(&kept, 4), Ok(vec![5, 7, 8]));
-        assert_eq!(revisions(&kept, 6), Ok(vec![7, 8]));
-        assert_eq!(revisions(&kept, 7), Ok(vec![8]));
-        // A member that has been restarted applies its log again; what comes first is old.
-        assert_eq!(revisions(&kept, 20), Ok(vec![]));
-        let refused = revisions(&kept, 3).unwrap_err();
-        assert!(refused.to_string().starts_with("compacted: "), "{refused}");
-    }
-
-    #[test]
-    fn changes_of_one_revision_stay_together() {
-        let mut kept = Kept::after(0);
-        (1..BATCH as u64).for_each(|revision| kept.add(change(revision, 1)));
-        (0..3).for_each(|_| kept.add(change(100, 1)));
-        kept.add(change(101, 1));
-        let batch = revisions(&kept, 0).unwrap();
-        assert_eq!((batch.len(), batch.last()), (BATCH + 2, Some(&100)));
-        assert_eq!(revisions(&kept, 100), Ok(vec![101]));
-    }
-
-    #[test]
-    fn what_is_kept_has_a_limit() {
-        let mut kept = Kept::after(0);
-        let longest = BYTES_MAX / 2;
-        (1..=3).for_each(|revision| kept.add(change(revision, longest)));
-        assert_eq!(revisions(&kept, 1), Ok(vec![2, 3]));
-        assert!(revisions(&kept, 0).is_err());
-        let mut kept = Kept::after(0);
-        (1..=CHANGES_MAX as u64 + 2).for_each(|revision| kept.add(change(revision, 0)));
-        assert_eq!((kept.changes.len(), kept.compacted), (CHANGES_MAX, 2));
-    }
-}
+mod tests;

@@ -12,7 +12,7 @@ mod writes;
 use crate::extension::ResponseView;
 use crate::item::{Item, save_item};
 use crate::proto::kv_server::{Kv, KvServer};
-use crate::recent::{Cursor, Ended, Recent};
+use crate::recent::{Cursor, Ended, Recent, Watched};
 use crate::revisions::Revisions;
 use crate::spaces::Spaces;
 use crate::state::{Command, Map, Query, RANGE_BYTES_MAX, Response as Answer};
@@ -27,10 +27,11 @@ use quorate::{Change, Index, NodeId, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::reason::{NO_ROOM, NOT_HELD, NOT_POSSIBLE};
 use quorate_client::{cluster_id, elsewhere};
+use quorate_intervals::Interval;
 use quorate_process::task;
 use std::iter::Peekable;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -38,9 +39,6 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 /// Changes on their way to a watcher, beside what the connection holds.
 const CHANGES_AHEAD: usize = 16;
-
-/// A watcher that gets no changes learns this often how far the others have come.
-const PROGRESS: Duration = Duration::from_millis(100);
 
 /// Bytes of items in a message of a snapshot, to which the last item may add its own.
 const PART_BYTES: usize = 1 << 20;
@@ -329,14 +327,11 @@ impl Kv for KvService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         self.check_cluster(&request)?;
         let request = request.into_inner();
-        let range = Watched {
-            start: bound(request.start).map_err(invalid)?,
-            end: bound(request.end).map_err(invalid)?,
-            progress: request.progress,
-        };
+        let start = bound(request.start).map_err(invalid)?;
+        let end = bound(request.end).map_err(invalid)?;
         self.check_agrees()?;
         self.check_not_stalled()?;
-        self.check_watchable(&range.start, &range.end)?;
+        self.check_watchable(&start, &end)?;
         let after = match request.after {
             // A watch that continues from another member is sent on to one that knows a leader.
             Some(_) if self.replica.status().leader.is_none() => {
@@ -348,9 +343,14 @@ impl Kv for KvService {
             }
             None => self.now().await?,
         };
-        let cursor = self.recent.after(after).await.map_err(to_status)?;
+        let watched = Watched {
+            range: Interval::new(start, (!end.is_empty()).then_some(end)),
+            after,
+            wants_progress: request.progress,
+        };
+        let cursor = self.recent.watch(watched).await.map_err(to_status)?;
         let (sender, responses) = mpsc::channel(CHANGES_AHEAD);
-        task::spawn_for_request(report(cursor, range, sender));
+        task::spawn_for_request(report(cursor, sender));
         Ok(cluster_id::response(
             ReceiverStream::new(responses),
             self.cluster_id(),
@@ -552,47 +552,20 @@ fn written(answer: Answer) -> Result<proto::WriteResponse, Status> {
     }
 }
 
-/// A watcher's key range and options.
-struct Watched {
-    start: Bytes,
-    /// Empty: all keys from `start` on.
-    end: Bytes,
-    progress: bool,
-}
-
-impl Watched {
-    fn contains(&self, key: &Bytes) -> bool {
-        *key >= self.start && (self.end.is_empty() || *key < self.end)
-    }
-}
-
 /// Sends a watcher its changes, until it has gone or this member has no more for it.
-async fn report(
-    mut cursor: Cursor,
-    watched: Watched,
-    responses: mpsc::Sender<Result<proto::WatchResponse, Status>>,
-) {
-    let mut reported = Instant::now();
+async fn report(mut cursor: Cursor, responses: mpsc::Sender<Result<proto::WatchResponse, Status>>) {
     loop {
         let next = tokio::select! {
             next = cursor.next() => next,
             () = responses.closed() => return,
         };
-        let mut changes = match next {
+        let changes = match next {
             Ok(changes) => changes,
             Err(ended) => {
                 let _ = responses.send(Err(to_status(ended))).await;
                 return;
             }
         };
-        changes.retain(|change| watched.contains(&change.key));
-        if changes.is_empty() && watched.progress && reported.elapsed() >= PROGRESS {
-            changes.push(proto::WatchResponse {
-                revision: cursor.revision(),
-                progress: true,
-                ..proto::WatchResponse::default()
-            });
-        }
         let mut changes = changes.into_iter().peekable();
         while let Some(mut change) = changes.next() {
             let next = changes.peek();
@@ -600,7 +573,6 @@ async fn report(
             if responses.send(Ok(change)).await.is_err() {
                 return;
             }
-            reported = Instant::now();
         }
     }
 }
@@ -698,22 +670,12 @@ mod tests {
     }
 
     #[test]
-    fn watchers_get_what_changed_in_their_range() {
+    fn a_put_and_a_deletion_of_an_existing_key_are_events() {
         let mut map = Map::new();
         let (key, value) = (bytes("b"), bytes("v"));
         let put = change(&mut map, 7, Command::Put { key, value });
         let put = events(&put).remove(0);
         assert_eq!((put.revision, &put.value), (7, &Some(bytes("v"))));
-        let contains = |start, end| {
-            let watched = Watched {
-                start: bytes(start),
-                end: bytes(end),
-                progress: false,
-            };
-            watched.contains(&put.key)
-        };
-        assert!(contains("a", "c") && contains("b", ""));
-        assert!(!contains("a", "b") && !contains("c", ""));
 
         let delete = change(&mut map, 8, Command::Delete { key: bytes("b") });
         let delete = events(&delete).remove(0);

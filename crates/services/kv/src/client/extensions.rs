@@ -35,7 +35,7 @@ pub struct Deleted {
 }
 
 impl Client {
-    /// Removes all keys that begin with `prefix`, atomically. Watchers get an event for each key, or
+    /// Removes all keys that begin with `prefix`, atomically. Their watchers get an event for each key, or
     /// [`ClientError::Lagged`] if the keys are more than a member retains for them.
     ///
     /// # Errors
