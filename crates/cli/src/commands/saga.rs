@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use quorate_coordination::saga::{
-    self, Allowed, Caller, Origin, RunResult, StoredSaga, Worker, list, retry,
+    self, Allowed, Caller, NO_ATTEMPT_LIMIT, Origin, RunResult, StoredSaga, Worker, retry,
 };
 use quorate_kv::{Client, KeyPair, Tls};
 use quorate_saga::{End, Next};
@@ -61,7 +61,7 @@ QUORATE_SAGA_INPUT, and runs in the directory of this command or of the worker.
 
 A worker continues the saga of a client that crashes: `quorate saga work`, or any member with [sagas] in its configuration.
 
-A compensation is retried until it is done. After --attempts the saga waits for an operator: see `list`, then `retry` or `undo`.
+A step is retried for an hour, and then the saga waits for an operator: see `list`, then `retry` or `undo`. A compensation is retried until it is done. --attempts replaces both rules.
 
 A request can arrive twice, and `undo` can arrive before `do`, during it or without it: a participant records under the key what it
 has done, atomically with the effect. Keys
@@ -123,7 +123,7 @@ struct RetryArgs {
 
 #[derive(Debug, Args)]
 struct WorkArgs {
-    /// The number of sagas that this worker runs concurrently, not counting those that wait to retry.
+    /// The number of sagas that this worker runs concurrently, not counting those that wait to retry. One of several participants gets three quarters of them.
     #[arg(long, default_value_t = Worker::CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(Worker::CONCURRENCY_MAX)))]
     concurrency: u16,
 
@@ -139,9 +139,9 @@ struct WorkArgs {
 /// Options for calls to participants.
 #[derive(Debug, Args)]
 struct CallArgs {
-    /// Failed attempts at one step or compensation after which the saga waits for an operator.
-    #[arg(long, global = true, default_value_t = Caller::ATTEMPTS, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
-    attempts: u32,
+    /// Failed attempts at one step or compensation after which the saga waits for an operator. By default, a step is retried for an hour, and a compensation until it is done.
+    #[arg(long, global = true, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    attempts: Option<u32>,
 
     /// Seconds after which an HTTP request to a participant counts as failed.
     #[arg(long, global = true, default_value = "30", value_name = "SECONDS", value_parser = parse_seconds)]
@@ -173,7 +173,8 @@ impl CallArgs {
         let tls = tls
             .transpose()
             .map_err(|error| Failure::usage(error.to_string()))?;
-        Ok(Caller::new(self.attempts, self.participant_timeout, tls))
+        let attempts = self.attempts.unwrap_or(NO_ATTEMPT_LIMIT);
+        Ok(Caller::new(attempts, self.participant_timeout, tls))
     }
 }
 
@@ -203,8 +204,8 @@ impl SagaArgs {
                 }
                 Request::Work(args) => runner.work(args).await,
                 Request::List => {
-                    for (name, kept) in list(&runner.store).await? {
-                        print(&line(&name, &kept, json))?;
+                    for (name, kept, overdue) in saga::list_with_overdue(&runner.store).await? {
+                        print(&line(&name, &kept, overdue.as_ref(), json))?;
                     }
                     Ok(Outcome::Holds)
                 }
@@ -333,7 +334,7 @@ fn print_result(name: &str, result: &RunResult, json: bool) -> Result<Outcome, F
 }
 
 /// A line of the list.
-fn line(name: &str, kept: &StoredSaga, json: bool) -> String {
+fn line(name: &str, kept: &StoredSaga, overdue: Option<&String>, json: bool) -> String {
     let count = kept.steps.len();
     let far = match kept.progress.next() {
         Ok(Next::Do(step)) => format!("{step} of {count} steps are done"),
@@ -348,12 +349,13 @@ fn line(name: &str, kept: &StoredSaga, json: bool) -> String {
         Err(End::Done) => "done",
         Err(End::Undone) => "undone",
     };
-    match (json, &kept.stuck) {
-        (true, stuck) => {
-            json!({ "saga": name, "status": status, "steps": count, "state": far, "why": stuck })
+    match (json, kept.stuck.as_ref().or(overdue)) {
+        (true, why) => {
+            json!({ "saga": name, "status": status, "steps": count, "state": far, "why": why })
                 .to_string()
         }
-        (false, Some(why)) => format!("{name}  {far}, stuck: {why}"),
+        (false, Some(why)) if kept.stuck.is_some() => format!("{name}  {far}, stuck: {why}"),
+        (false, Some(why)) => format!("{name}  {far}, overdue and still retried: {why}"),
         (false, None) => format!("{name}  {far}"),
     }
 }

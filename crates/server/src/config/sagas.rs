@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_access::{Access, CertificateNames, Right};
-use quorate_coordination::saga::{Allowed, Caller, Origin, Worker};
+use quorate_coordination::saga::{Allowed, Caller, NO_ATTEMPT_LIMIT, Origin, Worker};
 use quorate_kv::{Client, ClientOptions, Credentials, KeyPair, Tls, Token};
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -40,7 +40,7 @@ impl Default for Sagas {
         Sagas {
             participants: Vec::new(),
             concurrency: Worker::CONCURRENCY,
-            attempts: Caller::ATTEMPTS,
+            attempts: NO_ATTEMPT_LIMIT,
             timeout_seconds: 30,
             ttl_seconds: 10,
             participant_tls: None,

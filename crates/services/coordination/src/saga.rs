@@ -10,7 +10,9 @@ pub(crate) mod execution;
 mod pending;
 #[cfg(feature = "worker")]
 pub(crate) mod request;
+pub(crate) mod retries;
 mod secrets;
+pub(crate) mod slots;
 #[cfg(feature = "worker")]
 mod step_program;
 #[cfg(feature = "worker")]
@@ -27,7 +29,9 @@ pub use self::{
 pub use pending::Pending;
 pub use quorate_saga::{End, Next, Part};
 
-use self::execution::{Attempt, Reply, Slot, encoded_as_started, execute};
+use self::execution::{Attempt, encoded_as_started, execute, overdue};
+use self::retries::Reply;
+use self::slots::Slot;
 use crate::waiting::warn_if_long;
 use crate::{Error, Hold, LockRequest, Session};
 use bytes::Bytes;
@@ -42,13 +46,16 @@ use std::time::Duration;
 #[doc(hidden)]
 pub const PREFIX: &str = "saga/";
 /// The first key after all of them.
-const AFTER: &str = "saga0";
+#[doc(hidden)]
+pub const AFTER: &str = "saga0";
 
 /// The size of a new saga: less than half a value, so that a reason that quotes a step still fits.
 const BYTES_MAX: usize = 500 << 10;
 
-/// After so many requests for one thing a person is asked.
-const ATTEMPTS: u32 = 8;
+/// The default of [`Participants::attempts`], with which time limits the retries: a step is retried for an hour after its
+/// first failure, and a compensation until it succeeds.
+// Programs of earlier releases pass `u32::MAX` to retry for ever, and 0 or 1 to never retry.
+pub const NO_ATTEMPT_LIMIT: u32 = u32::MAX - 1;
 
 /// The stored state of a saga.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,9 +85,10 @@ pub trait Participants {
     /// for it: store a [`Part`] under it, atomically with the effect.
     fn ask(&self, key: &str, step: &str, next: Next) -> impl Future<Output = StepResult>;
 
-    /// The number of failed attempts at one step or compensation after which the saga waits for an operator.
+    /// The number of failed attempts at one step or compensation after which the saga waits for an operator. The
+    /// default is [`NO_ATTEMPT_LIMIT`].
     fn attempts(&self) -> u32 {
-        ATTEMPTS
+        NO_ATTEMPT_LIMIT
     }
 
     /// [`Participants::ask`] with the details that only this crate's caller needs.
@@ -116,7 +124,12 @@ fn read(value: &[u8]) -> Result<StoredSaga, Error> {
     Ok(kept)
 }
 
-/// Waits for the lock of a saga.
+async fn try_lock(session: &Session, name: &str) -> Result<Option<Hold>, Error> {
+    let request = LockRequest::exclusive(place(name)).within(Duration::ZERO);
+    session.hold(request).await
+}
+
+/// Waits for the lock of a saga, until its holder has stopped running it or this session ends.
 async fn lock(session: &Session, name: &str) -> Result<Hold, Error> {
     let warning =
         format!("waiting for the lock of saga {name}, which another worker may be running");
@@ -138,6 +151,16 @@ pub fn is_new(value: &[u8]) -> bool {
         let steps = u32::try_from(saga.steps.len()).unwrap_or(u32::MAX);
         saga.progress == Saga::new(steps) && saga.stuck.is_none()
     })
+}
+
+/// Whether `value` is a stored saga that is stuck, or whose compensation is overdue.
+#[doc(hidden)]
+pub fn needs_operator(value: &[u8]) -> bool {
+    // Finished sagas end like this, and are too many to parse.
+    !value.ends_with(br#""stuck":null}"#)
+        && read(value).is_ok_and(|saga| {
+            saga.progress.next().is_ok() && saga.stuck.is_some() || overdue(&saga, value).is_some()
+        })
 }
 
 async fn create(
@@ -177,13 +200,26 @@ async fn create(
 ///
 /// If no leader can be reached.
 pub async fn list(store: &Client) -> Result<Vec<(String, StoredSaga)>, Error> {
-    list_where(store, |_| true).await
+    list_by(store, |name, saga, _| Some((name, saga))).await
 }
 
-fn list_where(
+/// [`list`], with the reason why a compensation that is still being retried needs an operator.
+#[doc(hidden)]
+pub async fn list_with_overdue(
     store: &Client,
-    wanted: fn(&StoredSaga) -> bool,
-) -> Boxed<'_, Result<Vec<(String, StoredSaga)>, Error>> {
+) -> Result<Vec<(String, StoredSaga, Option<String>)>, Error> {
+    let entry = |name, saga, value: &[u8]| {
+        let why = overdue(&saga, value);
+        Some((name, saga, why))
+    };
+    list_by(store, entry).await
+}
+
+/// Collects what `entry` makes of each saga, its name and its stored value.
+fn list_by<T: Send + 'static>(
+    store: &Client,
+    entry: fn(String, StoredSaga, &[u8]) -> Option<T>,
+) -> Boxed<'_, Result<Vec<T>, Error>> {
     Box::pin(async move {
         let mut all = Vec::new();
         let mut start = Bytes::from(PREFIX);
@@ -192,7 +228,7 @@ fn list_where(
             for item in page.items.iter().filter(|item| !is_restore_mark(item)) {
                 let name = String::from_utf8_lossy(&item.key[PREFIX.len()..]).into_owned();
                 match read(&item.value) {
-                    Ok(kept) => all.extend(wanted(&kept).then_some((name, kept))),
+                    Ok(kept) => all.extend(entry(name, kept, &item.value)),
                     Err(error) => tracing::warn!("the key {PREFIX}{name} is left out: {error}"),
                 }
             }
@@ -225,7 +261,8 @@ pub async fn run(
     Ok(Some(stands))
 }
 
-/// Continues a saga that waits for an operator, or compensates its steps if `undo` is set.
+/// Continues a saga that waits for an operator, or compensates its steps if `undo` is set. If a worker is running
+/// the saga, this waits for its result.
 ///
 /// # Errors
 ///
@@ -236,22 +273,30 @@ pub async fn retry(
     undo: bool,
     participants: &impl Participants,
 ) -> Result<RunResult, Error> {
-    let hold = lock(session, name).await?;
-    unblock(&hold, name, undo).await?;
+    let hold = match try_lock(session, name).await? {
+        Some(hold) => hold,
+        None => {
+            // The holder may keep the lock for as long as it retries a step.
+            if undo {
+                resubmit(session, name, undo).await?;
+            }
+            lock(session, name).await?
+        }
+    };
+    unblock(&hold.store(), name, undo).await?;
     let stands = execute(&hold, name, participants, false, Slot::default()).await?;
     hold.release().await?;
     Ok(stands)
 }
 
-/// [`retry`] that calls no participant and leaves the saga to the workers.
+/// [`retry`] that calls no participant and leaves the saga to the workers. It does not wait for a worker that is
+/// running the saga: that one notices `undo` within five seconds, or when its current request ends.
 ///
 /// # Errors
 ///
-/// If the session is lost.
+/// If no leader can be reached.
 pub async fn resubmit(session: &Session, name: &str, undo: bool) -> Result<(), Error> {
-    let hold = lock(session, name).await?;
-    unblock(&hold, name, undo).await?;
-    hold.release().await
+    unblock(session.plain_store(), name, undo).await
 }
 
 /// The saga of this name.
@@ -264,18 +309,26 @@ pub async fn get(store: &Client, name: &str) -> Result<Option<StoredSaga>, Error
     item.map(|item| read(&item.value)).transpose()
 }
 
-async fn unblock(hold: &Hold, name: &str, undo: bool) -> Result<(), Error> {
-    let store = hold.store();
-    let Some(mut kept) = get(&store, name).await? else {
-        return Ok(());
-    };
-    kept.stuck = None;
-    if let Ok(Next::Do(step)) = kept.progress.next()
-        && undo
-    {
-        kept.progress.refused(step);
+/// Clears the reason for waiting, and turns to the compensations if `undo` is set.
+///
+/// This is safe without the lock. A runner requests a step only after it has stored the progress to that step by a
+/// compare-and-swap, so the compensations begin at the last step that can have been requested. Each repetition here
+/// follows such a write.
+async fn unblock(store: &Client, name: &str, undo: bool) -> Result<(), Error> {
+    while let Some(item) = store.get(place(name)).await? {
+        let mut kept = read(&item.value)?;
+        let was_stuck = kept.stuck.take().is_some();
+        match kept.progress.next() {
+            Ok(Next::Do(step)) if undo => kept.progress.refused(step),
+            _ if was_stuck => {}
+            _ => break,
+        }
+        let unchanged = quorate_kv::Expected::Revision(item.revision);
+        let swapped = store.compare_and_swap(place(name), unchanged, encoded(&kept));
+        if swapped.await?.revision.is_some() {
+            break;
+        }
     }
-    store.put(place(name), encoded(&kept)).await?;
     Ok(())
 }
 
@@ -299,10 +352,7 @@ async fn carry_out_in(
     participants: &impl Participants,
 ) -> Result<RunResult, Error> {
     slot.acquire().await;
-    let Some(hold) = session
-        .hold(LockRequest::exclusive(place(name)).within(Duration::ZERO))
-        .await?
-    else {
+    let Some(hold) = try_lock(session, name).await? else {
         return Ok(RunResult::Taken);
     };
     let stands = execute(&hold, name, participants, false, slot).await?;

@@ -7,7 +7,8 @@ use quorate_http_client::HttpClient;
 use quorate_kv::Tls;
 use tokio::sync::{Mutex, RwLock};
 
-use super::execution::{Attempt, Reply};
+use super::execution::Attempt;
+use super::retries::Reply;
 use super::secrets::public_url;
 use super::steps::{Allowed, Call, Origin, Step};
 use super::{Next, Participants, StepResult, request, step_program};
@@ -30,10 +31,12 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The default for the attempts at one step or compensation.
-    pub const ATTEMPTS: u32 = super::ATTEMPTS;
+    /// The limit on the attempts that was the default up to release 0.7.
+    #[deprecated(note = "these attempts last only 25 seconds: use `saga::NO_ATTEMPT_LIMIT`")]
+    pub const ATTEMPTS: u32 = 8;
 
-    /// A caller that may call every participant. `timeout` limits each HTTP request, and `tls` is for `https://` URLs.
+    /// A caller that may call every participant. `attempts` is its [`Participants::attempts`], usually
+    /// [`NO_ATTEMPT_LIMIT`](super::NO_ATTEMPT_LIMIT). `timeout` limits each HTTP request, and `tls` is for `https://` URLs.
     pub fn new(attempts: u32, timeout: Duration, tls: Option<Tls>) -> Self {
         Caller {
             allowed: Allowed::All,
@@ -99,7 +102,7 @@ impl Caller {
 
     async fn post(&self, url: &str, step: &Step, key: &str, next: Next) -> Reply {
         let failed = |why: &str| later(&format!("{}: {why}", public_url(url)));
-        let request = match request::build(url, key, next, &step.input) {
+        let request = match request::build(url, key, next, step.input()) {
             Ok(request) => request,
             Err(error) => return failed(&error.to_string()),
         };

@@ -1,6 +1,5 @@
 //! Runs one saga under its lock: requests, retries and the stored progress.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv::Expected;
@@ -10,23 +9,17 @@ use quorate_process::spans::{self, Fallible};
 use quorate_process::{child_span, root_span};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
-use super::{End, Next, Participants, RunResult, StepResult, StoredSaga, encoded, place, read};
+use super::retries::{Decision, Retries};
+use super::slots::Slot;
+use super::{End, Next, Participants, RunResult, StoredSaga, encoded, place, read};
 use crate::hold::Retained;
 use crate::{Error, Hold};
 
-/// The time before a request is repeated for the first time; it doubles each time.
-pub const FIRST_PAUSE: Duration = Duration::from_millis(200);
-/// The longest one.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-
-/// The shortest pause after a participant has asked to wait, since such requests use no attempts.
-const ASKED_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The time for which a participant can postpone one step or compensation.
-const POSTPONED_MAX: Duration = Duration::from_secs(60 * 60);
+/// The interval at which a waiting saga checks whether an operator has undone it.
+const UNDO_POLL: Duration = Duration::from_secs(5);
 
 /// The interval at which a saga checks whether the restore of a backup is complete.
 const RESTORE_POLL: Duration = Duration::from_millis(250);
@@ -40,23 +33,7 @@ pub struct Attempt<'a> {
     pub(super) lock: Option<Retained>,
 }
 
-/// A [`StepResult`], or one of the responses whose meaning depends on earlier attempts.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Reply {
-    Plain(StepResult),
-    /// The request may have arrived, and the participant may still be executing it.
-    Unanswered(String),
-    /// A refusal, or the report that an earlier request is still being executed.
-    Conflict(String),
-    /// The participant asks for another request, after the given time if there is one.
-    Postponed {
-        why: String,
-        after: Option<Duration>,
-        is_running: bool,
-    },
-}
-
-/// The stored value with a field that [`StoredSaga`] cannot get, and that earlier releases ignore.
+/// The stored value with the fields that [`StoredSaga`] cannot get, and that earlier releases ignore.
 #[derive(Serialize)]
 struct Marked<'a> {
     #[serde(flatten)]
@@ -70,120 +47,28 @@ struct Mark {
     /// Whether the first step may have been requested. For later steps, the progress shows that.
     #[serde(default)]
     started: bool,
+    /// The reason why the current compensation has not succeeded for an hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    overdue: Option<String>,
 }
 
 /// The stored value of a saga whose first step is about to be requested.
 pub(super) fn encoded_as_started(saga: &StoredSaga) -> Vec<u8> {
-    let mark = Mark { started: true };
+    encoded_with(saga, None)
+}
+
+fn encoded_with(saga: &StoredSaga, overdue: Option<String>) -> Vec<u8> {
+    let started = true;
+    let mark = Mark { started, overdue };
     serde_json::to_vec(&Marked { saga, mark }).unwrap_or_default()
 }
 
-/// A saga's share of a worker's concurrency. The default is not limited.
-#[derive(Default)]
-pub(super) struct Slot {
-    pub(super) slots: Option<Arc<Semaphore>>,
-    pub(super) permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Slot {
-    pub(super) async fn acquire(&mut self) {
-        if let (Some(slots), None) = (&self.slots, &self.permit) {
-            self.permit = Arc::clone(slots).acquire_owned().await.ok();
-        }
-    }
-
-    /// Lets other sagas run for `time`.
-    async fn pause(&mut self, time: Duration) {
-        self.permit = None;
-        sleep(time).await;
-        self.acquire().await;
-    }
-}
-
-/// What follows a reply.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Decision {
-    Done,
-    Refused(String),
-    Retry(Duration),
-    Stuck(String),
-}
-
-/// The attempts at one step or compensation.
-pub struct Retries {
-    attempts_max: u32,
-    failed: u32,
-    postponed: u32,
-    first_postponed: Option<Instant>,
-    /// Whether a request of this worker may still be running at the participant.
-    may_be_running: bool,
-    /// Whether an earlier worker may have sent a request.
-    is_resumed: bool,
-}
-
-impl Retries {
-    pub fn new(attempts_max: u32, is_resumed: bool) -> Self {
-        Retries {
-            attempts_max,
-            failed: 0,
-            postponed: 0,
-            first_postponed: None,
-            may_be_running: false,
-            is_resumed,
-        }
-    }
-
-    pub fn decide(&mut self, reply: Reply, next: Next, now: Instant) -> Decision {
-        let can_refuse = matches!(next, Next::Do(_));
-        // Most requests of an earlier worker have ended, so a conflict that outlasts all attempts is a refusal.
-        let in_doubt =
-            self.may_be_running || (self.is_resumed && self.failed + 1 < self.attempts_max);
-        match reply {
-            Reply::Plain(StepResult::Done) => Decision::Done,
-            Reply::Plain(StepResult::Refused(why)) if can_refuse => Decision::Refused(why),
-            Reply::Conflict(why) if can_refuse && !in_doubt => Decision::Refused(why),
-            Reply::Plain(StepResult::Refused(why) | StepResult::Later(why))
-            | Reply::Conflict(why) => self.fail(why),
-            Reply::Unanswered(why) => {
-                self.may_be_running = true;
-                self.fail(why)
-            }
-            Reply::Postponed {
-                why,
-                after,
-                is_running,
-            } => {
-                self.may_be_running |= is_running;
-                self.postpone(&why, after, now)
-            }
-        }
-    }
-
-    fn fail(&mut self, why: String) -> Decision {
-        self.failed += 1;
-        match self.failed < self.attempts_max {
-            true => Decision::Retry(backoff(self.failed)),
-            false => Decision::Stuck(why),
-        }
-    }
-
-    fn postpone(&mut self, why: &str, after: Option<Duration>, now: Instant) -> Decision {
-        self.postponed += 1;
-        let pause = after.unwrap_or_else(|| backoff(self.postponed));
-        let pause = pause.max(ASKED_PAUSE_MIN);
-        let waited = now - *self.first_postponed.get_or_insert(now);
-        match waited.saturating_add(pause) <= POSTPONED_MAX {
-            true => Decision::Retry(pause),
-            false => Decision::Stuck(format!(
-                "the participant asks to wait for more than {} seconds in all: {why}",
-                POSTPONED_MAX.as_secs()
-            )),
-        }
-    }
-}
-
-fn backoff(retry: u32) -> Duration {
-    (FIRST_PAUSE * 2_u32.saturating_pow(retry - 1)).min(LONGEST_PAUSE)
+/// The reason why a compensation that is still being retried needs an operator. `value` is the stored form of `saga`.
+pub(super) fn overdue(saga: &StoredSaga, value: &[u8]) -> Option<String> {
+    let Ok(Next::Undo(_)) = saga.progress.next() else {
+        return None;
+    };
+    serde_json::from_slice::<Mark>(value).ok()?.overdue
 }
 
 /// Runs a saga from its stored progress. `is_new` means that the caller has stored it under this `hold`.
@@ -260,8 +145,8 @@ async fn wait_for_restore(hold: &Hold, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The key of a saga, at the revision that its runner has last read or written. A restore does not take the saga's lock,
-/// so the runner must notice that the key was replaced.
+/// The key of a saga, at the revision that its runner has last read or written. A restore and an operator's undo do
+/// not wait for the saga's lock, so the runner must notice that the key was replaced.
 struct Place<'a> {
     hold: &'a Hold,
     key: String,
@@ -278,11 +163,31 @@ impl Place<'_> {
         Ok(revision.is_some())
     }
 
-    /// Whether a restore has begun, or a whole one has replaced the key.
-    async fn is_outdated(&self) -> Result<bool, Error> {
+    async fn is_replaced(&self) -> Result<bool, Error> {
         let item = self.hold.store().get(self.key.clone()).await?;
-        Ok(item.is_none_or(|item| item.revision != self.revision)
-            || is_restoring(self.hold).await?)
+        Ok(item.is_none_or(|item| item.revision != self.revision))
+    }
+
+    async fn until_replaced(&self) {
+        loop {
+            sleep(UNDO_POLL).await;
+            // A lasting failure ends the session, and with it this wait.
+            if let Ok(true) = self.is_replaced().await {
+                return;
+            }
+        }
+    }
+
+    /// Waits for `pause` and then for `slot`. Returns `false` if a restore has begun or the key was replaced.
+    async fn wait(&self, pause: Duration, slot: &mut Slot) -> Result<bool, Error> {
+        let waited = async {
+            sleep(pause).await;
+            slot.acquire().await;
+        };
+        tokio::select! {
+            () = waited => Ok(!self.is_replaced().await? && !is_restoring(self.hold).await?),
+            () = self.until_replaced() => Ok(false),
+        }
     }
 }
 
@@ -327,31 +232,13 @@ async fn execute_stored(
             Ok(next) => next,
             Err(end) => return Ok(Some(RunResult::Ended(end))),
         };
+        if !slot.follow(&kept) {
+            // A worker takes the saga again when it has room for this participant.
+            return Ok(Some(RunResult::Taken));
+        }
         let (Next::Do(number) | Next::Undo(number)) = next;
-        let step = kept.steps.get(number as usize).map_or("", String::as_str);
-        let key = format!("{name}/{number}");
-        let mut retries = Retries::new(participants.attempts(), std::mem::take(&mut is_resumed));
-        let requests = async {
-            loop {
-                let attempt = Attempt {
-                    key: &key,
-                    step,
-                    next,
-                    lock: Some(hold.retain()),
-                };
-                let reply = participants.attempt(attempt).await;
-                if let (Reply::Postponed { why, .. }, 0) = (&reply, retries.postponed) {
-                    tracing::warn!("saga {name}: step {number} waits for its participant: {why}");
-                }
-                match retries.decide(reply, next, Instant::now()) {
-                    Decision::Retry(pause) => slot.pause(pause).await,
-                    decision => return Ok::<_, Error>(Some(decision)),
-                }
-                if stored.is_outdated().await? {
-                    return Ok(None);
-                }
-            }
-        };
+        let retries = Retries::new(participants.attempts(), std::mem::take(&mut is_resumed));
+        let requests = request(&mut stored, name, &kept, next, participants, retries, slot);
         let mut span = Fallible::new(step_span(next));
         let decision = tokio::select! {
             biased;
@@ -380,10 +267,60 @@ async fn execute_stored(
             (Decision::Stuck(why), Next::Undo(_)) => {
                 kept.stuck = Some(format!("step {number} cannot be undone: {why}"));
             }
-            (Decision::Retry(_), _) => continue,
+            (Decision::Retry(_) | Decision::Overdue(..), _) => continue,
         }
         let has_more = kept.stuck.is_none() && kept.progress.next().is_ok();
         if !stored.update(encoded(&kept)).await? || has_more && is_restoring(hold).await? {
+            return Ok(None);
+        }
+    }
+}
+
+/// Repeats the request for `next` until it has a result. Returns `None` if a restore has begun or the key was replaced.
+async fn request(
+    stored: &mut Place<'_>,
+    name: &str,
+    saga: &StoredSaga,
+    next: Next,
+    participants: &impl Participants,
+    mut retries: Retries,
+    slot: &mut Slot,
+) -> Result<Option<Decision>, Error> {
+    let (Next::Do(number) | Next::Undo(number)) = next;
+    let step = saga.steps.get(number as usize).map_or("", String::as_str);
+    let key = format!("{name}/{number}");
+    let (mut has_warned, mut is_overdue) = (false, false);
+    if !slot.try_acquire() && !stored.wait(Duration::ZERO, slot).await? {
+        return Ok(None);
+    }
+    loop {
+        let attempt = Attempt {
+            key: &key,
+            step,
+            next,
+            lock: Some(stored.hold.retain()),
+        };
+        let reply = participants.attempt(attempt).await;
+        let reason = reply.reason().unwrap_or_default().to_owned();
+        let pause = match retries.decide(reply, next, Instant::now()) {
+            Decision::Retry(pause) => pause,
+            Decision::Overdue(pause, _) if is_overdue => pause,
+            Decision::Overdue(pause, why) => {
+                is_overdue = true;
+                let why = format!("step {number} cannot be undone: {why}");
+                tracing::warn!("saga {name} needs an operator, and is still retried: {why}");
+                if !stored.update(encoded_with(saga, Some(why))).await? {
+                    return Ok(None);
+                }
+                pause
+            }
+            decision => return Ok(Some(decision)),
+        };
+        if !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!("saga {name}: step {number} waits for its participant: {reason}");
+        }
+        slot.release();
+        if !stored.wait(pause, slot).await? {
             return Ok(None);
         }
     }

@@ -1,10 +1,12 @@
 //! The sagas that need a worker.
 
-use super::{AFTER, PREFIX, StoredSaga, list_where, read};
+use super::slots::Slots;
+use super::{AFTER, PREFIX, StoredSaga, list_by, read};
 use crate::Error;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
 use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -21,12 +23,15 @@ pub struct Pending {
     store: Client,
     changes: mpsc::Receiver<Result<Event, ClientError>>,
     unfinished: BTreeMap<String, Unfinished>,
-    /// The names in `unfinished`, by the time of their next offer.
-    offers: BTreeSet<(Instant, String)>,
+    /// The names in `unfinished`, by their participant and the time of their next offer. No set is empty.
+    offers: BTreeMap<String, BTreeSet<(Instant, String)>>,
+    /// With these, only the sagas of participants that have room are offered.
+    slots: Option<Arc<Slots>>,
 }
 
 struct Unfinished {
     kept: StoredSaga,
+    participant: String,
     /// The time of its latest change.
     since: Instant,
     due: Instant,
@@ -39,10 +44,19 @@ impl Pending {
     ///
     /// If no leader can be reached.
     pub async fn watch(store: &Client) -> Result<Self, Error> {
+        Pending::watch_for(store, None).await
+    }
+
+    pub(super) async fn watch_for(
+        store: &Client,
+        slots: Option<Arc<Slots>>,
+    ) -> Result<Self, Error> {
         // The watch begins before the read, so that no change falls between them.
         let changes = forward(store.watch(PREFIX, AFTER).await?);
         let mut pending = Pending::with_changes(store.clone(), changes);
-        for (name, kept) in list_where(store, needs_worker).await? {
+        pending.slots = slots;
+        let unfinished = |name, kept, _: &[u8]| needs_worker(&kept).then_some((name, kept));
+        for (name, kept) in list_by(store, unfinished).await? {
             pending.update(name, Some(kept));
         }
         Ok(pending)
@@ -57,14 +71,15 @@ impl Pending {
             store,
             changes,
             unfinished: BTreeMap::new(),
-            offers: BTreeSet::new(),
+            offers: BTreeMap::new(),
+            slots: None,
         }
     }
 
     /// The number of sagas that will be offered, for tests.
     #[doc(hidden)]
     pub fn offer_count(&self) -> usize {
-        self.offers.len()
+        self.offers.values().map(BTreeSet::len).sum()
     }
 
     /// The next saga with its name: a new one at once, and each unfinished one again after some seconds. Cancel safe.
@@ -74,7 +89,12 @@ impl Pending {
     /// If no member can be reached.
     pub async fn next(&mut self) -> Result<(String, StoredSaga), Error> {
         loop {
-            let due = self.offers.first().map(|(due, _)| *due);
+            let (first, slots) = (self.first_offer(), self.slots.clone());
+            let due = first.as_ref().map(|(due, _)| *due);
+            let freed = async {
+                slots.as_ref()?.freed.notified().await;
+                Some(())
+            };
             // Changes come first, or a backlog would be offered again although it is finished.
             tokio::select! {
                 biased;
@@ -83,44 +103,71 @@ impl Pending {
                         let name = String::from_utf8_lossy(&event.key[PREFIX.len()..]).into_owned();
                         self.update(name, event.value.and_then(|value| read(&value).ok()));
                     }
-                    None | Some(Err(ClientError::Lagged(_))) => *self = Pending::watch(&self.store).await?,
+                    None | Some(Err(ClientError::Lagged(_))) => *self = Pending::watch_for(&self.store, self.slots.clone()).await?,
                     Some(Err(error)) => return Err(error.into()),
                 },
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                    if let Some(offer) = self.offer() {
+                    if let Some(offer) = first.and_then(|(_, name)| self.offer(name)) {
                         return Ok(offer);
                     }
                 }
+                Some(()) = freed => {}
             }
         }
     }
 
     /// Does not offer this saga again until it changes.
     pub fn skip(&mut self, name: &str) {
-        if let Some((name, saga)) = self.unfinished.remove_entry(name) {
-            self.offers.remove(&(saga.due, name));
-        }
+        self.remove(name);
     }
 
-    fn offer(&mut self) -> Option<(String, StoredSaga)> {
-        let (_, name) = self.offers.pop_first()?;
-        let saga = self.unfinished.get_mut(&name)?;
+    fn first_offer(&self) -> Option<(Instant, String)> {
+        let slots = self.slots.as_ref();
+        let all = self.offers.iter();
+        let open = all.filter(|(participant, _)| slots.is_none_or(|it| it.has_room(participant)));
+        open.filter_map(|(_, offers)| offers.first()).min().cloned()
+    }
+
+    fn offer(&mut self, name: String) -> Option<(String, StoredSaga)> {
+        let mut saga = self.remove(&name)?;
         saga.due =
             Instant::now() + (saga.since.elapsed() / 4).clamp(OFFER_AGAIN_MIN, OFFER_AGAIN_MAX);
-        self.offers.insert((saga.due, name.clone()));
-        Some((name, saga.kept.clone()))
+        let kept = saga.kept.clone();
+        self.insert(name.clone(), saga);
+        Some((name, kept))
     }
 
     #[doc(hidden)]
     pub fn update(&mut self, name: String, kept: Option<StoredSaga>) {
+        let earlier = self.remove(&name);
         let Some(kept) = kept.filter(needs_worker) else {
-            return self.skip(&name);
+            return;
         };
         let since = Instant::now();
-        let due = self.unfinished.get(&name).map_or(since, |saga| saga.due);
-        self.offers.insert((due, name.clone()));
-        self.unfinished
-            .insert(name, Unfinished { kept, since, due });
+        let participant = self.slots.as_ref().map(|it| (it.participant_of)(&kept));
+        let saga = Unfinished {
+            kept,
+            participant: participant.unwrap_or_default(),
+            since,
+            due: earlier.map_or(since, |saga| saga.due),
+        };
+        self.insert(name, saga);
+    }
+
+    fn insert(&mut self, name: String, saga: Unfinished) {
+        let offers = self.offers.entry(saga.participant.clone()).or_default();
+        offers.insert((saga.due, name.clone()));
+        self.unfinished.insert(name, saga);
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Unfinished> {
+        let (name, saga) = self.unfinished.remove_entry(name)?;
+        let offers = self.offers.get_mut(&saga.participant)?;
+        offers.remove(&(saga.due, name));
+        if offers.is_empty() {
+            self.offers.remove(&saga.participant);
+        }
+        Some(saga)
     }
 }
 

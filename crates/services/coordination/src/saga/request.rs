@@ -9,7 +9,7 @@ use quorate_http_client::{Answer, HttpError};
 use quorate_process::spans::{self, TraceContext};
 use serde_json::{Value, json};
 
-use super::execution::Reply;
+use super::retries::Reply;
 use super::secrets::public_url;
 use super::steps::Accepted;
 use super::{Next, StepResult};

@@ -34,7 +34,7 @@ pub(super) async fn run(
     let Some((name, arguments)) = words.split_first() else {
         return StepResult::Done;
     };
-    let input = step.input.to_string();
+    let input = step.input().to_string();
     let mut command = Command::new(name);
     command.args(arguments).env(STEP, attempt.key);
     if let Some(context) = TraceContext::of(&spans::caller()) {

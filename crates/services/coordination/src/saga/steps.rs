@@ -6,8 +6,10 @@ use std::sync::Arc;
 use http::Uri;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use toml::value::Datetime;
 
 use super::secrets::{public_text, public_url};
+use super::{Next, StoredSaga};
 
 /// The environment variable with a step's input, as JSON.
 pub(super) const INPUT: &str = "QUORATE_SAGA_INPUT";
@@ -41,6 +43,9 @@ pub enum StepsError {
         "step {0}: an argument must be shorter than {ARGUMENT_BYTES_MAX} bytes, and cannot contain NUL"
     )]
     Argument(usize),
+    /// The input of the step with this number contains `nan` or `inf`.
+    #[error("step {0}: the input is sent as JSON, which has no nan or inf; write it as a string")]
+    NotFinite(usize),
 }
 
 #[derive(Debug, Deserialize)]
@@ -55,8 +60,8 @@ pub(super) struct Step {
     #[serde(rename = "do")]
     pub(super) act: Call,
     pub(super) undo: Call,
-    #[serde(default, skip_serializing_if = "Value::is_null")]
-    pub(super) input: Value,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    input: Option<Value>,
     // Defaults are not stored, because workers of earlier releases skip steps with unknown fields.
     /// Whether programs get the input on standard input instead of in the environment.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -79,6 +84,10 @@ pub(super) enum Accepted {
 }
 
 impl Step {
+    pub(super) fn input(&self) -> &Value {
+        self.input.as_ref().unwrap_or(&Value::Null)
+    }
+
     fn validate(&self, number: usize) -> Result<(), StepsError> {
         for call in [&self.act, &self.undo] {
             match call {
@@ -91,7 +100,7 @@ impl Step {
                     if !words.iter().all(fits) {
                         return Err(StepsError::Argument(number));
                     }
-                    if !self.stdin && self.input.to_string().len() > INPUT_BYTES_MAX {
+                    if !self.stdin && self.input().to_string().len() > INPUT_BYTES_MAX {
                         return Err(StepsError::InputTooLong(number));
                     }
                 }
@@ -119,8 +128,11 @@ pub(super) enum Call {
 ///
 /// If the file is invalid.
 pub fn parse_steps(text: &str) -> Result<Vec<String>, StepsError> {
-    let file: File = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
-    for (number, step) in file.step.iter().enumerate() {
+    let mut file: File = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
+    for (number, step) in file.step.iter_mut().enumerate() {
+        if let Some(input) = &mut step.input {
+            convert_input(input, number)?;
+        }
         step.validate(number)?;
     }
     Ok(file
@@ -128,6 +140,41 @@ pub fn parse_steps(text: &str) -> Result<Vec<String>, StepsError> {
         .iter()
         .map(|step| json!(step).to_string())
         .collect())
+}
+
+/// Converts the values of TOML that JSON lacks: dates and times become strings, and the others are refused.
+fn convert_input(value: &mut Value, step: usize) -> Result<(), StepsError> {
+    // The parser passes a date as a table with one private key.
+    if value.as_object().is_some_and(|table| table.len() == 1)
+        && let Ok(date) = Datetime::deserialize(&*value)
+    {
+        *value = Value::String(date.to_string());
+    }
+    match value {
+        // TOML has no null, so this was a number that is not finite.
+        Value::Null => Err(StepsError::NotFinite(step)),
+        Value::Array(all) => all.iter_mut().try_for_each(|it| convert_input(it, step)),
+        Value::Object(all) => all.values_mut().try_for_each(|it| convert_input(it, step)),
+        _ => Ok(()),
+    }
+}
+
+/// The origin or the program that a saga calls next. It is empty if the saga calls neither.
+pub(super) fn participant_of(saga: &StoredSaga) -> String {
+    let participant = || {
+        let next = saga.progress.next().ok()?;
+        let (Next::Do(number) | Next::Undo(number)) = next;
+        let step: Step = serde_json::from_str(saga.steps.get(number as usize)?).ok()?;
+        let call = match next {
+            Next::Do(_) => step.act,
+            Next::Undo(_) => step.undo,
+        };
+        match call {
+            Call::Program(words) => words.into_iter().next(),
+            Call::Url(url) => Origin::of(&url).map(|it| format!("{}:{}", it.host, it.port)),
+        }
+    };
+    participant().unwrap_or_default()
 }
 
 /// The parser's own message quotes the line, which may contain a password.

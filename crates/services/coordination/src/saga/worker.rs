@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use quorate_kv::client::is_denied;
 use quorate_kv::{Client, ClientError};
-use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 
-use super::execution::Slot;
+use super::slots::{SAGAS_MAX, Slots};
+use super::steps::{Allowed, participant_of};
 use super::{Caller, Pending, RunResult, carry_out_in};
 use crate::{Error, Session};
 
@@ -25,9 +25,6 @@ const RECONNECT: Duration = Duration::from_millis(500);
 /// The time after which a worker that was denied counts as working again. It may have the right to read sagas but not to
 /// run them, which shows only when it tries.
 const PROBATION: Duration = Duration::from_secs(2);
-
-/// The limit on a worker's sagas, including those that wait to retry. Each is a claim, and a lease has at most 1024.
-const SAGAS_MAX: usize = 1000;
 
 /// Runs the sagas whose participants its [`Caller`] may call.
 pub struct Worker {
@@ -62,7 +59,8 @@ impl Worker {
     pub const CONCURRENCY_MAX: u16 = 512;
 
     /// A worker that runs up to `concurrency` sagas at a time. Another worker takes them over `ttl` after this one is lost.
-    /// Sagas that wait to retry a step are not counted.
+    /// Sagas that wait to retry a step are not counted. If `caller` may call several participants, then one origin or
+    /// program gets at most three quarters of `concurrency`.
     pub fn new(store: Client, caller: Caller, ttl: Duration, concurrency: u16) -> Self {
         Worker {
             store,
@@ -190,15 +188,16 @@ impl Worker {
         session: &Session,
         report: &impl Fn(&str, &RunResult) -> Result<(), E>,
     ) -> Result<Infallible, Ended<E>> {
-        let mut pending = Pending::watch(store).await?;
+        let has_one_participant =
+            matches!(&self.caller.allowed, Allowed::Origins(all) if all.len() == 1);
+        let slots = Slots::new(self.concurrency.into(), has_one_participant, participant_of);
+        let mut pending = Pending::watch_for(store, Some(Arc::clone(&slots))).await?;
         let mut tasks = JoinSet::new();
         let mut warned = false;
         let mut running = BTreeSet::new();
-        let slots = Arc::new(Semaphore::new(self.concurrency.into()));
-        // No permit is held while the worker waits for a new saga, since sagas that resume after a pause need it.
-        let mut slot_was_free = false;
         let mut was_full = false;
         loop {
+            // A saga that has ended has no slot any more, but may still have its claim.
             let is_full = running.len() >= SAGAS_MAX;
             if is_full && !std::mem::replace(&mut was_full, true) {
                 tracing::warn!(
@@ -206,8 +205,7 @@ impl Worker {
                 );
             }
             tokio::select! {
-                _ = slots.acquire(), if !slot_was_free => slot_was_free = true,
-                next = pending.next(), if slot_was_free && !is_full => {
+                next = pending.next(), if !is_full => {
                     let (name, kept) = next?;
                     if !kept.steps.iter().all(|step| self.caller.allowed.includes(step)) {
                         if !std::mem::replace(&mut warned, true) {
@@ -216,11 +214,9 @@ impl Worker {
                         pending.skip(&name);
                         // In a member, this thread also runs the protocols.
                         yield_now().await;
-                    } else if running.insert(name.clone()) {
+                    } else if !running.contains(&name) && let Some(slot) = slots.admit(&kept) {
+                        running.insert(name.clone());
                         let (session, caller) = (session.clone(), self.caller.clone());
-                        let permit = Arc::clone(&slots).try_acquire_owned().ok();
-                        let slot = Slot { slots: Some(Arc::clone(&slots)), permit };
-                        slot_was_free = false;
                         tasks.spawn_boxed(async move { (carry_out_in(slot, &session, &name, &caller).await, name) });
                     }
                 }

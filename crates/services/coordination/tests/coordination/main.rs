@@ -12,5 +12,6 @@ mod pending;
 mod request;
 mod retries;
 mod session;
+mod slots;
 #[cfg(feature = "worker")]
 mod steps;

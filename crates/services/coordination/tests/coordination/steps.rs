@@ -2,6 +2,7 @@
 
 use quorate_coordination::internals::INPUT_BYTES_MAX;
 use quorate_coordination::saga::{Allowed, Origin, StepsError, parse_steps};
+use serde_json::{Value, json};
 
 #[test]
 fn a_program_written_as_a_url_is_refused() {
@@ -33,6 +34,39 @@ fn a_program_that_could_never_start_is_refused() {
     assert!(matches!(too_long, Err(StepsError::InputTooLong(0))));
     let nul = parse("undo = [\"a\\u0000\"]".to_owned());
     assert!(matches!(nul, Err(StepsError::Argument(0))));
+}
+
+fn with_input(input: &str) -> Result<Vec<String>, StepsError> {
+    parse_steps(&format!("[[step]]\ndo = []\nundo = []\ninput = {input}"))
+}
+
+#[test]
+fn dates_and_times_in_an_input_become_strings() {
+    for (input, expected) in [
+        ("2027-03-04", json!("2027-03-04")),
+        ("{ day = 2027-03-04 }", json!({ "day": "2027-03-04" })),
+        (
+            "[{ at = [07:32:00, 2027-03-04 07:32:00.5+01:00] }, {}, 1.5]",
+            json!([{ "at": ["07:32:00", "2027-03-04T07:32:00.5+01:00"] }, {}, 1.5]),
+        ),
+    ] {
+        let step: Value = serde_json::from_str(&with_input(input).unwrap()[0]).unwrap();
+        assert_eq!(step["input"], expected);
+    }
+}
+
+#[test]
+fn an_input_with_a_number_that_json_lacks_is_refused() {
+    for input in ["nan", "-inf", "{ a = [1.0, inf] }"] {
+        let error = with_input(input).unwrap_err().to_string();
+        assert!(error.contains("no nan or inf"), "{error}");
+    }
+}
+
+#[test]
+fn a_stored_step_may_have_null_in_its_input() {
+    assert!(Allowed::Http.includes(r#"{"do":[],"undo":[],"input":null}"#));
+    assert!(Allowed::Http.includes(r#"{"do":[],"undo":[],"input":{"a":null}}"#));
 }
 
 #[test]
