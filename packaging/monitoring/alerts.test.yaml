@@ -149,6 +149,18 @@ tests:
               runbook: docs/operations/runbook.md#quoratetransactionsindoubt
   - interval: 1m
     input_series:
+      - {series: 'quorate_member_findings{kind="saga_stuck", level="notice", instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_member_findings{kind="disk_slow", level="notice", instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateSagaStuck
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, kind: saga_stuck, level: notice, instance: bad}
+            exp_annotations:
+              summary: A saga needs an operator
+              runbook: docs/operations/runbook.md#quoratesagastuck
+  - interval: 1m
+    input_series:
       - {series: 'quorate_certificate_expiry_timestamp_seconds{instance="bad"}', values: 100000+0x90}
       - {series: 'quorate_certificate_expiry_timestamp_seconds{instance="good"}', values: 9000000+0x90}
     alert_rule_test:

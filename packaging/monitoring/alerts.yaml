@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: Transactions keep keys locked
           runbook: docs/operations/runbook.md#quoratetransactionsindoubt
+      - alert: QuorateSagaStuck
+        expr: quorate_member_findings{kind="saga_stuck"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A saga needs an operator
+          runbook: docs/operations/runbook.md#quoratesagastuck
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 604800
         for: 5m

@@ -53,6 +53,7 @@ mod server;
 mod service;
 mod spaces;
 mod stores;
+mod stuck_sagas;
 mod transaction_views;
 
 pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};

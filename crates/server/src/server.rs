@@ -195,6 +195,7 @@ impl Server {
             data.guard_restores(&node);
             let mut services = built_in::start_all(&kv, &data).map_err(Error::or_repair(&node))?;
             services.push(crate::data::service(data.clone(), &kv));
+            services.push(crate::stuck_sagas::service(&kv));
             match &access {
                 Some(access) => services.push(access::upkeep(access.clone())),
                 None => warn_if_reachable(

@@ -1,4 +1,4 @@
-//! What participants receive, and what their responses and exit statuses mean.
+//! What participants receive, what their responses and exit statuses mean, and what their outages do.
 
 use super::{quorate, settled};
 use axum::extract::{Path, State};
@@ -61,15 +61,19 @@ struct Scene {
     requests: Requests,
 }
 
+/// Starts a participant. Returns its address and its requests.
+async fn participant() -> (String, Requests) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let requests = Requests::default();
+    let router = Router::new().route("/{path}", routing::post(respond));
+    task::spawn_in_test(axum::serve(listener, router.with_state(requests.clone())).into_future());
+    (address, requests)
+}
+
 impl Scene {
     async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let requests = Requests::default();
-        let router = Router::new().route("/{path}", routing::post(respond));
-        task::spawn_in_test(
-            axum::serve(listener, router.with_state(requests.clone())).into_future(),
-        );
+        let (address, requests) = participant().await;
         let cluster = Cluster::start(Setup::default());
         cluster.leader().await;
         Scene {
@@ -189,6 +193,116 @@ async fn a_saga_that_waits_frees_its_slot() {
     scene.submit("healthy", "200").await;
     let saga = settled(&scene.cluster.retrying_client(), "healthy").await;
     assert_eq!(saga.progress.next(), Err(End::Done));
+}
+
+#[simulated]
+async fn a_compensation_outlasts_an_outage_of_its_participant() {
+    let scene = Scene::start().await;
+    let (address, outage) = (&scene.address, "503,".repeat(8));
+    let step = format!("do = 'http://{address}/422'\nundo = 'http://{address}/{outage}200'");
+    let (status, said) = scene.run("order", &step, "");
+    assert!(status == 1 && said.contains("order  undone"), "{said}");
+}
+
+#[simulated(or_real_time)]
+async fn a_participant_that_hangs_does_not_hold_up_the_sagas_of_others() {
+    let scene = Scene::start().await;
+    let store = scene.cluster.retrying_client();
+    let (healthy, _) = participant().await;
+    let step = |url: String| json!({ "do": url, "undo": [] }).to_string();
+    let works = step(format!("http://{healthy}/200"));
+    let hangs = step(format!("http://{}/never", scene.address));
+    for number in 0..4 {
+        scene.submit(&format!("first-{number}"), "never").await;
+        let steps = vec![works.clone(), hangs.clone()];
+        assert!(
+            begin(&store, &format!("second-{number}"), steps)
+                .await
+                .unwrap()
+        );
+    }
+    let _worker = scene.worker("--concurrency 4 --participant-timeout 600 --ttl 60");
+    until("requests hang", || scene.requests.lock().len() >= 3).await;
+    assert!(begin(&store, "healthy", vec![works]).await.unwrap());
+    let saga = settled(&store, "healthy").await;
+    assert_eq!(saga.progress.next(), Err(End::Done));
+
+    // The worker holds this saga, which waits for its turn at the second step.
+    let waits = || scene.command("list").1.contains("second-3  1 of 2");
+    until("the first step is done", waits).await;
+    assert_eq!(scene.command("undo second-3 --detach").0, 0);
+    let saga = settled(&store, "second-3").await;
+    assert_eq!(saga.progress.next(), Err(End::Undone));
+    assert_eq!(scene.requests.lock().len(), 3);
+}
+
+#[simulated]
+async fn a_saga_that_waits_to_retry_can_be_undone() {
+    let scene = Scene::start().await;
+    scene.submit("order", "429+3000").await;
+    let _worker = scene.worker("--ttl 60");
+    until("the request arrives", || !scene.requests.lock().is_empty()).await;
+    let (mut undo, log) = (
+        quorate(&scene.cluster),
+        scene.cluster.dir().join("undo.log"),
+    );
+    let undo = Process::start(undo.args(["undo", "order"]), &log);
+    let saga = settled(&scene.cluster.retrying_client(), "order").await;
+    assert_eq!(saga.progress.next(), Err(End::Undone));
+    assert_eq!(undo.ended().await.code, Some(0));
+}
+
+#[simulated]
+async fn sagas_that_need_an_operator_are_a_finding_that_fails_no_status() {
+    let scene = Scene::start().await;
+    let store = scene.cluster.retrying_client();
+    // The other sagas come after the first page of a count, which ends at 2 MiB.
+    for number in 0..3 {
+        let value = vec![b' '; 1 << 20];
+        store.put(format!("saga/{number}"), value).await.unwrap();
+    }
+    assert_eq!(scene.run("done", &scene.step("200"), "").0, 0);
+    assert_eq!(scene.run("stuck", &scene.step("503"), "--attempts 1").0, 3);
+    let url = |responses| format!("http://{}/{responses}", scene.address);
+    let step = json!({ "do": url("422"), "undo": url("503+4000,200") });
+    assert!(begin(&store, "late", vec![step.to_string()]).await.unwrap());
+    let worker = scene.worker("--ttl 60");
+    let status = || {
+        let mut command = Cluster::quorate();
+        command.env("QUORATE_ENDPOINTS", scene.cluster.endpoints().join(","));
+        let output = command
+            .args(["cluster", "status", "--all"])
+            .output()
+            .unwrap();
+        (
+            output.status.success(),
+            String::from_utf8(output.stdout).unwrap(),
+        )
+    };
+    until("the status warns once, and succeeds", || {
+        let (works, said) = status();
+        works && said.matches("sagas: 2 need an operator").count() == 1
+    })
+    .await;
+    let (_, listed) = scene.command("list");
+    assert!(
+        listed.contains("overdue and still retried: step 0 cannot be undone"),
+        "{listed}"
+    );
+
+    // The next worker continues the compensation without an operator.
+    worker.signal(rustix::process::Signal::TERM);
+    let _next = scene.worker("--ttl 60");
+    assert_eq!(
+        settled(&store, "late").await.progress.next(),
+        Err(End::Undone)
+    );
+    assert_eq!(scene.command("undo stuck").0, 0);
+    until("the warning ends", || {
+        let (works, said) = status();
+        works && !said.contains("sagas")
+    })
+    .await;
 }
 
 #[simulated(or_real_time)]
