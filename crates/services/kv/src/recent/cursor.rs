@@ -1,7 +1,7 @@
 //! A watcher's end of the [`History`]: it sleeps until its range changes, a progress message is due, or the watch must end.
 
 use super::Ended;
-use super::history::{Compacted, History, WatcherId};
+use super::history::{Compacted, History, Progress, WatcherId};
 use crate::proto::WatchResponse;
 use parking_lot::Mutex;
 use quorate_intervals::Interval;
@@ -13,6 +13,9 @@ use tokio::time::sleep;
 
 /// The shortest time between a watcher's last message and a progress message.
 pub(super) const PROGRESS: Duration = Duration::from_millis(100);
+
+/// The additional wait for a progress message that is neither the first of its watch nor needed to keep the watch resumable.
+pub(super) const PROGRESS_IDLE: Duration = Duration::from_secs(5);
 
 /// The keys and the options of a watch.
 pub(crate) struct Watched {
@@ -29,6 +32,8 @@ pub(crate) struct Cursor {
     id: WatcherId,
     wake: Arc<Notify>,
     wants_progress: bool,
+    /// The first progress message comes early, because it shows the client that it has caught up.
+    has_sent_progress: bool,
 }
 
 impl Cursor {
@@ -45,16 +50,18 @@ impl Cursor {
             id,
             wake,
             wants_progress: watched.wants_progress,
+            has_sent_progress: false,
         })
     }
 
     /// The next changes, in whole revisions, or one progress message. No change is lost if the future is dropped.
     pub(crate) async fn next(&mut self) -> Result<Vec<WatchResponse>, Ended> {
-        let (mut pause, mut is_progress_due) = (pin!(sleep(PROGRESS)), false);
+        let (mut pause, mut progress) = (pin!(sleep(PROGRESS)), Progress::Never);
         loop {
             self.health.borrow_and_update().clone()?;
-            let batch = self.history.lock().take(self.id, is_progress_due)?;
-            if !batch.is_empty() {
+            let batch = self.history.lock().take(self.id, progress)?;
+            if let Some(first) = batch.first() {
+                self.has_sent_progress |= first.progress;
                 return Ok(batch);
             }
             tokio::select! {
@@ -62,7 +69,14 @@ impl Cursor {
                 biased;
                 () = self.wake.notified() => {}
                 changed = self.health.changed() => changed.map_err(|_| Ended::Stopped)?,
-                () = &mut pause, if self.wants_progress && !is_progress_due => is_progress_due = true,
+                () = &mut pause, if self.wants_progress && progress != Progress::AfterAnyChange => {
+                    if progress == Progress::Never && self.has_sent_progress {
+                        progress = Progress::AfterMilestone;
+                        pause.set(sleep(PROGRESS_IDLE));
+                    } else {
+                        progress = Progress::AfterAnyChange;
+                    }
+                }
             }
         }
     }

@@ -3,6 +3,10 @@
 //! A change touches only the watchers whose range has its key. The others store no position that could become outdated: a
 //! watcher without unread changes is up to date by definition. So it never falls behind the retained changes because of writes
 //! to other keys.
+//!
+//! A client resumes at another member from the revision of its last message, which must still be retained there. So watchers that
+//! want progress messages get one after each *milestone*: whenever a quarter of the capacity has been written, or all changes
+//! have been discarded for a large deletion.
 
 use super::{BYTES_MAX, CHANGES_MAX};
 use crate::proto::WatchResponse;
@@ -39,6 +43,16 @@ impl Compacted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WatcherId(u64);
 
+/// The condition on which a watcher without unread changes gets a progress message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Never,
+    /// A milestone has passed since its last message.
+    AfterMilestone,
+    /// Some key has changed since its last message.
+    AfterAnyChange,
+}
+
 #[derive(Default)]
 pub(super) struct History {
     changes: VecDeque<WatchResponse>,
@@ -47,10 +61,16 @@ pub(super) struct History {
     compacted: u64,
     /// The revision of the latest change.
     latest: u64,
+    /// The revision of the latest milestone.
+    milestone: u64,
+    changes_since_milestone: usize,
+    bytes_since_milestone: usize,
     watchers: BTreeMap<WatcherId, Watcher>,
     ranges: IntervalTree<WatcherId>,
     /// The watchers that are due for a progress message, which the next change of any key gives them.
     awaiting_progress: BTreeSet<WatcherId>,
+    /// The watchers to which the next milestone gives a progress message.
+    awaiting_milestone: BTreeSet<WatcherId>,
     next_id: u64,
 }
 
@@ -94,6 +114,13 @@ impl History {
             }
         }
         self.advance(change.revision);
+        self.changes_since_milestone += 1;
+        self.bytes_since_milestone += size(&change);
+        if self.changes_since_milestone >= CHANGES_MAX / 4
+            || self.bytes_since_milestone >= BYTES_MAX / 4
+        {
+            self.pass_milestone();
+        }
         self.bytes += size(&change);
         self.changes.push_back(change);
         while self.changes.len() > CHANGES_MAX || self.bytes > BYTES_MAX {
@@ -121,16 +148,19 @@ impl History {
             }
         }
         self.advance(revision);
+        self.pass_milestone();
         self.clear(revision);
     }
 
     fn advance(&mut self, revision: u64) {
         self.latest = revision;
-        while let Some(id) = self.awaiting_progress.pop_first() {
-            if let Some(watcher) = self.watchers.get(&id) {
-                watcher.wake.notify_one();
-            }
-        }
+        wake_all(&mut self.awaiting_progress, &self.watchers);
+    }
+
+    fn pass_milestone(&mut self) {
+        self.milestone = self.latest;
+        (self.changes_since_milestone, self.bytes_since_milestone) = (0, 0);
+        wake_all(&mut self.awaiting_milestone, &self.watchers);
     }
 
     fn clear(&mut self, compacted: u64) {
@@ -169,14 +199,15 @@ impl History {
             self.ranges.remove(&watcher.range, id);
         }
         self.awaiting_progress.remove(&id);
+        self.awaiting_milestone.remove(&id);
     }
 
-    /// Takes a watcher's next changes. If it has none and `is_progress_due`, it gets a progress message instead, provided that
-    /// some key has changed since its last message.
+    /// Takes a watcher's next changes. If it has none, it gets a progress message if the condition `progress` holds, and is
+    /// otherwise woken when it does.
     pub(super) fn take(
         &mut self,
         id: WatcherId,
-        is_progress_due: bool,
+        progress: Progress,
     ) -> Result<Vec<WatchResponse>, Compacted> {
         let mut batch = Vec::new();
         let Some(watcher) = self.watchers.get_mut(&id) else {
@@ -195,8 +226,13 @@ impl History {
                 batch.push(change.clone());
             }
         }
-        if batch.is_empty() && is_progress_due {
-            if watcher.reported < self.latest {
+        let (threshold, awaiting) = match progress {
+            Progress::Never => return Ok(batch),
+            Progress::AfterMilestone => (self.milestone, &mut self.awaiting_milestone),
+            Progress::AfterAnyChange => (self.latest, &mut self.awaiting_progress),
+        };
+        if batch.is_empty() {
+            if watcher.reported < threshold {
                 watcher.reported = self.latest;
                 batch.push(WatchResponse {
                     revision: self.latest,
@@ -204,7 +240,7 @@ impl History {
                     ..WatchResponse::default()
                 });
             } else {
-                self.awaiting_progress.insert(id);
+                awaiting.insert(id);
             }
         }
         Ok(batch)
@@ -214,7 +250,17 @@ impl History {
     pub(super) fn has_watchers(&self) -> bool {
         !self.watchers.is_empty()
             || !self.awaiting_progress.is_empty()
+            || !self.awaiting_milestone.is_empty()
             || self.ranges != IntervalTree::default()
+    }
+}
+
+/// Wakes the watchers in `awaiting`, and empties it.
+fn wake_all(awaiting: &mut BTreeSet<WatcherId>, watchers: &BTreeMap<WatcherId, Watcher>) {
+    while let Some(id) = awaiting.pop_first() {
+        if let Some(watcher) = watchers.get(&id) {
+            watcher.wake.notify_one();
+        }
     }
 }
 

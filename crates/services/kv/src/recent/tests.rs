@@ -1,6 +1,6 @@
 //! Watchers of a history that the tests write: their messages, and how often they are woken.
 
-use super::cursor::PROGRESS;
+use super::cursor::{PROGRESS, PROGRESS_IDLE};
 use super::history::BATCH;
 use super::*;
 use crate::extension::Extension;
@@ -292,26 +292,78 @@ async fn progress_follows_changes_of_other_keys_at_most_once_in_an_interval() {
     sleep(PROGRESS).await;
     assert_eq!((watch.wakes(), watch.poll()), (1, progress(100)));
 
+    // Later messages wait for the long interval, during which writes do not wake the watch.
+    assert_eq!(watch.poll(), Ok(vec![]));
+    member.put(101, "other");
+    sleep(2 * PROGRESS).await;
+    assert_eq!((watch.wakes(), watch.poll()), (1, Ok(vec![])));
+    (102..=200).for_each(|revision| member.put(revision, "other"));
+    sleep(PROGRESS_IDLE / 2).await;
+    assert_eq!((watch.wakes(), watch.poll()), (0, Ok(vec![])));
+    sleep(PROGRESS_IDLE).await;
+    assert_eq!((watch.wakes(), watch.poll()), (1, progress(200)));
+
     // Without changes there is no message, and the timer is not started again.
-    for wakes in [1, 0] {
+    for wakes in [1, 1, 0] {
         assert_eq!(watch.poll(), Ok(vec![]));
-        sleep(10 * PROGRESS).await;
+        sleep(2 * PROGRESS_IDLE).await;
         assert_eq!(watch.wakes(), wakes);
     }
-    member.put(101, "other");
-    assert_eq!((watch.wakes(), watch.poll()), (1, progress(101)));
+    member.put(201, "other");
+    assert_eq!((watch.wakes(), watch.poll()), (1, progress(201)));
     assert_eq!((silent.wakes(), silent.poll()), (0, Ok(vec![])));
 
     // Progress does not overtake a change.
-    assert_eq!(watch.poll(), Ok(vec![]));
-    sleep(2 * PROGRESS).await;
-    member.put(102, "a");
-    member.put(103, "other");
-    assert_eq!(watch.revisions(), Ok(vec![102]));
-    for expected in [Ok(vec![]), progress(103), Ok(vec![]), Ok(vec![])] {
-        assert_eq!(watch.poll(), expected);
-        sleep(2 * PROGRESS).await;
+    for _ in 0..2 {
+        assert_eq!(watch.poll(), Ok(vec![]));
+        sleep(2 * PROGRESS_IDLE).await;
+    }
+    member.put(202, "a");
+    member.put(203, "other");
+    assert_eq!(watch.revisions(), Ok(vec![202]));
+    for poll in 0..6 {
+        let expected = if poll == 2 { progress(203) } else { Ok(vec![]) };
+        assert_eq!(watch.poll(), expected, "poll {poll}");
+        sleep(2 * PROGRESS_IDLE).await;
     }
     drop((watch, silent));
     assert!(!member.history.lock().has_watchers());
+}
+
+#[tokio::test(start_paused = true)]
+async fn progress_comes_early_when_writes_threaten_the_position_of_an_idle_watch() {
+    /// Lets the shortest interval pass, in which the watch gets no message.
+    async fn rest(watch: &mut Watch) {
+        assert_eq!(watch.revisions(), Ok(vec![]));
+        sleep(2 * PROGRESS).await;
+        assert_eq!(watch.revisions(), Ok(vec![]));
+        watch.wakes();
+    }
+    let member = Member::new();
+    let mut watch = member.open(only("a"), 0, true).unwrap();
+    rest(&mut watch).await;
+    member.put(1, "other");
+    assert_eq!(watch.revisions(), Ok(vec![1]));
+
+    let quarter = CHANGES_MAX as u64 / 4;
+    rest(&mut watch).await;
+    (2..quarter).for_each(|revision| member.put(revision, "other"));
+    assert_eq!(watch.wakes(), 0);
+    member.put(quarter, "other");
+    assert_eq!((watch.wakes(), watch.revisions()), (1, Ok(vec![quarter])));
+
+    let large = "k".repeat(BYTES_MAX / 4);
+    rest(&mut watch).await;
+    member.put(10_000, &large);
+    assert_eq!((watch.wakes(), watch.revisions()), (1, Ok(vec![10_000])));
+
+    rest(&mut watch).await;
+    member.history.lock().add_large_deletion(b"many/", 10_001);
+    assert_eq!((watch.wakes(), watch.revisions()), (1, Ok(vec![10_001])));
+
+    // The shortest interval applies to these messages too.
+    member.put(10_002, &large);
+    assert_eq!(watch.revisions(), Ok(vec![]));
+    sleep(2 * PROGRESS).await;
+    assert_eq!(watch.revisions(), Ok(vec![10_002]));
 }
