@@ -101,24 +101,24 @@ impl<Id: Copy + Ord> IntervalTree<Id> {
         self.rebalance();
     }
 
-    /// The ids of the intervals that contain `key`, in no particular order.
+    /// The ids of the intervals that contain `key`, in the order of their pairs. So equal trees give equal results, which
+    /// the model of `quorate-etcd` needs when it merges equal states.
     pub fn containing(&self, key: &[u8]) -> impl Iterator<Item = Id> {
         let visited = self.search(key);
         visited.filter_map(|node| node.interval.contains(key).then_some(node.id))
     }
 
-    /// The nodes that a search for `key` visits.
+    /// The nodes that a search for `key` visits, in ascending order.
     fn search(&self, key: &[u8]) -> impl Iterator<Item = &Node<Id>> {
-        let (mut next, mut postponed) = (self.reaching(key), Vec::new());
+        let (mut next, mut ancestors) = (self.reaching(key), Vec::new());
         std::iter::from_fn(move || {
-            let node = next.or_else(|| postponed.pop())?;
-            next = node.children[LEFT].reaching(key);
+            while let Some(node) = next {
+                ancestors.push(node);
+                next = node.children[LEFT].reaching(key);
+            }
+            let node = ancestors.pop()?;
             if node.interval.start[..] <= *key {
-                let right = node.children[RIGHT].reaching(key);
-                match next {
-                    Some(_) => postponed.extend(right),
-                    None => next = right,
-                }
+                next = node.children[RIGHT].reaching(key);
             }
             Some(node)
         })

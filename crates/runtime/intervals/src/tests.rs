@@ -103,7 +103,7 @@ fn an_interval_overlaps_a_prefix_if_one_of_its_keys_has_it() {
 }
 
 #[test]
-fn equality_and_hashes_ignore_the_order_of_insertion() {
+fn equality_hashes_and_searches_ignore_the_order_of_insertion() {
     let tree = |ids: [u8; 2]| {
         let mut tree = IntervalTree::default();
         for id in ids {
@@ -115,4 +115,7 @@ fn equality_and_hashes_ignore_the_order_of_insertion() {
     assert_eq!(tree([1, 2]), tree([2, 1]));
     assert_eq!(hasher.hash_one(tree([1, 2])), hasher.hash_one(tree([2, 1])));
     assert_ne!(tree([1, 2]), tree([1, 3]));
+    for ids in [[1, 2], [2, 1]] {
+        assert_eq!(Vec::from_iter(tree(ids).containing(b"k")), [1, 2]);
+    }
 }
