@@ -324,7 +324,8 @@ async fn unblock(store: &Client, name: &str, undo: bool) -> Result<(), Error> {
             _ => break,
         }
         let unchanged = quorate_kv::Expected::Revision(item.revision);
-        let swapped = store.compare_and_swap(place(name), unchanged, encoded(&kept));
+        // Without the mark, a saga that was stuck at its first step would look as if it had sent no request.
+        let swapped = store.compare_and_swap(place(name), unchanged, encoded_as_started(&kept));
         if swapped.await?.revision.is_some() {
             break;
         }

@@ -172,6 +172,12 @@ async fn a_step_that_may_still_be_running_is_not_undone() {
     assert_eq!(scene.run("d", &accepted, "--attempts 1").0, 0);
     assert_eq!(keys().len(), 3);
 
+    // The earlier request was sent before the saga was stuck.
+    let stuck = scene.step("503,409,200");
+    assert_eq!(scene.run("stuck", &stuck, "--attempts 1").0, 3);
+    assert_eq!(scene.command("retry stuck --ttl 60").0, 0);
+    assert_eq!(keys(), ["\"stuck/0/do\""; 3]);
+
     // The request without an answer was that of another worker.
     scene.submit("e", "never,409,200").await;
     let first = scene.worker("--ttl 60 --participant-timeout 600");

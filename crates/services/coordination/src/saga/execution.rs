@@ -52,7 +52,7 @@ struct Mark {
     overdue: Option<String>,
 }
 
-/// The stored value of a saga whose first step is about to be requested.
+/// The stored value of a saga whose first step may have been requested, or is about to be.
 pub(super) fn encoded_as_started(saga: &StoredSaga) -> Vec<u8> {
     encoded_with(saga, None)
 }
