@@ -1,11 +1,11 @@
 //! The assumptions on which the verdict "holds" rests, in a line for each engine.
 
 use crate::{Engine, Run};
-use quorate_model::Verdict;
-use quorate_model::note::{Note, texts};
+use quorate_model::note::Note;
+use quorate_model::{Category, DAMAGE_REQUESTS, TIMER_RULE, Verdict};
 
 /// The assumptions in one line. The tables and the report's configurations list all.
-const LISTED_MAX: usize = 10;
+const LISTED_MAX: usize = 12;
 
 /// The bounds on faults, each with the assumption that a limit of 0 makes.
 const FAULTS: [(&str, Note); 2] = [
@@ -13,10 +13,17 @@ const FAULTS: [(&str, Note); 2] = [
     ("duplications", Note::NoDuplicates),
 ];
 
+/// The bounds on queues that every search of a protocol has.
+const QUEUES: [&str; 3] = [
+    "messages in flight",
+    "unsynced batches a node",
+    "waiting promises before a step",
+];
+
 /// A line for each engine, with the assumptions that all its configurations share; empty if there are none. Only the
-/// configurations in which a property holds count.
+/// configurations in which a property holds count. Each assumption names the method or bound that changes it, if any.
 ///
-/// An example is `assumed for liveness: no message is lost; scheduling is fair; more in some configurations (--tables)`.
+/// An example is ``assumed for liveness: no message is lost (`losses`); every crashed node restarts (`staying_down`)``.
 pub fn assumptions(runs: &[Run]) -> String {
     let lines = [Engine::Safety, Engine::Liveness].map(|engine| line(runs, engine));
     lines
@@ -24,6 +31,28 @@ pub fn assumptions(runs: &[Run]) -> String {
         .chain([simulated(runs)])
         .flatten()
         .collect()
+}
+
+/// The assumption with the method or bound that changes it in `engine`.
+#[doc(hidden)]
+pub fn with_remedy(note: &Note, engine: Engine) -> String {
+    let remedy = match (note, engine) {
+        (Note::Losses { .. }, _) => "`losses`",
+        (Note::NoCrashes, Engine::Safety | Engine::Liveness) => "`crashes`",
+        (Note::NoDuplicates, _) => "`duplications`",
+        (Note::Restarts | Note::StayingDown { .. }, _) => "`staying_down`",
+        (Note::NeverCrashing { .. }, _) => "`never_crashing`",
+        (Note::DefaultDrift | Note::Drift { .. }, _) => "`drifting`",
+        (Note::NoDurations, _) => "`timer_waits_for`",
+        (Note::HeldBack { .. }, _) => "`fires`",
+        (Note::FairScheduling | Note::RestartsExcept { .. }, _) => "`fair`",
+        (Note::IntactDisks, Engine::Safety) => "`losing_disks`, `damaging_records`",
+        (Note::NoLostDisks, Engine::Safety) => "`losing_disks`",
+        (Note::NoDamagedRecords, Engine::Safety) => "`damaging_records`",
+        (Note::BoundedQueues | Note::CutOff | Note::OverfullCutOff, _) => "--bound",
+        _ => return note.to_string(),
+    };
+    format!("{note} ({remedy})")
 }
 
 /// The line for simulations. It also names the assumptions that only some of them make.
@@ -34,11 +63,14 @@ fn simulated(runs: &[Run]) -> Option<String> {
     let mut parts = Vec::new();
     for note in &notes {
         let part = match (notes.iter().filter(|other| *other == note).count(), note) {
-            (count, _) if count == runs.len() => note.to_string(),
+            (count, _) if count == runs.len() => with_remedy(note, Engine::Simulation),
             (_, Note::FaultsLeftOut { .. }) => {
                 "the faults that are left out differ (--tables)".to_owned()
             }
-            (count, _) => format!("{note} in {count} of {} simulations", runs.len()),
+            (count, _) => {
+                let note = with_remedy(note, Engine::Simulation);
+                format!("{note} in {count} of {} simulations", runs.len())
+            }
         };
         if !parts.contains(&part) {
             parts.push(part);
@@ -51,9 +83,18 @@ fn line(runs: &[Run], engine: Engine) -> Option<String> {
     let runs = runs
         .iter()
         .filter(|run| run.engine == engine && run.has_claim());
-    let each = Vec::from_iter(runs.map(Run::summarised_premises));
-    let mut shared = each.first()?.clone();
-    shared.retain(|premise| each.iter().all(|premises| premises.contains(premise)));
+    let runs = Vec::from_iter(runs);
+    let each = Vec::from_iter(runs.iter().map(|run| run.summarised_premises()));
+    let mut shared = Vec::new();
+    for premise in each.iter().flatten() {
+        let mut all = runs.iter().zip(&each);
+        if !shared.contains(premise)
+            && all
+                .all(|(run, premises)| premises.contains(premise) || run.is_unaffected_by(premise))
+        {
+            shared.push(premise.clone());
+        }
+    }
     let mut all = each.iter().flatten();
     let has_others = all.any(|premise| !shared.contains(premise));
     // A run that allows fewer losses also assumes that there are no more than in any other run.
@@ -82,7 +123,7 @@ fn line(runs: &[Run], engine: Engine) -> Option<String> {
         (_, false) => Some(format!("and {more} more, which --tables lists")),
         (_, true) => Some("and more, which --tables lists".to_owned()),
     };
-    let mut shared = texts(shared);
+    let mut shared = Vec::from_iter(shared.iter().map(|note| with_remedy(note, engine)));
     shared.extend(rest);
     (!shared.is_empty()).then(|| format!("assumed for {}: {}\n", engine.text(), shared.join("; ")))
 }
@@ -108,17 +149,83 @@ impl Run {
         others
     }
 
-    /// Adds the assumptions that the bounds of 0 make, which no list of bounds prints.
-    pub(crate) fn with_excluded_faults(mut self) -> Self {
+    pub(crate) fn has_note(&self, note: &Note) -> bool {
+        self.assumed.contains(&note.to_string())
+    }
+
+    /// Adds `note`, unless the run has it.
+    pub(crate) fn assume(&mut self, note: Note) {
+        if !self.has_note(&note) {
+            self.assumed.push(note.into());
+        }
+    }
+
+    /// Whether a search lacks this assumption only because it has nothing to which it applies.
+    fn is_unaffected_by(&self, premise: &Note) -> bool {
+        let lets_nodes_stay_down = |note| matches!(note, Note::StayingDown { .. });
+        match premise {
+            Note::OwnMessages | Note::NoDurations | Note::BoundedQueues => true,
+            Note::TooFewCrashes { .. } => !self.notes().any(lets_nodes_stay_down),
+            Note::Restarts if self.engine == Engine::Safety => {
+                !self.notes().any(lets_nodes_stay_down)
+            }
+            Note::Restarts | Note::StayingDown { .. } => self.has_note(&Note::NoCrashes),
+            Note::IntactDisks => self.coverage().count(Category::Step, "sync") == 0,
+            _ => false,
+        }
+    }
+
+    /// Adds the assumptions that no engine reports: those of the bounds of 0, and those that the coverage shows.
+    pub(crate) fn with_implicit_assumptions(mut self) -> Self {
         for (name, assumption) in FAULTS {
             if self
                 .within
                 .iter()
                 .any(|one| one.name == name && one.limit == 0)
             {
-                self.assumed.push(assumption.into());
+                self.assume(assumption);
+            }
+        }
+        if matches!(self.engine, Engine::Safety | Engine::Liveness) {
+            for note in self.assumptions_of_steps() {
+                self.assume(note);
             }
         }
         self
+    }
+
+    /// The assumptions of a search about the disks, timers and queues that its steps have used.
+    fn assumptions_of_steps(&self) -> Vec<Note> {
+        let coverage = self.coverage();
+        let has = |category, name| coverage.count(category, name) > 0;
+        let mut notes = Vec::new();
+        if has(Category::Step, "sync") {
+            let loses = has(Category::Step, "lost disk");
+            let damages = has(Category::Request, DAMAGE_REQUESTS[0]);
+            let is_named =
+                self.has_note(&Note::NoLostDisks) || self.has_note(&Note::NoDamagedRecords);
+            if loses || damages || is_named {
+                // A search with damage has its lost disks as damage to whole logs.
+                notes.extend((!loses && !damages).then_some(Note::NoLostDisks));
+                notes.extend((!damages).then_some(Note::NoDamagedRecords));
+            } else {
+                notes.push(Note::IntactDisks);
+            }
+        }
+        notes.extend(has(Category::Step, "timer").then_some(Note::NoDurations));
+        // A liveness search has notes of its own for the rest.
+        if self.engine == Engine::Safety {
+            let cuts = coverage.of(Category::CutOff);
+            let held = Vec::from_iter(cuts.filter_map(|(bound, _)| bound.strip_prefix(TIMER_RULE)));
+            if !self
+                .notes()
+                .any(|note| matches!(note, Note::TimersWait { .. }))
+            {
+                notes.extend(held.into_iter().map(Note::held_back));
+            }
+            let is_cut = QUEUES.iter().any(|bound| has(Category::CutOff, bound));
+            notes.extend(is_cut.then_some(Note::BoundedQueues));
+        }
+        notes
     }
 }

@@ -106,7 +106,10 @@ fn requests(searches: &[&Run]) -> String {
 
 fn faults(searches: &[&Run]) -> String {
     let steps = occurred(searches, Category::Step);
-    let crashes = searches.iter().filter_map(|run| limit(run, "crashes"));
+    let crashing = searches
+        .iter()
+        .filter(|run| !run.has_note(&Note::NoCrashes));
+    let crashes = crashing.filter_map(|run| limit(run, "crashes"));
     let crashes = match crashes.max().unwrap_or(0) {
         0 => None,
         1 => Some("1 crash".to_owned()),

@@ -86,6 +86,8 @@ mod write;
 pub use actors::{ActorCounts, ActorSelection};
 pub use assumptions::assumptions;
 #[doc(hidden)]
+pub use assumptions::with_remedy;
+#[doc(hidden)]
 pub use bound::has_bound;
 pub use bound::{BoundError, set_bound};
 pub use checkpoints::use_checkpoints;

@@ -43,7 +43,7 @@ impl Plan {
         }
         let run = catch_unwind(AssertUnwindSafe(|| task.run(settings)))
             .map_err(|payload| CheckError::Worker(panic_text(&*payload).to_owned()));
-        Ok(self.conclude(run??).with_excluded_faults())
+        Ok(self.conclude(run??).with_implicit_assumptions())
     }
 
     /// The result of a task that an interrupt has kept from beginning.

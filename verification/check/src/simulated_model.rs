@@ -3,6 +3,7 @@
 //! The model checker takes every request that clients may make, the simulator draws one. What must hold in every state
 //! is evaluated after every event that can change it, and what must happen in the end must have happened once faults are over.
 
+mod faults;
 mod late_client;
 mod tracked;
 mod vacuity;
@@ -18,7 +19,7 @@ use quorate_model::{
 };
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{
-    Counts, Goal, Happened, Plan, Random, Subject, Time, View, Violation, Wake,
+    Counts, Goal, Happened, Plan, Random, Subject, Time, View, Violation, Wake, draw_core,
 };
 use std::sync::Arc;
 
@@ -104,8 +105,8 @@ pub struct SimulatedModel<P: Protocol> {
     sent: Vec<Envelope<P::Machine>>,
     /// Of each node whether the state has messages of its present turn already.
     in_turn: Vec<bool>,
-    /// For each node whose outputs the clients have before the state has the step that made them: the evaluations that may
-    /// still wait for it.
+    /// For each node whose first start the state lacks, or whose outputs the clients have before the state has the step that
+    /// made them: the evaluations that may still wait for it.
     ahead: Vec<u32>,
     /// The machine of each node after its latest step.
     machines: Vec<Latest<P::Machine>>,
@@ -136,7 +137,9 @@ pub struct SimulatedModel<P: Protocol> {
     event_counts: Vec<(&'static str, u64, CountEvents<P>)>,
     think: Time,
     liveness_timeout: Time,
-    core: usize,
+    /// The argument of [`SimulatedModel::core`].
+    core: Option<usize>,
+    drift_percent: Option<u32>,
     is_optional: IsOptional<P>,
     recovered: fn(Durable<P>) -> Durable<P>,
     disks_lie: bool,
@@ -150,7 +153,7 @@ pub struct SimulatedModel<P: Protocol> {
 }
 
 impl<P: Protocol> SimulatedModel<P> {
-    /// A run of `protocol` in which clients make some ten requests a second, all nodes are needed for progress, and
+    /// A run of `protocol` in which clients make some ten requests a second, the protocol's statements about faults apply, and
     /// every liveness property must be satisfied within a minute of the last fault.
     pub fn new(protocol: P) -> Self {
         let nodes = protocol.nodes().iter();
@@ -166,7 +169,7 @@ impl<P: Protocol> SimulatedModel<P> {
             state: Tracked::new(State::seen(nodes.collect(), protocol.clients())),
             sent: Vec::new(),
             in_turn: vec![false; protocol.nodes().len()],
-            ahead: vec![0; protocol.nodes().len()],
+            ahead: vec![DEFERRED_MAX; protocol.nodes().len()],
             machines: vec![Latest::Down; protocol.nodes().len()],
             has_disk: vec![false; protocol.nodes().len()],
             idle_events: vec![0; protocol.nodes().len()],
@@ -189,7 +192,8 @@ impl<P: Protocol> SimulatedModel<P> {
             event_counts: Vec::new(),
             think: Time::millis(200),
             liveness_timeout: Time::seconds(60),
-            core: protocol.nodes().len(),
+            core: None,
+            drift_percent: protocol.drift_percent(),
             is_optional: Box::new(|_, _, _| false),
             recovered: |durable| durable,
             disks_lie: false,
@@ -224,15 +228,6 @@ impl<P: Protocol> SimulatedModel<P> {
     pub fn liveness_timeout(self, liveness_timeout: Time) -> Self {
         SimulatedModel {
             liveness_timeout,
-            ..self
-        }
-    }
-
-    /// How many nodes are enough for progress: in half of the runs no more are up after the last fault.
-    #[must_use]
-    pub fn core(self, nodes: usize) -> Self {
-        SimulatedModel {
-            core: nodes,
             ..self
         }
     }
@@ -273,14 +268,6 @@ impl<P: Protocol> SimulatedModel<P> {
         let count: CountEvents<P> =
             Box::new(move |state, protocol, event| count(state, protocol, event).into());
         self.event_counts.push((name, 0, count));
-        self
-    }
-
-    /// Leaves faults of these kinds out of every run, for a protocol that is not meant to survive them. One that relies on
-    /// clocks, as a lease does, leaves out [`Kind::Jump`].
-    #[must_use]
-    pub fn without_faults(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
-        self.left_out.extend(kinds);
         self
     }
 
@@ -658,12 +645,27 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
     }
 
     fn core(&self, random: &mut Random) -> Vec<usize> {
-        let mut nodes: Vec<usize> = (0..self.protocol.nodes().len()).collect();
-        random.shuffle(&mut nodes);
-        if random.percent(50) {
-            nodes.truncate(self.core);
+        let size = self.nodes().len().saturating_sub(self.nodes_staying_down());
+        draw_core(self, self.core.unwrap_or(size), random)
+    }
+
+    fn nodes_staying_down(&self) -> usize {
+        match self.core.is_none() && self.tolerates(Kind::Crash) {
+            true => self.protocol.nodes_staying_down(),
+            false => 0,
         }
-        nodes
+    }
+
+    fn may_crash(&self, node: usize) -> bool {
+        self.protocol.may_crash(self.protocol.nodes()[node])
+    }
+
+    fn drift_percent(&self) -> Option<u32> {
+        self.drift_percent
+    }
+
+    fn is_searched_without_crashes(&self) -> bool {
+        self.protocol.bounds().crashes == 0
     }
 
     fn calm(&mut self, _: Time) {
@@ -716,19 +718,7 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
     }
 
     fn tolerates(&self, kind: Kind) -> bool {
-        let is_ordered = self.protocol.is_ordered();
-        let is_impossible = match kind {
-            Kind::Duplication | Kind::Replay => is_ordered,
-            // The simulator drops the messages to a node that is down, so a crash is a loss too.
-            Kind::Loss
-            | Kind::Partition
-            | Kind::OneWay
-            | Kind::Ring
-            | Kind::Crash
-            | Kind::SyncError => is_ordered && !self.protocol.loses_messages(),
-            _ => false,
-        };
-        !is_impossible && !self.left_out.contains(&kind)
+        !self.is_impossible(kind) && !self.left_out.contains(&kind)
     }
 
     fn loses_disks(&self) -> bool {

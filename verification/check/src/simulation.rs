@@ -18,10 +18,11 @@ use crate::{
 use quorate_model::note::{Note, texts};
 use quorate_model::{
     Abandoned, Bound, Category, Counterexample, Coverage, Explorable, Replay, ReplayMismatch, Stop,
-    Trace, Verdict, Watchdog,
+    Trace, Verdict, Watchdog, What,
 };
 use quorate_simulator::{
-    Campaign, ENCODED, Goal, Limits, Plan, Random, RunReport, Simulated, Subject, campaign,
+    Campaign, ENCODED, Goal, Limits, Plan, Random, RunReport, Simulated, Subject,
+    UNBOUNDED_CRASHES, campaign,
 };
 use std::any::Any;
 use std::sync::Arc;
@@ -212,7 +213,10 @@ impl SimulationTask {
             let _activity = activities.begin(Box::new(|| "the reduction".to_owned()));
             failure::reduced(&*runner, source.as_ref(), &plan, &failed)
         }));
-        reduced.unwrap_or_else(|_| (failure::unreduced(report), false))
+        let (mut trace, is_shortened) =
+            reduced.unwrap_or_else(|_| (failure::unreduced(report), false));
+        explain_crash(&mut trace, report);
+        (trace, is_shortened)
     }
 
     /// Runs one seed again, with the test for determinism.
@@ -426,6 +430,18 @@ impl Task for SimulationTask {
     }
 }
 
+/// Repeats the remark of `report` on a crash that no search has, if the shortened `trace` needs a crash.
+fn explain_crash(trace: &mut Trace, report: &RunReport) {
+    let has_remark = |reason: &String| reason.contains(UNBOUNDED_CRASHES);
+    let is_needed = report
+        .failure
+        .iter()
+        .any(|one| has_remark(&one.violation.reason))
+        && !trace.reason.iter().any(has_remark)
+        && (trace.steps.iter()).any(|step| matches!(step.what, What::Crash { .. }));
+    trace.extend_reason(is_needed.then(|| UNBOUNDED_CRASHES.to_owned()));
+}
+
 fn watchdog(settings: &Settings) -> Watchdog {
     Watchdog {
         timeout: settings.timeout,
@@ -447,11 +463,9 @@ fn notes(campaign: &Campaign, is_budget_spent: bool) -> Vec<Note> {
         (!campaign.coverage.contains_key(ENCODED), Note::NotEncoded),
         (!is_budget_spent, Note::BudgetLeft),
     ];
-    Vec::from_iter(
-        notes
-            .into_iter()
-            .filter_map(|(applies, note)| applies.then_some(note)),
-    )
+    let notes = notes.into_iter();
+    let notes = notes.filter_map(|(applies, note)| applies.then_some(note));
+    Vec::from_iter(campaign.assumptions().into_iter().chain(notes))
 }
 
 fn coverage(campaign: &Campaign) -> Coverage {

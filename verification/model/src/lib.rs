@@ -26,7 +26,7 @@
 //!   overfull state. Nothing needs to be done either about a delivery that changes nothing: the message
 //!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
 //! - **A timer fires**, if it is armed. Ticks mean nothing here, so more orders are explored than
-//!   clocks allow, and no property may rest on durations.
+//!   clocks allow. [`Scenario::timer_waits_for`] states an order on which a protocol relies.
 //! - **A sync completes**: the records of the oldest unsynced step become durable and what waited
 //!   for them is released. In production one sync may cover many steps; that is several of these
 //!   with nothing in between.
@@ -147,6 +147,8 @@ pub use search::replay::{Replay, ReplayMismatch, replay};
 pub use search::tuning::Tuning;
 pub use system::System;
 pub use system::cached::Cached;
+#[doc(hidden)]
+pub use system::coverage::TIMER_RULE;
 pub use system::coverage::{Category, Coverage, Covered};
 #[doc(hidden)]
 pub use system::damage::{DAMAGE_REQUESTS, DiskFault};

@@ -18,7 +18,7 @@
 //! | deliveries, per link and kind of message | strong | a message sent infinitely often eventually arrives |
 //! | timers, per node and timer | weak | a timer that stays armed fires |
 //! | syncs, per node | weak | a disk that has something to write writes it |
-//! | recoveries, per node | weak | a crashed node restarts |
+//! | recoveries, per node | weak | a crashed node restarts, unless it [may stay down](crate::Protocol::nodes_staying_down) |
 //! | requests, per client | none | no client has to make a request |
 //! | crashes, losses, duplications | – | within the bounds they may happen, and never have to |
 //!

@@ -8,6 +8,7 @@
 //! tests read every line of the tables back. The texts of released notes must not change.
 
 use quorate_fair::Fairness;
+use quorate_machine::NodeId;
 use std::fmt::{self, Display};
 
 /// The beginning of the [note](crate::Covered::notes) of a search on ordered links.
@@ -97,6 +98,28 @@ sentences! {
         NoLostDisks = "no disk is lost",
         /// The model can damage records, but this engine does not.
         NoDamagedRecords = "no record is damaged",
+        /// The nodes write to their disks, and the search neither loses nor damages those.
+        IntactDisks = "no disk is lost or damaged",
+        /// No node stays down for ever.
+        Restarts = "every crashed node restarts",
+        /// Some nodes stay down for ever.
+        StayingDown { nodes: usize } = "all crashed nodes but {nodes} restart",
+        /// A search has fewer crashes than nodes that may stay down.
+        TooFewCrashes { nodes: usize } = "too few nodes crash to cover `staying_down({nodes})`",
+        /// A search steps a node's message to itself within the step that sends it.
+        OwnMessages = "a node's messages to itself arrive at once",
+        /// A search has timers.
+        NoDurations = "timers ignore their durations",
+        /// A safety search has met a bound on messages in flight, unsynced batches or waiting promises.
+        BoundedQueues = "few messages and writes wait at a time",
+        /// A simulation has the range of drift that applies without a statement.
+        DefaultDrift = "clocks run at half to twice their speed",
+        /// A simulation has the stated range of drift.
+        Drift { percent: usize } = "clocks drift by at most {percent} % and never jump",
+        /// The faults of a simulation are drawn from its seeds.
+        FaultsEnd = "an outage lasts up to 6 s, and all faults end",
+        /// A simulation has restored lost disks.
+        OneLostDisk = "one disk is lost at a time",
         /// A run loses a limited number of messages.
         Losses { limit: LossLimit } = "{limit}",
         /// A simulation passes values instead of bytes.
@@ -151,9 +174,15 @@ sentences! {
         Timely { rule: String, untimely: u8 } = "{rule}, except for {untimely} times",
         /// Any number of these deliveries can fail.
         Lossy { steps: Steps } = "{steps} are lost without limit",
+        /// Some timers fire only while none of some others is armed.
+        TimersWait { steps: Steps, others: Steps } = "{steps} wait for {others}",
         /// The model decides when these timers can fire.
         HeldBack { steps: Steps } = "{steps} fire only as the model's rule allows",
 
+        /// Only the other nodes crash.
+        NeverCrashing { nodes: String } = "no crash of {nodes}",
+        /// The recoveries of these nodes are not fair.
+        RestartsExcept { nodes: String } = "every crashed node restarts, except {nodes}",
         /// The search is reduced by a symmetry.
         Symmetry { groups: String, permutations: usize } = "symmetry of {groups} ({permutations} permutations)",
         /// An earlier run has finished the search.
@@ -164,6 +193,24 @@ sentences! {
 }
 
 impl Note {
+    /// The note that these nodes never crash.
+    pub fn never_crashing(nodes: &[NodeId]) -> Self {
+        let nodes = names(nodes);
+        Note::NeverCrashing { nodes }
+    }
+
+    /// The note that the model holds back timers of this kind.
+    pub fn held_back(kind: &str) -> Self {
+        let steps = Steps(format!("{kind} timers"));
+        Note::HeldBack { steps }
+    }
+
+    /// The note that only these nodes may stay down.
+    pub(crate) fn restarts_except(nodes: &[NodeId]) -> Self {
+        let nodes = names(nodes);
+        Note::RestartsExcept { nodes }
+    }
+
     /// Whether the note restricts the verdict. The others describe the search, or say that something is not assumed.
     pub fn is_assumption(&self) -> bool {
         let is_remark = matches!(
@@ -260,6 +307,10 @@ impl Reason {
                 | Reason::Unbounded { .. }
         )
     }
+}
+
+fn names(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ")
 }
 
 /// The texts of `notes`, for a field of a report.

@@ -12,6 +12,7 @@ pub(crate) mod declared;
 pub(crate) mod determinism;
 pub(crate) mod draft;
 pub(crate) mod erased;
+pub(crate) mod faults;
 pub(crate) mod identity;
 pub(crate) mod known;
 mod limiting;
@@ -20,6 +21,7 @@ pub(crate) mod liveness;
 pub(crate) mod look;
 pub mod monitor;
 pub(crate) mod overflow;
+mod overtaking;
 pub(crate) mod pool;
 pub(crate) mod properties;
 pub(crate) mod protocol;
@@ -55,6 +57,8 @@ pub struct System<P: Protocol> {
     pub(crate) slots: Vec<Slot<P>>,
     /// The protocol's bounds, or those that replace them.
     pub(crate) bounds: Bounds,
+    /// For each node, whether it [may crash](Protocol::may_crash).
+    pub(crate) crashing: Vec<bool>,
     pub(crate) parts: Parts<P>,
     recent: Recent<P>,
     pub(crate) repeated: Repeated,
@@ -109,7 +113,9 @@ impl<P: Protocol> System<P> {
     /// The system within other bounds than the protocol's.
     pub(crate) fn bounded(protocol: Arc<P>, bounds: Bounds) -> Self {
         let slots = properties::slots(&*protocol, &bounds);
+        let nodes = protocol.nodes().iter();
         System {
+            crashing: nodes.map(|node| protocol.may_crash(*node)).collect(),
             known: Known::new(slots.iter().map(|slot| slot.property.name)),
             slots,
             protocol,
@@ -326,7 +332,7 @@ impl<P: Protocol> System<P> {
             let Some(up) = node.up() else {
                 continue;
             };
-            running += 1;
+            running += usize::from(self.crashing[index]);
             if self.protocol.is_node_busy(&state.nodes[index]) {
                 let mut requests = Vec::new();
                 self.protocol.requests(state, &mut requests);
@@ -430,6 +436,9 @@ impl<P: Protocol> System<P> {
                 if !up.unsynced.is_empty() {
                     actions.push(Action::Sync(index));
                 }
+                if !self.crashing[index] {
+                    return;
+                }
                 if limits.may_crash {
                     actions.push(Action::Crash(index));
                 }
@@ -439,7 +448,7 @@ impl<P: Protocol> System<P> {
             }
             Node::Down { .. } => {
                 actions.push(Action::Recover(index));
-                if state.spent.lost_disks < self.protocol.lost_disks() {
+                if self.crashing[index] && state.spent.lost_disks < self.protocol.lost_disks() {
                     actions.push(Action::LoseDisk(index));
                 }
             }

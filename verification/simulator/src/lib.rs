@@ -125,6 +125,7 @@ mod run;
 mod scenario;
 mod scramble;
 mod simulated;
+mod stated;
 mod subject;
 #[cfg(test)]
 mod tests;
@@ -147,14 +148,16 @@ pub use random::Random;
 #[doc(hidden)]
 pub use report::liveness_of;
 pub use report::{Counts, Failure, RunReport};
-#[doc(hidden)]
-pub use run::run_subject;
 pub use run::{Plan, Runner, run, run_encoded};
+#[doc(hidden)]
+pub use run::{UNBOUNDED_CRASHES, run_subject};
 pub use scenario::Scenario;
 pub use scramble::scrambled_seed;
 #[doc(hidden)]
 pub use scramble::{SCRAMBLED, is_scrambled};
 pub use simulated::Simulated;
+#[doc(hidden)]
+pub use stated::draw_core;
 #[doc(hidden)]
 pub use subject::{Goal, GoalKind};
 pub use subject::{Happened, Subject, View, Violation, Wake};

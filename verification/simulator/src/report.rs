@@ -4,19 +4,24 @@ use crate::fault::{Injected, Kind};
 use crate::journal::LoggedEvent;
 use crate::{Time, Violation};
 use quorate_machine::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 /// The beginning of the names of the coverage counters for the runs that have satisfied a liveness property.
 const PROGRESS_PREFIX: &str = "progress: ";
 
-/// The name of the coverage counter of a liveness property. Such names must be static, so each is leaked once.
+/// The name of the coverage counter of a liveness property.
 pub(crate) fn progress_counter(property: &str) -> &'static str {
-    static NAMES: Mutex<BTreeMap<&str, &str>> = Mutex::new(BTreeMap::new());
+    counter(&format!("{PROGRESS_PREFIX}{property}"))
+}
+
+/// The name of a coverage counter. Such names must be static, so each is leaked once.
+pub(crate) fn counter(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    names.get(property).copied().unwrap_or_else(|| {
-        let name: &str = format!("{PROGRESS_PREFIX}{property}").leak();
-        names.insert(&name[PROGRESS_PREFIX.len()..], name);
+    names.get(name).copied().unwrap_or_else(|| {
+        let name: &str = name.to_owned().leak();
+        names.insert(name);
         name
     })
 }

@@ -6,6 +6,7 @@ use crate::fault::{self, Fault, Injected, Kind};
 use crate::journal::{Journal, Keep};
 use crate::report::{Failure, RunReport, progress_counter};
 use crate::scramble::{SCRAMBLED, Tempo, is_scrambled};
+use crate::stated::Stated;
 use crate::subject::{Subject, Violation};
 use crate::world::{Streams, World};
 use crate::{Random, Time};
@@ -19,6 +20,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The end of the reason of a failure that follows damage for which the subject has not asked.
 const AFTER_REPAIR: &str = "; earlier, damaged records were replaced by the result of `Machine::repair` or `Machine::restore`, \
                             which a scenario's `losing_disks(0)` or `without_repairs()` turns off";
+
+/// The end of the reason of a failure that follows a crash, if the searches of the same model have none.
+pub const UNBOUNDED_CRASHES: &str = "`crashes: 0` bounds only searches; to exclude crashes from simulations too, use `never_crashing`";
 
 /// The parameters of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,24 +69,28 @@ impl Plan {
         nodes: usize,
         script: Option<Vec<(Range<Time>, Fault)>>,
         tempo: Option<Tempo>,
+        stated: &Stated,
         tolerates: &dyn Fn(Kind) -> bool,
     ) -> Vec<Injected> {
         let mut random = Random::new(self.seed, 2);
+        let whole = Time::seconds(self.seconds);
+        let with_stated = |drawn| stated.schedule(drawn, &mut Random::new(self.seed, 11), whole);
         let mut faults = match (script, tempo) {
             (Some(script), _) => fault::numbered(
                 script
                     .into_iter()
                     .map(|(at, fault)| (at.start, at.end, fault)),
             ),
-            (None, Some(tempo)) => tempo.schedule(&mut random, nodes, Time::seconds(self.seconds)),
-            (None, None) => fault::schedule(&mut random, nodes, Time::seconds(self.seconds)),
+            (None, Some(tempo)) => with_stated(tempo.schedule(&mut random, nodes, whole)),
+            (None, None) => with_stated(fault::schedule(&mut random, nodes, whole)),
         };
         let end = self.end();
         faults.retain_mut(|injected| {
             injected.until = injected.until.min(end);
             let wanted = self.only.as_ref();
             let wanted = wanted.is_none_or(|only| only.contains(&injected.number));
-            wanted && injected.from < end && tolerates(injected.fault.kind())
+            let is_possible = tolerates(injected.fault.kind()) && stated.allows(&injected.fault);
+            wanted && injected.from < end && is_possible
         });
         faults
     }
@@ -116,7 +124,10 @@ pub fn run_subject<S: Subject>(
     let nodes = ids.len();
     let script = subject.scripted_faults();
     let tempo = (is_scrambled(plan.seed) && script.is_none()).then(|| Tempo::draw(&mut stream(10)));
-    let faults = plan.faults(nodes, script, tempo, &|kind| subject.tolerates(kind));
+    let (stated, is_scripted) = (Stated::of(&subject, stream(8)), script.is_some());
+    let faults = plan.faults(nodes, script, tempo, &stated, &|kind| {
+        subject.tolerates(kind)
+    });
     let streams = Streams {
         network: stream(3),
         disks: stream(4),
@@ -130,7 +141,7 @@ pub fn run_subject<S: Subject>(
     let mut world = World::new(subject, faults.clone(), streams, journal, driver);
     let end = plan.end();
     // A machine that panics has a failure like any other.
-    let outcome = catch_unwind(AssertUnwindSafe(|| world.run(end)));
+    let outcome = catch_unwind(AssertUnwindSafe(|| world.run(end, &stated)));
     let mut violation = match outcome {
         Ok(outcome) => outcome.err(),
         Err(payload) => Some(Violation::new(NO_PANIC, panic_text(&*payload))),
@@ -138,7 +149,18 @@ pub fn run_subject<S: Subject>(
     if let Some(violation) = violation.as_mut().filter(|_| world.has_tried_repair()) {
         violation.reason += AFTER_REPAIR;
     }
+    let is_unexpected = world.counts.crashes > 0 && world.subject.is_searched_without_crashes();
+    if let Some(violation) = violation.as_mut().filter(|_| is_unexpected) {
+        // The first line of a panic's message identifies the failure.
+        violation.reason += if violation.property == NO_PANIC {
+            "\n"
+        } else {
+            "; "
+        };
+        violation.reason += UNBOUNDED_CRASHES;
+    }
     let mut coverage = world.subject.coverage();
+    coverage.extend(stated.coverage(&ids, world.stayed_down, is_scripted));
     if world.subject.damages_records() {
         coverage.extend(world.repairs.coverage());
     }

@@ -52,7 +52,7 @@ pub trait Subject {
         true
     }
 
-    /// Checks every invariant after an event at `node`.
+    /// Checks every invariant after an event at `node`. All nodes have started before the first call.
     ///
     /// # Errors
     ///
@@ -97,8 +97,37 @@ pub trait Subject {
 
     /// The nodes that are up once faults are over: enough for progress, drawn anew in every run. The others stay down.
     fn core(&self, random: &mut Random) -> Vec<usize> {
-        let _ = random;
-        (0..self.nodes().len()).collect()
+        let nodes = self.nodes().len();
+        match self.nodes_staying_down() {
+            0 => (0..nodes).collect(),
+            down => crate::draw_core(self, nodes.saturating_sub(down), random),
+        }
+    }
+
+    /// The number of nodes that may stay down for ever; 0 by default. In half of the runs, the default
+    /// [core](Subject::core) lacks this many. Unless this is 0, the nodes outside the core crash at any moment of the run
+    /// instead of at the end of its faults, so the core must not depend on what happens in the run.
+    fn nodes_staying_down(&self) -> usize {
+        0
+    }
+
+    /// Whether `node` can crash; true by default. If not, its syncs do not fail, and its disk is neither lost nor damaged.
+    fn may_crash(&self, node: usize) -> bool {
+        let _ = node;
+        true
+    }
+
+    /// The percentage, below 100, by which the rate of a clock can differ from true time. Clocks then run at the limits of
+    /// that range for most of a run, and never jump. With `None`, the default, a clock sometimes runs at half to twice
+    /// its speed. [Scripted](Subject::scripted_faults) drift is not changed.
+    fn drift_percent(&self) -> Option<u32> {
+        None
+    }
+
+    /// Whether the searches of the subject's model have no crashes, so that a failure after one may come as a surprise.
+    #[doc(hidden)]
+    fn is_searched_without_crashes(&self) -> bool {
+        false
     }
 
     /// Called when faults are over: from now on the clients should finish their work.
@@ -193,8 +222,9 @@ pub trait Subject {
     }
 
     /// Whether clocks jump. They drift in any case. The production clock never jumps, and few protocols rely on that.
+    /// True by default, unless the subject [bounds the drift](Subject::drift_percent).
     fn clocks_jump(&self) -> bool {
-        true
+        self.drift_percent().is_none()
     }
 
     /// The durable state that a node reads when it starts. Anything but `durable` is a fault that no protocol survives:

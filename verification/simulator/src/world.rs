@@ -20,6 +20,7 @@ use crate::journal::{Cause, Consequence, Journal};
 use crate::node::{Collected, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
 use crate::queue::{Delivery, Queue, What};
 use crate::report::Counts;
+use crate::stated::Stated;
 use crate::subject::{Happened, Subject, View, Violation};
 use crate::time::Moment;
 use crate::{Random, Time};
@@ -73,6 +74,8 @@ pub(crate) struct World<S: Subject> {
     delayed_until: Time,
     /// Whether the subject has found that the run has settled.
     pub(crate) has_settled: bool,
+    /// The number of nodes outside the core.
+    pub(crate) stayed_down: usize,
     done: bool,
 }
 
@@ -120,23 +123,37 @@ impl<S: Subject> World<S> {
             calm: None,
             delayed_until: Time(0),
             has_settled: false,
+            stayed_down: 0,
             done: false,
             subject,
         }
     }
 
     /// Faults until `end`, then calm until everything is done.
-    pub(crate) fn run(&mut self, end: Time) -> Step {
+    pub(crate) fn run(&mut self, end: Time, stated: &Stated) -> Step {
         self.choose_damage();
-        for fault in 0..self.faults.len() {
-            self.queue.push(self.faults[fault].from, What::Begin(fault));
-            self.queue.push(self.faults[fault].until, What::End(fault));
+        let is_drift_stated = self.subject.drift_percent().is_some();
+        for (fault, injected) in self.faults.iter().enumerate() {
+            self.queue.push(injected.from, What::Begin(fault));
+            if !stated.is_final(injected, end) {
+                self.queue.push(injected.until, What::End(fault));
+            }
+            // The nodes arm their first timers before any fault begins.
+            if let (Fault::Drift(node, rate), Time(0), true) =
+                (&injected.fault, injected.from, is_drift_stated)
+            {
+                self.nodes[*node].rate = *rate;
+            }
         }
         for client in 0..self.subject.clients() {
             self.queue.push(Time(0), What::Client(client));
         }
+        // No model has a state in which only some nodes have started, so the subject does not see one.
         for node in 0..self.nodes.len() {
-            self.start(node)?;
+            self.boot(node);
+        }
+        for node in 0..self.nodes.len() {
+            self.judge_start(node)?;
         }
         while !self.done {
             if self.calm.is_none() && self.queue.next_at().is_none_or(|at| at > end) {
@@ -204,6 +221,12 @@ impl<S: Subject> World<S> {
             }
             return Ok(());
         }
+        self.boot(node);
+        self.judge_start(node)
+    }
+
+    /// Starts the machine from its disk.
+    fn boot(&mut self, node: usize) {
         let id = self.nodes[node].id;
         self.journal.note(self.now, || format!("{id} starts"));
         self.journal.event(self.now, id, || Cause::Start);
@@ -231,8 +254,12 @@ impl<S: Subject> World<S> {
         let fx = self.driver.effects(false);
         state.up = Some(Up::new(host, turn, fx, self.now, self.subject.tick()));
         self.schedule_turn(node);
+        self.log_released(node);
+    }
+
+    fn judge_start(&mut self, node: usize) -> Step {
         self.check(node, Happened::Started)?;
-        self.release(node)
+        self.judge_released(node, 0)
     }
 
     /// The node loses everything but its disk, and of what was not synced `kept` parts of a hundred stay.
@@ -505,10 +532,15 @@ impl<S: Subject> World<S> {
 
     /// Judges what the latest event has released. Messages leave with the node's turn.
     fn release(&mut self, node: usize) -> Step {
-        let state = &mut self.nodes[node];
-        let (id, disk) = (state.id, &state.disk.durable);
-        let Some(up) = &mut state.up else {
-            return Ok(());
+        let judged = self.count(node, |up| up.turn.sent_in.len());
+        self.log_released(node);
+        self.judge_released(node, judged)
+    }
+
+    fn log_released(&mut self, node: usize) {
+        let id = self.nodes[node].id;
+        let Some(up) = &mut self.nodes[node].up else {
+            return;
         };
         let turn = &mut up.turn;
         let number = self.journal.latest(id);
@@ -519,17 +551,30 @@ impl<S: Subject> World<S> {
                 to: *to,
                 message: format!("{message:?}"),
             });
-            check_backing(&self.subject, id, *to, message, disk)?;
-            self.subject.sent(node, *to, message);
         }
         turn.sent_in.resize(turn.sent.len(), number);
-        for output in std::mem::take(&mut turn.told) {
+        for output in &turn.told {
             self.journal
                 .note(self.now, || format!("{id} outputs {output:?}"));
-            if self.subject.shows_output(&output) {
+            if self.subject.shows_output(output) {
                 self.journal
                     .effect(id, || Consequence::Output(format!("{output:?}")));
             }
+        }
+    }
+
+    /// Passes the outputs of the turn to the subject, and its messages after the first `judged`.
+    fn judge_released(&mut self, node: usize, judged: usize) -> Step {
+        let state = &mut self.nodes[node];
+        let (id, disk) = (state.id, &state.disk.durable);
+        let Some(up) = &mut state.up else {
+            return Ok(());
+        };
+        for (to, message) in &up.turn.sent[judged..] {
+            check_backing(&self.subject, id, *to, message, disk)?;
+            self.subject.sent(node, *to, message);
+        }
+        for output in std::mem::take(&mut up.turn.told) {
             self.subject.told(node, self.now, &output)?;
         }
         self.subject.event_ended(View(&self.nodes), node)

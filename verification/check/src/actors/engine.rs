@@ -278,12 +278,15 @@ impl Task for ActorTask {
         let mut run = self.task.run(settings)?;
         run.part = self.part;
         run.within = Self::applicable(self.network, run.within);
+        // The actors do not record whether a node sends such a message.
+        run.assume(Note::OwnMessages);
         let is_foreign =
             self.network != ActorNetwork::Unordered && required_network(&run).is_none();
         if is_foreign {
             withdraw_deadlock_without_losses(&mut run);
         }
         if is_foreign && self.network == ActorNetwork::Ordered {
+            run.assumed.push(Note::Ordered.into());
             // Some states can be reached only by reordering or duplicating messages.
             run.findings
                 .retain(|finding| finding.verdict != Verdict::NotFound);

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use quorate_check::{IDLE, REQUESTS};
+use quorate_check::{Engine, IDLE, REQUESTS, with_remedy};
 use quorate_model::note::Note;
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{Campaign, Plan, RunReport, SCRAMBLED};
@@ -117,6 +117,13 @@ fn extent(campaign: &Campaign) -> String {
     let left_out = Vec::from_iter(campaign.counts.left_out().into_iter().map(Kind::name));
     if !left_out.is_empty() {
         text += &format!("faults left out: {}\n", left_out.join(", "));
+    }
+    let assumed = campaign.assumptions();
+    if !assumed.is_empty() {
+        let assumed = assumed
+            .iter()
+            .map(|note| with_remedy(note, Engine::Simulation));
+        text += &format!("assumed: {}\n", Vec::from_iter(assumed).join("; "));
     }
     if !campaign.coverage.contains_key(SCRAMBLED) {
         text += "no run was scrambled; --scrambled and --step-budget make such runs, which find other bugs\n";

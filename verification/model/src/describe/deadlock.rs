@@ -66,9 +66,15 @@ impl<P: Protocol> Property<P> {
 
 /// Whether a node can take a step without a message or a request. A failed node violates another property.
 fn has_own_step<P: Protocol>(state: &State<P>, protocol: &P) -> bool {
+    let down = || {
+        state
+            .nodes()
+            .filter(|node| matches!(node, Node::Down { .. }))
+    };
     state.nodes().any(|node| match node {
         Node::Up(up) => !up.timers.is_empty() || !up.unsynced.is_empty(),
-        Node::Down { .. } | Node::Failed { .. } => true,
+        Node::Down { .. } => down().count() > protocol.nodes_staying_down(),
+        Node::Failed { .. } => true,
         Node::Lost { .. } => restores(protocol),
     })
 }

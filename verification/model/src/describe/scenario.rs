@@ -1,8 +1,10 @@
 //! A builder for a [`Protocol`]: nodes, client requests and properties.
 
+mod faults;
 mod history;
 mod summary;
 
+use self::faults::Faults;
 pub use self::history::{ClientView, History, Seen};
 use self::summary::Summaries;
 pub use self::summary::Summary;
@@ -86,6 +88,7 @@ pub struct Scenario<M: Machine> {
     lost_disks: u8,
     damaged_records: u8,
     repairs: Repairs,
+    faults: Faults,
     within: Vec<(&'static str, Limit<M>)>,
     omitted: Vec<&'static str>,
     symmetry: Symmetry<M>,
@@ -161,6 +164,7 @@ impl<M: Machine> Scenario<M> {
             lost_disks: 0,
             damaged_records: 0,
             repairs: Repairs::default(),
+            faults: Faults::default(),
             within: Vec::new(),
             omitted: Vec::new(),
             symmetry: Symmetry::default(),
@@ -564,6 +568,26 @@ impl<M: Machine> Protocol for Scenario<M> {
 
     fn repairs(&self) -> Repairs {
         self.repairs
+    }
+
+    fn nodes_staying_down(&self) -> usize {
+        self.faults.staying_down
+    }
+
+    fn may_crash(&self, node: NodeId) -> bool {
+        !self.faults.never_crashing.contains(&node)
+    }
+
+    fn drift_percent(&self) -> Option<u32> {
+        self.faults.drift_percent
+    }
+
+    fn timer_waits(&self) -> &[(Pattern, Pattern)] {
+        &self.faults.timer_waits
+    }
+
+    fn fires(&self, state: &State<Self>, node: NodeId, timer: M::Timer) -> bool {
+        !self.is_waiting(state, node, timer)
     }
 
     fn is_ordered(&self) -> bool {

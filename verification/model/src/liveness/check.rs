@@ -10,6 +10,7 @@ use crate::search::actors::{ActorNetwork, Actors};
 use crate::system::any::AnyProtocol;
 use crate::system::coverage::Scrutiny;
 use crate::system::declared::duplicate;
+use crate::system::faults;
 use crate::watchdog::Abandoned;
 use crate::{CheckError, Covered, Options, Protocol, Stop, Trace, Tuning};
 use quorate_fair::Explorer;
@@ -142,9 +143,11 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
     if protocol.damaged_records() > 0 {
         assumptions.push(Note::NoDamagedRecords);
     }
-    let bounds = tuning
-        .applied_to(protocol.bounds())
-        .list(protocol.nodes().len());
+    let bounds = tuning.applied_to(protocol.bounds());
+    let unfair = faults::unfair_recoveries(protocol, &liveness);
+    assumptions.extend(faults::restart_notes(protocol, &bounds, &unfair));
+    assumptions.extend(faults::notes(protocol, &bounds));
+    let bounds = bounds.list(protocol.nodes().len());
     LivenessReport::planned(protocol.name(), bounds, texts(assumptions), properties)
 }
 

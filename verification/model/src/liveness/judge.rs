@@ -9,6 +9,7 @@ use crate::system::coverage::Observed;
 use crate::system::liveness::{Class, Condition, Pattern, Promise};
 use crate::system::properties::{NO_FAILURE, no_failure};
 use crate::system::protocol::UNNAMED_BOUND;
+use crate::system::record::PathStep;
 use crate::system::step::Action;
 use crate::text::panic_text;
 use crate::{Category, Protocol, State, Trace, Verdict};
@@ -130,7 +131,9 @@ impl<P: Protocol> Judge<'_, '_, P> {
                 Verdict::Violated
             };
             finding.length = Some(lasso.steps.len());
-            finding.trace = Some(self.trace(lasso));
+            let mut trace = self.trace(lasso);
+            trace.extend_reason(self.overtaking(lasso).filter(|_| !must_fail));
+            finding.trace = Some(trace);
             return Ok(());
         }
         let holds = matches!(decided.verdict, quorate_fair::Verdict::Holds);
@@ -252,17 +255,27 @@ impl<P: Protocol> Judge<'_, '_, P> {
         })
     }
 
+    /// A remark on a timer that overtakes another in the cycle, or on the way to a state in which nothing changes.
+    fn overtaking(&self, lasso: &LiveLasso<P>) -> Option<String> {
+        let skipped = if lasso.ends() { 0 } else { lasso.stem };
+        self.live.system.overtaking_after(&path(lasso), skipped)
+    }
+
     fn trace(&self, lasso: &LiveLasso<P>) -> Trace {
-        let whole = lasso.clone().into_path().into_iter();
-        let path: Vec<_> = whole.map(|(state, action)| (state.whole, action)).collect();
+        let path = path(lasso);
         let same = self.live.liveness.same.as_ref();
         let last = lasso.state(lasso.stem).filter(|_| lasso.ends());
         let repeating = last.map(|last| self.ineffective_steps(last));
+        let mut fairness = arguments(&lasso.fairness, &repeating.unwrap_or_default());
+        if let Some((state, _)) = path.last().filter(|_| self.live.staying_down > 0) {
+            let down = self.live.down(state);
+            fairness.extend(down.map(|node| format!("{node} stays down (`staying_down`)")));
+        }
         Trace {
             cycle: Some(Cycle {
                 after: lasso.stem,
                 but_for: same.map(|same| same.but_for.to_owned()),
-                fairness: arguments(&lasso.fairness, &repeating.unwrap_or_default()),
+                fairness,
             }),
             ..Trace::new(self.live.protocol(), &path)
         }
@@ -278,6 +291,11 @@ impl<P: Protocol> Judge<'_, '_, P> {
         });
         Vec::from_iter(actions.iter().map(|action| live.format_action(action)))
     }
+}
+
+fn path<P: Protocol>(lasso: &LiveLasso<P>) -> Vec<PathStep<P>> {
+    let steps = lasso.clone().into_path().into_iter();
+    steps.map(|(state, action)| (state.whole, action)).collect()
 }
 
 /// The reasons why a cycle is fair, a line for each class. Classes that are enabled nowhere in it are only counted.

@@ -3,6 +3,7 @@
 
 use crate::search::actors::{Snapshot, Stepper};
 use crate::system::coverage::ShapeId;
+use crate::system::faults;
 use crate::system::liveness::{Class, Classes, Liveness, Moment, Pattern};
 use crate::system::protocol::{IN_FLIGHT, Protocol};
 use crate::system::state::{Node, State};
@@ -28,6 +29,8 @@ pub(super) struct Live<P: Protocol> {
     pub(super) has_failed: Cell<bool>,
     /// For each node, whether its syncs are fair in every judgement. Only then is its wait for the disk a mere bound.
     has_fair_syncs: Vec<bool>,
+    /// While no more nodes than this are down, none of them has to restart.
+    pub(super) staying_down: usize,
 }
 
 /// A state, with what the run has spent of its assumptions.
@@ -57,6 +60,10 @@ impl<P: Protocol> Live<P> {
         let omitted = protocol.omitted().into_iter();
         let omitted = omitted.filter_map(|kind| kind.strip_prefix("timer "));
         liveness.held_back.extend(omitted.map(Pattern::timers_of));
+        let waiting = protocol.timer_waits().iter();
+        liveness
+            .held_back
+            .extend(waiting.map(|(timers, _)| timers.clone()));
         let is_fair = |node: &NodeId| {
             let class = Class::Sync { node: *node };
             let mut changed = liveness.without.iter().flat_map(|without| &without.assumed);
@@ -66,6 +73,7 @@ impl<P: Protocol> Live<P> {
         Live {
             classes: Classes::new(protocol.nodes()),
             has_fair_syncs: protocol.nodes().iter().map(is_fair).collect(),
+            staying_down: faults::staying_down(&*protocol, &bounds),
             liveness,
             actors: None,
             only: None,
@@ -78,12 +86,20 @@ impl<P: Protocol> Live<P> {
         self.system.protocol()
     }
 
-    /// The class of an action. A timer never has to fire out of time, so that belongs to none.
+    /// The class of an action. A timer never has to fire out of time, so that belongs to none. Nor does the recovery of a
+    /// node that may stay down.
     pub(super) fn class(&self, state: &LiveState<P>, action: &Action<P::Machine>) -> Option<Class> {
         match action {
             Action::Timeout(node, timer) if !self.is_due(state, *node, *timer) => None,
+            Action::Recover(_) if self.down(&state.whole).count() <= self.staying_down => None,
             _ => self.classes.of(action),
         }
+    }
+
+    /// The nodes that are down in `state`.
+    pub(super) fn down(&self, state: &State<P>) -> impl Iterator<Item = NodeId> {
+        let nodes = self.protocol().nodes().iter().zip(state.nodes());
+        nodes.filter_map(|(id, node)| matches!(node, Node::Down { .. }).then_some(*id))
     }
 
     fn state(&self, whole: State<P>, spent: Spent, reached_by: Option<ShapeId>) -> LiveState<P> {
@@ -247,7 +263,9 @@ impl<P: Protocol> Live<P> {
                 if !up.unsynced.is_empty() {
                     actions.push(Action::Sync(index));
                 }
-                if state.whole.spent.crashes < self.system.bounds.crashes {
+                if state.whole.spent.crashes < self.system.bounds.crashes
+                    && self.system.crashing[index]
+                {
                     actions.push(Action::Crash(index));
                 }
             }

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::Pattern;
-use quorate_machine::NodeId;
 
 /// A value for a field of this type.
 pub(super) trait Example {

@@ -338,6 +338,17 @@ impl Trace {
         }
     }
 
+    /// Adds `remark` to the reason, in a line of its own.
+    #[doc(hidden)]
+    pub fn extend_reason(&mut self, remark: Option<String>) {
+        let Some(remark) = remark else { return };
+        let reason = self.reason.get_or_insert_default();
+        if !reason.is_empty() {
+            reason.push('\n');
+        }
+        reason.push_str(&remark);
+    }
+
     /// Whether the nodes carry an application, so that the text without `{:#}` leaves out steps.
     pub fn has_application(&self) -> bool {
         self.steps.iter().any(|step| step.application.is_some())

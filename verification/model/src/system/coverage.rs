@@ -18,6 +18,7 @@ mod tally;
 mod vacuity;
 
 pub(crate) use kind::{Shape, ShapeId, name};
+pub use tally::TIMER_RULE;
 pub(crate) use tally::{Held, SavedTally, Tally};
 pub(crate) use vacuity::{Observed, Scrutiny, described};
 

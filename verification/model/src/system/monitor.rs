@@ -139,6 +139,10 @@ impl<M: Machine, P: Protocol<Machine = M>, W: Monitor<M>> Protocol for Monitored
         fn config(node: NodeId) -> &M::Config;
         fn disk(node: NodeId) -> M::Durable;
         fn is_up(node: NodeId) -> bool;
+        fn nodes_staying_down() -> usize;
+        fn may_crash(node: NodeId) -> bool;
+        fn drift_percent() -> Option<u32>;
+        fn timer_waits() -> &[(crate::Pattern, crate::Pattern)];
         fn is_dead(message: &M::Message, receiver: &M::Durable) -> bool;
         fn is_ordered() -> bool;
         fn loses_messages() -> bool;

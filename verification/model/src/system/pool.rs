@@ -34,6 +34,8 @@ pub(crate) struct Parts<P: Protocol> {
     pub(crate) is_mutated: AtomicBool,
     /// Whether a value was compared by its debug output.
     pub(crate) uses_debug: AtomicBool,
+    /// Whether a node has received a message from itself.
+    pub(crate) has_own_messages: AtomicBool,
 }
 
 impl<P: Protocol> Default for Parts<P> {
@@ -46,6 +48,7 @@ impl<P: Protocol> Default for Parts<P> {
             has_lookalikes: AtomicBool::new(false),
             is_mutated: AtomicBool::new(false),
             uses_debug: AtomicBool::new(false),
+            has_own_messages: AtomicBool::new(false),
         }
     }
 }
@@ -61,6 +64,7 @@ impl<P: Protocol> Parts<P> {
             has_lookalikes: AtomicBool::new(false),
             is_mutated: AtomicBool::new(false),
             uses_debug: AtomicBool::new(false),
+            has_own_messages: AtomicBool::new(false),
         }
     }
 
@@ -96,7 +100,7 @@ impl<P: Protocol> Parts<P> {
         result
     }
 
-    /// The findings about `Hash` and `Eq`, for reports.
+    /// The findings about `Hash` and `Eq`, and about messages of a node to itself, for reports.
     pub(crate) fn notes(&self) -> impl Iterator<Item = Note> + use<P> {
         let collision = self.collision().map(|kind| Note::IncompleteHash {
             effect: format!(
@@ -108,7 +112,14 @@ impl<P: Protocol> Parts<P> {
             .uses_debug
             .load(Ordering::Relaxed)
             .then_some(Note::ComparedByDebug);
-        collision.into_iter().chain(lookalikes).chain(by_debug)
+        let own = self.has_own_messages.load(Ordering::Relaxed);
+        let notes = [
+            collision,
+            lookalikes,
+            by_debug,
+            own.then_some(Note::OwnMessages),
+        ];
+        notes.into_iter().flatten()
     }
 
     pub(crate) fn count(&self) -> usize {

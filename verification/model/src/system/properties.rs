@@ -87,9 +87,11 @@ fn built_in<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Property<P>> {
     all.push(Property::always_because(NO_FAILURE, no_failure));
     // Said of the state before the crash, and by counting crashes: a flag of its own in every state
     // would double the states.
-    if bounds.crashes > 0 {
-        // Records that say nothing are those of a machine that never writes any.
-        if protocol.has_records() {
+    let (crashing, stable) = crate::system::faults::crashing(protocol);
+    if bounds.crashes > 0 && !crashing.is_empty() {
+        // Records that say nothing are those of a machine that never writes any. The nodes that never crash may be
+        // the only ones that write.
+        if protocol.has_records() && stable.is_empty() {
             let crashes = bounds.crashes;
             all.push(Property::sometimes(
                 CRASH_LOSES,

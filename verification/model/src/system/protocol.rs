@@ -3,7 +3,7 @@
 use crate::report::{Bound, Expectation};
 use crate::system::any::{AnyProtocol, typed};
 use crate::text::{Field, fields, panic_text};
-use crate::{Cached, DiskFault, Liveness, Node, Repairs, State, Symmetry, Up};
+use crate::{Cached, DiskFault, Liveness, Node, Pattern, Repairs, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -40,6 +40,31 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 
     /// The bounds of the search.
     fn bounds(&self) -> &Bounds;
+
+    /// The number of nodes that may stay down for ever; 0 by default. While more are down, one of them restarts.
+    ///
+    /// Liveness properties and those about deadlocks must hold without these nodes. A search has no more of them than
+    /// [`Bounds::crashes`]. In half of all simulated runs, this many nodes crash at some moment and never restart.
+    fn nodes_staying_down(&self) -> usize {
+        0
+    }
+
+    /// Whether `node` can crash; true by default. If not, no engine crashes it, or loses or damages its disk.
+    fn may_crash(&self, _node: NodeId) -> bool {
+        true
+    }
+
+    /// The percentage, below 100, by which the rate of a simulated clock can differ from true time. No clock jumps then.
+    /// With `None`, the default, a clock runs at half to twice its speed, and jumps. Searches have no clocks.
+    fn drift_percent(&self) -> Option<u32> {
+        None
+    }
+
+    /// The timers that [`Protocol::fires`] holds back as an assumption, each with the timers that they wait for.
+    #[doc(hidden)]
+    fn timer_waits(&self) -> &[(Pattern, Pattern)] {
+        &[]
+    }
 
     /// Disks that are lost in a run, of all nodes together. Their nodes return by
     /// [`Machine::restore`]; in a protocol without it they stay out, as in production.
@@ -392,7 +417,7 @@ pub struct Request<M: Machine> {
 /// The bounds within which every state is explored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Crashes in a run, of all nodes together.
+    /// Crashes in a run, of all nodes together. Simulations ignore this bound; see [`Protocol::may_crash`].
     pub crashes: u8,
     /// Deliveries in a run that leave the message in the network, to be delivered again.
     pub duplications: u8,

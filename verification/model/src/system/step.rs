@@ -12,6 +12,7 @@ use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks}
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Messages that a node may send to itself within one transition. A machine that needs more would
 /// keep a production node busy for ever.
@@ -549,8 +550,8 @@ impl<'a, P: Protocol> Turn<'a, P> {
 
     /// Steps the machine through `event` and through its own messages that are due meanwhile.
     ///
-    /// Its own messages come first, within the same transition, as they do in production: no other
-    /// node can tell the difference, and no state in between needs to be kept.
+    /// Its own messages come first, within the same transition, so that no state in between needs to be kept. The driver
+    /// and the simulator may step other events before them, so the verdict names this assumption.
     fn rest(
         &mut self,
         mut up: Up<P::Machine>,
@@ -571,6 +572,9 @@ impl<'a, P: Protocol> Turn<'a, P> {
                 && *from == self.id
             {
                 self.observer.received_own(message);
+                if !self.parts.has_own_messages.load(Ordering::Relaxed) {
+                    self.parts.has_own_messages.store(true, Ordering::Relaxed);
+                }
             }
             let mut env = self.environment(&mut up.timers, &mut up.unsynced);
             up.host.step(config, event, &mut fx, &mut env);

@@ -119,6 +119,16 @@ impl<M: Machine> Symmetry<M> {
         }
     }
 
+    /// Splits each group into the nodes of which `is_first` is true and the others.
+    fn split(mut self, is_first: &dyn Fn(NodeId) -> bool) -> Self {
+        let groups = self.groups.iter().flat_map(|group| {
+            let (first, second): (Vec<_>, Vec<_>) = group.iter().partition(|node| is_first(**node));
+            [first, second]
+        });
+        self.groups = groups.filter(|group| group.len() > 1).collect();
+        self
+    }
+
     /// All permutations of `nodes` within the groups, the identity first. Each maps a node's index to its new index.
     fn permutations(&self, nodes: &[NodeId]) -> Vec<Vec<usize>> {
         let mut all = vec![Vec::from_iter(0..nodes.len())];

@@ -140,7 +140,7 @@ impl<S: Subject> World<S> {
 
     fn damage_node(&mut self, node: usize) -> Step {
         let log = self.nodes[node].disk.log.as_ref();
-        if log.is_none_or(|log| log.steps() == 0) {
+        if log.is_none_or(|log| log.steps() == 0) || !self.subject.may_crash(node) {
             return Ok(());
         }
         let kept = self.random.disks.below(101);

@@ -14,12 +14,6 @@ use crate::time::Moment;
 /// The interval at which the subject is asked whether the run has settled, once faults are over.
 const PROBE: Time = Time::millis(50);
 
-/// Outside of [`World`], the sort is compiled only once.
-fn sorted(mut nodes: Vec<usize>) -> Vec<usize> {
-    nodes.sort_unstable();
-    nodes
-}
-
 impl<S: Subject> World<S> {
     pub(super) fn begin(&mut self, fault: usize) -> Step {
         let injected = &self.faults[fault];
@@ -112,7 +106,10 @@ impl<S: Subject> World<S> {
     /// Faults are over. A core of nodes is up from now on; the others stay down for ever.
     pub(super) fn heal(&mut self) -> Step {
         self.calm = Some(self.now);
-        let core = sorted(self.subject.core(&mut self.random.core));
+        let drawn = self.subject.core(&mut self.random.core);
+        let is_inside = |node: &usize| drawn.contains(node) || !self.subject.may_crash(*node);
+        let core = Vec::from_iter((0..self.nodes.len()).filter(is_inside));
+        self.stayed_down = self.nodes.len() - core.len();
         let names: Vec<_> = core.iter().map(|node| self.nodes[*node].id).collect();
         self.journal
             .note(self.now, || format!("--- calm, with {names:?}"));

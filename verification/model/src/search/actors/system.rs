@@ -95,7 +95,8 @@ impl<P: Protocol> ActorSystem<P> {
             }
             ActorModelAction::Timeout(id, _) => actions.push(Action::Sync(id.into())),
             ActorModelAction::Crash(id) => {
-                if node(id).is_some() && self.system.may_crash(state) {
+                if node(id).is_some_and(|at| protocol.may_crash(at)) && self.system.may_crash(state)
+                {
                     actions.push(Action::Crash(id.into()));
                 }
             }

@@ -4,6 +4,7 @@ use super::Watched;
 use crate::note::{Note, texts};
 use crate::report::{Bound, Expectation, PropertyReport, Report, Stop, Verdict};
 use crate::system::coverage::{Observed, Scrutiny, Tally};
+use crate::system::faults;
 use crate::system::properties;
 use crate::system::record::PathStep;
 use crate::{Covered, Options, Protocol, System, Trace, Tuning};
@@ -139,6 +140,11 @@ impl<P: Protocol> Watched for System<P> {
         notes.extend(observed.cuts_overfull.then_some(Note::OverfullCutOff));
         notes.extend(mirror.map(|mirror| mirror.note()));
         notes.extend(self.parts.notes());
+        notes.extend(faults::notes(self.protocol(), &self.bounds));
+        // Among the properties of states, only those about deadlocks rely on restarts.
+        if self.slots.iter().any(|slot| slot.property.needs_network) {
+            notes.extend(faults::restart_notes(self.protocol(), &self.bounds, &[]));
+        }
         Outcome {
             observed,
             unapplied: unapplied.map(|slot| slot.property.name).collect(),
@@ -154,6 +160,9 @@ impl<P: Protocol> System<P> {
         let omitted = self.protocol.omitted();
         let observe = |tally| Observed::new(tally, &self.bounds, &omitted, scrutiny);
         let mut observed = self.tally.as_ref().map(observe).unwrap_or_default();
+        if !self.protocol.timer_waits().is_empty() {
+            observed.require_waiting_timers(&omitted);
+        }
         if self.parts.is_mutated.load(Ordering::Relaxed) {
             observed.impossible = vec![crate::system::identity::SHARED.to_owned()];
         }
@@ -186,10 +195,13 @@ impl<P: Protocol> System<P> {
             self.complete_example(name, &mut path);
         }
         let last = path.last().filter(|_| violated);
-        let trace = (violated || path.len() <= EXAMPLE_STEPS_MAX).then(|| Trace {
+        let mut trace = (violated || path.len() <= EXAMPLE_STEPS_MAX).then(|| Trace {
             reason: last.and_then(|(state, _)| self.reason(name, state)),
             ..Trace::new(self.protocol(), &path)
         });
+        if let Some(trace) = trace.as_mut().filter(|_| violated && !has_panicked) {
+            trace.extend_reason(self.needed_overtaking(&path, &self.slots[slot].property));
+        }
         let steps = path.len() - 1;
         (
             name,

@@ -25,6 +25,8 @@ type Log = StepLog<AnyRecord>;
 /// The damage that a protocol allows.
 pub(super) struct Damage {
     pub(super) nodes: Vec<NodeId>,
+    /// The nodes that never crash, so that they are not damaged either.
+    pub(super) stable: Vec<NodeId>,
     pub(super) configs: Vec<AnyConfig>,
     pub(super) damaged_records: u8,
     pub(super) lost_disks: u8,
@@ -382,7 +384,7 @@ impl Damage {
             if logs.logs[node].is_damaged() {
                 logs.repairs(node).for_each(&mut add);
             }
-            if state.spent.lost_disks < limit && logs.is_synced(node) {
+            if state.spent.lost_disks < limit && logs.is_synced(node) && !self.stable.contains(id) {
                 logs.damages(node, &mut add);
             }
         }

@@ -7,7 +7,7 @@ use super::{AnyMachine, AnyTimer, AnyValue, typed};
 use crate::system::monitor::Observed;
 use crate::system::protocol::Original;
 use crate::{Bounds, Cached, Envelope, Liveness, Node, Property, Protocol, Request};
-use crate::{DiskFault, Field, State, Symmetry, Up};
+use crate::{DiskFault, Field, Pattern, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId};
 use std::sync::Arc;
 
@@ -43,6 +43,7 @@ impl AnyProtocol {
         if is_damaged {
             damage = Some(Arc::new(Damage {
                 nodes: protocol.nodes().to_vec(),
+                stable: crate::system::faults::crashing(&*protocol).1,
                 configs: configs(),
                 damaged_records: protocol.damaged_records(),
                 lost_disks: protocol.lost_disks(),
@@ -93,6 +94,10 @@ forwarded! {
     fn name() -> &str { P::name(p) }
     fn nodes() -> &[NodeId] { P::nodes(p) }
     fn bounds() -> &Bounds { P::bounds(p) }
+    fn nodes_staying_down() -> usize { P::nodes_staying_down(p) }
+    fn may_crash(node: NodeId) -> bool { P::may_crash(p, node) }
+    fn drift_percent() -> Option<u32> { P::drift_percent(p) }
+    fn timer_waits() -> &[(Pattern, Pattern)] { P::timer_waits(p) }
     fn lost_disks() -> u8 { if damage.is_some() { 0 } else { P::lost_disks(p) } }
     fn damaged_records() -> u8 { P::damaged_records(p) }
     fn disk_fault(made: &Request<AnyMachine>) -> Option<DiskFault> {

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 /// The beginning of the name under which the timers that a protocol holds back are counted.
-pub(super) const TIMER_RULE: &str = "the rule for timer ";
+pub const TIMER_RULE: &str = "the rule for timer ";
 
 /// Sets of counters. Threads take them in turn, so up to this many workers never wait for each other.
 const STRIPES: usize = 64;

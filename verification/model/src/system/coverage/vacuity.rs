@@ -87,6 +87,20 @@ impl Observed {
         }
     }
 
+    /// Makes the search vacuous if a kind of timer has waited for others, and has never fired.
+    pub(crate) fn require_waiting_timers(&mut self, omitted: &[&str]) {
+        let cuts = self.coverage.of(Category::CutOff);
+        for kind in cuts.filter_map(|(bound, _)| bound.strip_prefix(TIMER_RULE)) {
+            let step = format!("timer {kind}");
+            if self.coverage.count(Category::Timer, kind) == 0 && !omitted.contains(&step.as_str())
+            {
+                self.impossible.push(format!(
+                    "`timer_waits_for` holds back every `{step}`, because a timer that it waits for is always armed"
+                ));
+            }
+        }
+    }
+
     /// Why no property of the search can count as holding, if that is so.
     pub(crate) fn vacuity(&self) -> Option<String> {
         (!self.impossible.is_empty()).then(|| self.impossible.join("\n"))

@@ -57,7 +57,7 @@ fn labelled<T>(part: &Cached<T>) -> Image<T> {
 impl<P: Protocol> Mirror<P> {
     /// The mirror of a protocol; `None` if it has no interchangeable nodes.
     pub(crate) fn new(protocol: &P, parts: &Parts<P>) -> Option<Self> {
-        let symmetry = protocol.symmetry();
+        let symmetry = protocol.symmetry().split(&|node| protocol.may_crash(node));
         let permutations = symmetry.permutations(protocol.nodes());
         if permutations.len() < 2 {
             return None;

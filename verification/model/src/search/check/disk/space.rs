@@ -58,6 +58,8 @@ pub(in crate::search::check) struct Recorded {
     /// For each property, whether its premise has held.
     has_applied: Vec<bool>,
     has_lookalikes: bool,
+    #[serde(default)]
+    has_own_messages: bool,
     is_mutated: bool,
     #[serde(default)]
     uses_debug: bool,
@@ -350,6 +352,7 @@ impl<P: Protocol> Space for Walked<P> {
                 .unwrap_or_default(),
             has_applied: Vec::from_iter(slots.map(|slot| slot.has_applied.load(Ordering::Relaxed))),
             has_lookalikes: self.system.parts.has_lookalikes(),
+            has_own_messages: self.system.parts.has_own_messages.load(Ordering::Relaxed),
             is_mutated: self.system.parts.is_mutated.load(Ordering::Relaxed),
             uses_debug: self.system.parts.uses_debug.load(Ordering::Relaxed),
         }
@@ -364,6 +367,8 @@ impl<P: Protocol> Space for Walked<P> {
         }
         *self.system.parts.is_mutated.get_mut() = recorded.is_mutated;
         *self.system.parts.uses_debug.get_mut() |= recorded.uses_debug;
+        let has_own_messages = &self.system.parts.has_own_messages;
+        has_own_messages.fetch_or(recorded.has_own_messages, Ordering::Relaxed);
         if recorded.has_lookalikes {
             self.system.parts.note_lookalikes();
         }

@@ -1,0 +1,67 @@
+//! The effect on searches of a protocol's statements about crashes and timers, and the notes that name them.
+
+use crate::note::{Note, Steps};
+use crate::system::liveness::Class;
+use crate::{Bounds, Fairness, Liveness, Protocol};
+use quorate_machine::NodeId;
+
+/// The nodes that [may crash](Protocol::may_crash), and those that never do.
+pub(crate) fn crashing<P: Protocol>(protocol: &P) -> (Vec<NodeId>, Vec<NodeId>) {
+    let nodes = protocol.nodes().iter().copied();
+    nodes.partition(|node| protocol.may_crash(*node))
+}
+
+/// The number of nodes that can stay down for ever within `bounds`.
+pub(crate) fn staying_down<P: Protocol>(protocol: &P, bounds: &Bounds) -> usize {
+    let crashes = crashing(protocol).0.len().min(bounds.crashes.into());
+    protocol.nodes_staying_down().min(crashes)
+}
+
+/// The notes on the nodes that never crash, and on the timers that wait for others.
+pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
+    let (crashing, stable) = crashing(protocol);
+    let mut notes = Vec::new();
+    if bounds.crashes > 0 && !stable.is_empty() {
+        notes.push(match crashing.is_empty() {
+            true => Note::NoCrashes,
+            false => Note::never_crashing(&stable),
+        });
+    }
+    for (timers, others) in protocol.timer_waits() {
+        let [steps, others] = [timers, others].map(|pattern| Steps(pattern.to_string()));
+        notes.push(Note::TimersWait { steps, others });
+    }
+    notes
+}
+
+/// The notes on the nodes that restart, for a search whose properties depend on that. `unfair` has the nodes that need
+/// never restart, whatever the protocol states.
+pub(crate) fn restart_notes<P: Protocol>(
+    protocol: &P,
+    bounds: &Bounds,
+    unfair: &[NodeId],
+) -> Vec<Note> {
+    let (stated, covered) = (
+        protocol.nodes_staying_down(),
+        staying_down(protocol, bounds),
+    );
+    let (exempt, restarting): (Vec<_>, Vec<_>) =
+        (crashing(protocol).0.into_iter()).partition(|node| unfair.contains(node));
+    let mut notes = Vec::new();
+    if bounds.crashes > 0 && !restarting.is_empty() {
+        notes.push(match covered {
+            0 if exempt.is_empty() => Note::Restarts,
+            0 => Note::restarts_except(&exempt),
+            nodes => Note::StayingDown { nodes },
+        });
+    }
+    notes.extend((covered < stated).then_some(Note::TooFewCrashes { nodes: stated }));
+    notes
+}
+
+/// The nodes whose recovery `liveness` does not assume.
+pub(crate) fn unfair_recoveries<P: Protocol>(protocol: &P, liveness: &Liveness<P>) -> Vec<NodeId> {
+    let is_unfair =
+        |node: &NodeId| liveness.fairness(&Class::Recover { node: *node }) == Fairness::None;
+    Vec::from_iter(protocol.nodes().iter().copied().filter(is_unfair))
+}
