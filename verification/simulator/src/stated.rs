@@ -8,16 +8,17 @@ use crate::report::counter;
 use crate::{Campaign, Random, Subject, Time};
 use quorate_machine::NodeId;
 use quorate_model::note::Note;
+use std::fmt::Display;
 
 /// The length of a normal tick, in the unit of [`Fault::Drift`].
 const NORMAL: u64 = 1_000;
 /// The longest time for which a changing clock keeps its rate.
 const RATE_MAX: Time = Time::seconds(8);
 
-// The beginnings of the names of coverage counters. Each counts runs, and its name ends with a value.
-const DRIFT: &str = "runs with a percentage of drift up to ";
-const DOWN: &str = "runs with nodes that stay down, numbering ";
-const NEVER_CRASHES: &str = "runs without crashes of node ";
+// The names of coverage counters, each of which counts runs. A number takes the place of `#`.
+const DRIFT: &str = "runs within # % of drift";
+const DOWN: &str = "runs with # down for ever";
+const NEVER_CRASHES: &str = "runs without a crash of n#";
 const SCRIPTED: &str = "runs with scripted faults";
 
 /// The statements of a subject.
@@ -93,13 +94,11 @@ impl Stated {
         down: usize,
         is_scripted: bool,
     ) -> Vec<(&'static str, u64)> {
+        let named = |name: &str, number: &dyn Display| name.replace('#', &number.to_string());
         let stable = ids.iter().zip(&self.may_crash).filter(|(_, may)| !**may);
-        let mut names = Vec::from_iter(stable.map(|(id, _)| format!("{NEVER_CRASHES}{}", id.0)));
-        names.extend(
-            self.drift_percent
-                .map(|percent| format!("{DRIFT}{percent}")),
-        );
-        names.extend((down > 0).then(|| format!("{DOWN}{down}")));
+        let mut names = Vec::from_iter(stable.map(|(id, _)| named(NEVER_CRASHES, &id.0)));
+        names.extend(self.drift_percent.map(|percent| named(DRIFT, &percent)));
+        names.extend((down > 0).then(|| named(DOWN, &down)));
         names.extend(is_scripted.then(|| SCRIPTED.to_owned()));
         names.iter().map(|name| (counter(name), 1)).collect()
     }
@@ -193,10 +192,12 @@ impl Campaign {
         notes
     }
 
-    /// The values with which the counters that begin with `prefix` end, each with its number of runs.
-    fn values(&self, prefix: &'static str) -> impl Iterator<Item = (u32, u64)> {
-        let counters = self.coverage.iter();
-        counters
-            .filter_map(move |(name, runs)| Some((name.strip_prefix(prefix)?.parse().ok()?, *runs)))
+    /// The numbers in the names of the counters that fit `name`, each with its count of runs.
+    fn values(&self, name: &'static str) -> impl Iterator<Item = (u32, u64)> {
+        self.coverage.iter().filter_map(move |(counter, runs)| {
+            let (before, after) = name.split_once('#')?;
+            let number = counter.strip_prefix(before)?.strip_suffix(after)?;
+            Some((number.parse().ok()?, *runs))
+        })
     }
 }

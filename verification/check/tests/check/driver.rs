@@ -118,7 +118,9 @@ fn a_correct_machine_passes_every_action_of_the_driver() {
     for name in DRIVER_COUNTERS {
         assert!(coverage.iter().any(|(_, other, _)| other == name), "{name}");
     }
-    let assumed = "assumed for simulation: progress is not checked (no liveness property was tested after the last fault)\n";
+    let assumed = "assumed for simulation: clocks run at half to twice their speed (`drifting`); \
+                   an outage lasts up to 6 s, and all faults end; \
+                   progress is not checked (no liveness property was tested after the last fault)\n";
     assert_eq!(assumptions(&runs), assumed);
 }
 

@@ -5,9 +5,11 @@
 
 mod bounds;
 mod budget;
+mod clocks;
 mod covered;
 mod deadlock;
 mod endings;
+mod faults;
 mod files;
 mod identity;
 mod linearizable;

@@ -57,6 +57,14 @@ impl Erased {
             true => self.system.actions(state(of), &mut offers),
             false => self.system.unbounded_actions(state(of), &mut offers),
         }
+        // A rule that makes timers wait is an assumption, and no bound.
+        let protocol = self.system.protocol();
+        offers.retain(|action| match action {
+            Action::Timeout(node, timer) if !protocol.timer_waits().is_empty() => {
+                protocol.fires(state(of), protocol.nodes()[*node], *timer)
+            }
+            _ => true,
+        });
         offers.into_iter().map(Part::new).collect()
     }
 
