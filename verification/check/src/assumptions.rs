@@ -113,7 +113,7 @@ fn line(runs: &[Run], engine: Engine) -> Option<String> {
             .filter(|one| !shared.contains(one)),
     );
     // Losses come first, because a protocol without any retry passes if there are none.
-    shared.sort_by_key(|premise| !premise.limits_losses());
+    shared.sort_by_key(|premise| (!premise.limits_losses(), is_of_every_search(premise)));
     let more = shared.len().saturating_sub(LISTED_MAX);
     shared.truncate(LISTED_MAX);
     let rest = match (more, has_others) {
@@ -126,6 +126,14 @@ fn line(runs: &[Run], engine: Engine) -> Option<String> {
     let mut shared = Vec::from_iter(shared.iter().map(|note| with_remedy(note, engine)));
     shared.extend(rest);
     (!shared.is_empty()).then(|| format!("assumed for {}: {}\n", engine.text(), shared.join("; ")))
+}
+
+/// Whether every search makes this assumption, although only those to which it matters have the note.
+fn is_of_every_search(premise: &Note) -> bool {
+    matches!(
+        premise,
+        Note::OwnMessages | Note::NoDurations | Note::BoundedQueues
+    )
 }
 
 impl Run {
@@ -164,7 +172,7 @@ impl Run {
     fn is_unaffected_by(&self, premise: &Note) -> bool {
         let lets_nodes_stay_down = |note| matches!(note, Note::StayingDown { .. });
         match premise {
-            Note::OwnMessages | Note::NoDurations | Note::BoundedQueues => true,
+            _ if is_of_every_search(premise) => true,
             Note::TooFewCrashes { .. } => !self.notes().any(lets_nodes_stay_down),
             Note::Restarts if self.engine == Engine::Safety => {
                 !self.notes().any(lets_nodes_stay_down)
