@@ -84,6 +84,7 @@ pub struct Setup<S: StateMachine> {
     configs: Vec<Config<S>>,
     scripts: Vec<Vec<S::Command>>,
     bounds: Bounds,
+    never_crashing: Vec<NodeId>,
     terms: u64,
     properties: Vec<(&'static str, Expectation, Condition<S>)>,
     queries: Vec<S::Query>,
@@ -139,6 +140,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
                 unsynced: 1,
                 ..Bounds::default()
             },
+            never_crashing: Vec::new(),
             terms: 2,
             properties: Vec::new(),
             queries: Vec::new(),
@@ -264,6 +266,25 @@ impl<S: StateMachine> ReplicaScenario<S> {
     pub fn bounds(mut self, bounds: Bounds) -> Self {
         self.bounds = bounds;
         self.configured()
+    }
+
+    /// Declares that these members never crash, in searches and in simulations. The members are 1, 2 and 3.
+    ///
+    /// # Panics
+    ///
+    /// If one of the nodes is not a member.
+    #[must_use]
+    #[track_caller]
+    pub fn never_crashing(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        for node in nodes {
+            assert!(
+                self.members.contains(&node),
+                "`never_crashing` names {node}, but the scenario has members 1 to {}",
+                self.members.len()
+            );
+            self.never_crashing.push(node);
+        }
+        self
     }
 
     /// The highest term: 1 for a single leader, 2 for a change of leaders, which is the default, and 3 at most.
@@ -426,6 +447,10 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
 
     fn bounds(&self) -> &Bounds {
         &self.bounds
+    }
+
+    fn may_crash(&self, node: NodeId) -> bool {
+        !self.never_crashing.contains(&node)
     }
 
     fn is_dead(&self, message: &Message<S::Command>, receiver: &Durable<S::Command>) -> bool {

@@ -181,3 +181,24 @@ fn client_can_be_named_by_its_path_for_commands_without_an_encoding() {
         quorate::Protocol::bounds(&by_method).own
     );
 }
+
+#[test]
+fn members_that_never_crash_do_not_crash_in_a_search() {
+    let recovers = |stable: &[u32]| {
+        let bounds = quorate::Bounds {
+            crashes: 1,
+            in_flight: 1,
+            unsynced: 1,
+            ..quorate::Bounds::default()
+        };
+        let idle = ReplicaScenario::new("an idle shop", Shop { apples: 0 });
+        let stable = stable.iter().copied().map(quorate::NodeId);
+        let idle = idle.terms(1).bounds(bounds).never_crashing(stable);
+        let report = check(idle, Options::default()).unwrap();
+        let example = report.property(quorate::model::RECOVERS);
+        let trace = example.and_then(|one| one.trace.clone());
+        trace.map(|trace| trace.steps[0].headline())
+    };
+    assert_eq!(recovers(&[1, 2]).as_deref(), Some("n3 crashes"));
+    assert_eq!(recovers(&[1, 2, 3]), None);
+}
