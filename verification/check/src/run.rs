@@ -275,6 +275,7 @@ impl<R: Into<Run>> From<Covered<R>> for Run {
     fn from(covered: Covered<R>) -> Self {
         let mut run: Run = covered.report.into();
         run.assumed.extend(covered.notes);
+        run.assumed.extend(covered.implicit);
         run.with_coverage(&covered.coverage)
     }
 }

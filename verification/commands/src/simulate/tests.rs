@@ -149,6 +149,7 @@ fn a_recovery_is_printed_only_with_the_liveness_properties_that_define_it() {
     assert!(text.contains("progress is not checked"), "{text}");
     assert!(!text.contains("longest recovery"), "{text}");
     assert!(text.contains("faults left out: "), "{text}");
+    assert!(text.contains("and all faults end"), "{text}");
 
     let all = [Checks::new("echo").simulation("one node", |random| {
         echo(random)

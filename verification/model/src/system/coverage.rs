@@ -34,6 +34,9 @@ pub struct Covered<R> {
     pub coverage: Coverage,
     /// Remarks on how the states were searched, such as the symmetry that was used.
     pub notes: Vec<String>,
+    /// The assumptions of a safety search that the protocol has not asked for.
+    #[doc(hidden)]
+    pub implicit: Vec<String>,
 }
 
 /// A report without coverage.
@@ -43,6 +46,7 @@ impl<R> From<R> for Covered<R> {
             report,
             coverage: Coverage::default(),
             notes: Vec::new(),
+            implicit: Vec::new(),
         }
     }
 }

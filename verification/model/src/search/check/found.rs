@@ -254,6 +254,9 @@ impl Found {
             .into_iter()
             .map(|(name, expectation)| self.verdict(name, expectation))
             .collect();
+        let is_implicit = |note: &Note| matches!(note, Note::OwnMessages | Note::Restarts);
+        let (implicit, notes): (Vec<_>, Vec<_>) =
+            self.outcome.notes.into_iter().partition(is_implicit);
         Covered {
             report: Report {
                 protocol,
@@ -269,7 +272,8 @@ impl Found {
                 properties,
             },
             coverage: self.outcome.observed.coverage,
-            notes: texts(self.outcome.notes),
+            notes: texts(notes),
+            implicit: texts(implicit),
         }
     }
 
