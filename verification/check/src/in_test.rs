@@ -187,10 +187,14 @@ fn replay_and_check(
             };
             format!("{name}: {mismatch}\n{advice}")
         })?;
-        if let Replay::Violated(trace) = replayed {
-            let (violates, title) = (&kept.violates, &kept.configuration);
+        if let Replay::Violated(trace) = &replayed {
+            let violated = match replayed.violated_instead() {
+                Some(other) => format!("violated: {other}"),
+                None => format!("still violated: {}", kept.violates),
+            };
+            let title = &kept.configuration;
             return Err(format!(
-                "still violated: {violates} (configuration `{title}`), replayed from {name}\n{trace}"
+                "{violated} (configuration `{title}`), replayed from {name}\n{trace}"
             ));
         }
         eprintln!("{name}: {}", crate::describe_replay(&kept, &replayed));
@@ -371,6 +375,17 @@ mod tests {
         fs::write(&file, text.replace("client 0 asks", "client 9 asks")).unwrap();
         let mismatch = test(&folder, false).unwrap_err();
         assert!(mismatch.contains("does not fit the protocol"), "{mismatch}");
+    }
+
+    #[test]
+    fn a_stored_counterexample_names_another_property_that_fails() {
+        let folder = tempfile::tempdir().unwrap();
+        test(folder.path(), true).unwrap_err();
+        let silent =
+            || notes(false).always("no answer", |state| state.clients().outputs().count() == 0);
+        let failure = check_in(folder.path(), &Settings::for_tests(), silent).unwrap_err();
+        let expected = "violated: no answer (configuration `notes`), replayed from ";
+        assert!(failure.starts_with(expected), "{failure}");
     }
 
     #[test]

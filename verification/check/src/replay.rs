@@ -1,11 +1,16 @@
 //! Replay of a counterexample by whichever engine has found it.
 
 use crate::Checks;
-use crate::simulation::is_shortened;
+use crate::simulation::{is_seed, is_simulated};
 use quorate_model::{Counterexample, Replay, ReplayMismatch};
 use std::time::Duration;
 
+/// The end of the text for a pass of a simulation's file.
+const COVERAGE: &str = "A changed protocol can take another course with the same seed, so run the simulation to test the fix.";
+
 /// Replays `counterexample` in the task of `checks` that it belongs to; `None` if no task has its configuration.
+///
+/// Every invariant is evaluated, and [`Replay::violated_instead`] names one that fails in place of the file's.
 pub fn replay(
     checks: Checks,
     counterexample: &Counterexample,
@@ -39,21 +44,37 @@ pub fn replay_within(
     best
 }
 
-/// The result of a replay as text. If the steps of a shortened simulation pass, `replay` is about a new run of its seed.
+/// The result of a replay as text. For a simulation, the `states` of a pass are the steps of a new run of its seed.
 pub fn describe_replay(counterexample: &Counterexample, replay: &Replay) -> String {
-    match replay {
-        Replay::Passed { taken, .. } if is_shortened(counterexample) => format!(
-            "passed: the file's steps ({}) no longer lead to the violation; its seed was then simulated again, \
-             without a failure in {taken} steps",
-            counterexample.steps.len()
+    let (taken, prevented, states) = match replay {
+        Replay::Passed {
+            taken,
+            prevented,
+            states,
+        } if is_simulated(counterexample) => (*taken, prevented, states),
+        _ => return replay.to_string(),
+    };
+    let count = counterexample.steps.len();
+    let steps = match (taken, prevented) {
+        _ if is_seed(counterexample) => "the file has no steps".to_owned(),
+        (0, None) if count > 0 => format!(
+            "the file's steps ({count}) were not judged, because this simulation may exclude their timing"
         ),
-        _ => replay.to_string(),
-    }
+        _ => format!("the file's steps ({count}) no longer lead to the violation"),
+    };
+    let prevented = prevented
+        .as_ref()
+        .map(|step| format!("This step is not possible any more: `{step}`\n"));
+    format!(
+        "passed: {steps}; its seed was simulated again, without a failure in {states} steps\n{}{COVERAGE}",
+        prevented.unwrap_or_default()
+    )
 }
 
 fn rank(result: &Result<Replay, ReplayMismatch>) -> u8 {
     match result {
-        Ok(Replay::Violated(_)) => 3,
+        Ok(replay) if replay.violated_instead().is_some() => 3,
+        Ok(Replay::Violated(_)) => 4,
         Ok(Replay::Passed { .. }) => 2,
         Err(ReplayMismatch::Step { .. } | ReplayMismatch::Bounds { .. }) => 1,
         Err(_) => 0,

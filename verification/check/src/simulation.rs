@@ -3,10 +3,11 @@
 mod budget;
 mod failure;
 mod source;
+mod timing;
 mod vacuity;
 
 pub use self::budget::StepBudget;
-pub(crate) use self::failure::{counterexample, is_shortened};
+pub(crate) use self::failure::{counterexample, is_seed, is_simulated};
 pub use self::vacuity::Searched;
 
 use self::failure::SEED;
@@ -219,8 +220,27 @@ impl SimulationTask {
         (trace, is_shortened)
     }
 
-    /// Runs one seed again, with the test for determinism.
-    fn repeat(&self, plan: &Plan) -> Replay {
+    /// Takes the steps of `counterexample` in the model of its run; `None` if there is no such model.
+    ///
+    /// A pass has no step taken and none prevented if the steps fail, but with a timing that the simulation may exclude.
+    fn follow(&self, plan: &Plan, counterexample: &Counterexample) -> Option<Replay> {
+        let source = self.source.as_ref()?;
+        let model = source.model(plan)?;
+        let Some(timing) = quorate_simulator::quietly(|| source.timing(plan)).flatten() else {
+            return model.judge(counterexample);
+        };
+        Some(match timing.applied_to(&model).judge(counterexample)? {
+            Replay::Violated(trace) if !timing.allows(&trace) => Replay::Passed {
+                taken: 0,
+                prevented: None,
+                states: 0,
+            },
+            replay => replay,
+        })
+    }
+
+    /// Runs the seed of `counterexample` again, with the test for determinism.
+    fn repeat(&self, plan: &Plan, counterexample: &Counterexample) -> Replay {
         let limits = Limits {
             seed: plan.seed,
             runs: 1,
@@ -239,7 +259,9 @@ impl SimulationTask {
                     ..Settings::default()
                 };
                 let (trace, _) = self.trace(plan.clone(), report, &settings);
-                Replay::Violated(trace)
+                let failure = report.failure.as_ref();
+                let property = failure.map_or("", |failure| &failure.violation.property);
+                Replay::violation(counterexample, property, trace)
             }
             None => Replay::Passed {
                 taken: steps,
@@ -293,11 +315,22 @@ impl Task for SimulationTask {
         counterexample: &Counterexample,
     ) -> Option<Result<Replay, ReplayMismatch>> {
         if let Some(plan) = failure::plan_of(&self.part, &counterexample.configuration) {
-            // If the steps pass, the protocol has changed, and the seed may still find the violation in another way.
-            let trace = self.source.as_ref()?.model(&plan)?.replay(counterexample);
-            return Some(Ok(
-                trace.map_or_else(|| self.repeat(&plan), Replay::Violated)
-            ));
+            let followed = self.follow(&plan, counterexample)?;
+            let Replay::Passed {
+                taken, prevented, ..
+            } = followed
+            else {
+                return Some(Ok(followed));
+            };
+            // The protocol has changed, and the seed may still find a violation in another way.
+            return Some(Ok(match self.repeat(&plan, counterexample) {
+                Replay::Passed { states, .. } => Replay::Passed {
+                    taken,
+                    prevented,
+                    states,
+                },
+                violated => violated,
+            }));
         }
         if !failure::is_of_seed(&self.part, &counterexample.configuration) {
             return None;
@@ -310,7 +343,7 @@ impl Task for SimulationTask {
                 states: 0,
             }));
         };
-        Some(Ok(self.repeat(&Plan::new(seed, SECONDS))))
+        Some(Ok(self.repeat(&Plan::new(seed, SECONDS), counterexample)))
     }
 
     fn encode(&mut self, encoding: &dyn Any) {

@@ -21,8 +21,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate_check::{Checks, REQUESTS, Shard, StepBudget, Task, file_stem};
 use quorate_model::{Counterexample, Trace, Watchdog};
 use quorate_simulator::{
-    Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, Runner, Time, campaign, minimise,
-    scrambled_seed,
+    Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, Runner, Time, campaign, clock_advice,
+    minimise, scrambled_seed,
 };
 use serde_json::Value;
 
@@ -398,8 +398,16 @@ impl SimulateArgs {
         });
         let small =
             first.and_then(|(plan, _)| minimise(simulated.run, plan, MINIMISE_RUNS, self.events));
-        let short = first.and_then(|(plan, property)| simulated.task.shorten(plan, property));
+        let short = first.and_then(|(plan, property)| {
+            // The task would otherwise minimise the run again.
+            let plan = small.as_ref().map_or(plan, |small| &small.plan);
+            simulated.task.shorten(plan, property)
+        });
+        // Shortened steps have their own advice.
+        let without_steps = small.as_ref().filter(|_| short.is_none());
+        let advice = without_steps.and_then(|small| clock_advice(simulated.run, &small.plan));
         Found {
+            advice,
             simulated,
             planned: runs,
             is_budget_left,
@@ -420,6 +428,8 @@ struct Found<'a> {
     campaign: Campaign,
     small: Option<Minimal>,
     short: Option<(Counterexample, Trace)>,
+    /// The line for a failure that needs a clock to jump or drift.
+    advice: Option<&'static str>,
 }
 
 impl Found<'_> {

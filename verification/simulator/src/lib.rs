@@ -141,6 +141,8 @@ pub use driver::DRIVER_COUNTERS;
 #[doc(hidden)]
 pub use encoding::{ENCODED, Encoding};
 pub use journal::{COMPACTION, Cause, Consequence, Keep, LoggedEvent};
+#[doc(hidden)]
+pub use minimise::clock_advice;
 pub use minimise::{Minimal, minimise};
 #[doc(hidden)]
 pub use quiet::quietly;

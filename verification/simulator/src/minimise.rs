@@ -16,6 +16,15 @@ use quorate_model::NO_PANIC;
 
 /// A scrambled run counts once more against the budget for each such time that it waits to settle.
 const LONG_WAIT: Time = Time::seconds(70);
+/// The steps after which the attempts on a scrambled run end. Its hundreds of faults would use up any budget of runs.
+const SCRAMBLED_STEPS_MAX: u64 = 500_000;
+/// The attempts that are made whatever their steps, so that a protocol with long runs loses most of its faults too.
+const SCRAMBLED_RUNS_MIN: usize = 50;
+
+const NEEDS_JUMP: &str = "this run fails only if its clocks jump; if the protocol assumes that they do not, use \
+                          `drifting(percent)` or `without_faults([Kind::Jump])`";
+const NEEDS_DRIFT: &str = "this run fails only if its clocks drift, so that one timer can overtake another; if the protocol \
+                           assumes less drift, use `drifting(percent)` or `without_faults([Kind::Drift])`";
 
 impl Violation {
     /// The text that a smaller failure must have in common with this one. All panics violate the same property, so they
@@ -43,25 +52,24 @@ pub struct Minimal {
 
 /// Runs `found` again and again with fewer faults, at most `budget` times; the log of the result has at most `lines`
 /// lines. `None` if the plan does not fail.
+///
+/// After 50 attempts, a scrambled run is repeated only until they have taken 500 000 steps together.
 pub fn minimise(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Option<Minimal> {
     quietly(|| smallest(runner, found, budget, lines)).flatten()
 }
 
+/// A line for the failure of `plan` if it disappears without the jumps of the run's clocks, or without their drift too.
+pub fn clock_advice(runner: &Runner, plan: &Plan) -> Option<&'static str> {
+    let advice = || {
+        let mut search = Search::new(runner, plan, usize::MAX)?;
+        let mut kinds = [(Kind::Jump, NEEDS_JUMP), (Kind::Drift, NEEDS_DRIFT)].into_iter();
+        kinds.find_map(|(kind, advice)| (!search.without_kind(kind)).then_some(advice))
+    };
+    quietly(advice).flatten()
+}
+
 fn smallest(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Option<Minimal> {
-    let plan = Plan {
-        keep: Keep::Nothing,
-        ..found.clone()
-    };
-    let first = runner(&plan);
-    let signature = first.failure.as_ref()?.violation.signature();
-    let mut search = Search {
-        runner,
-        signature,
-        budget,
-        runs: 0,
-        plan,
-        best: first,
-    };
+    let mut search = Search::new(runner, found, budget)?;
     search.without_later();
     search.without_kinds();
     search.without_parts();
@@ -81,11 +89,31 @@ struct Search<'a> {
     signature: String,
     budget: usize,
     runs: usize,
+    /// The steps of all attempts.
+    steps: u64,
     plan: Plan,
     best: RunReport,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    /// `None` if `found` does not fail.
+    fn new(runner: &'a Runner, found: &Plan, budget: usize) -> Option<Self> {
+        let plan = Plan {
+            keep: Keep::Nothing,
+            ..found.clone()
+        };
+        let best = runner(&plan);
+        Some(Search {
+            runner,
+            signature: best.failure.as_ref()?.violation.signature(),
+            budget,
+            runs: 0,
+            steps: 0,
+            plan,
+            best,
+        })
+    }
+
     /// Takes `plan` if it fails in the same way.
     fn accepts(&mut self, plan: Plan) -> bool {
         if self.runs >= self.budget {
@@ -96,6 +124,10 @@ impl Search<'_> {
         if is_scrambled(plan.seed) {
             let extra = (report.lasted - plan.end()).0 / LONG_WAIT.0;
             self.budget = self.budget.saturating_sub(extra as usize);
+            self.steps += report.steps;
+            if self.steps >= SCRAMBLED_STEPS_MAX {
+                self.budget = self.budget.min(SCRAMBLED_RUNS_MIN);
+            }
         }
         let failure = report.failure.as_ref();
         let same = failure.is_some_and(|f| f.violation.signature() == self.signature);
@@ -133,14 +165,16 @@ impl Search<'_> {
         // Erratic clocks extend the time to settle, which makes every further attempt slow.
         let first = is_scrambled(self.plan.seed).then_some(Kind::Jump);
         for kind in first.into_iter().chain(Kind::ALL) {
-            let faults = &self.best.faults;
-            let others = faults.iter().filter(|fault| fault.fault.kind() != kind);
-            let others: Vec<usize> = others.map(|fault| fault.number).collect();
-            if others.len() < faults.len() {
-                let plan = self.with(others);
-                self.accepts(plan);
-            }
+            self.without_kind(kind);
         }
+    }
+
+    /// Leaves out the faults of `kind` if the run fails without them, and returns whether it does.
+    fn without_kind(&mut self, kind: Kind) -> bool {
+        let faults = &self.best.faults;
+        let others = faults.iter().filter(|fault| fault.fault.kind() != kind);
+        let others: Vec<usize> = others.map(|fault| fault.number).collect();
+        others.len() == faults.len() || self.accepts(self.with(others))
     }
 
     fn without_parts(&mut self) {

@@ -1,18 +1,21 @@
 //! The counterexample of a failed run.
 //!
 //! If the subject has a model and fails in it too, the counterexample is a short list of steps, like that of a search.
+//! They keep their [times](super::timing) if no clock jumps in the simulation.
+//!
 //! Otherwise it is the seed, and the trace has the last events of a run with fewer faults. That is so for a lack of
 //! progress, and for a failure that needs an action of the driver which the model does not have, such as a compaction.
 
 use super::source::Source;
+use super::timing::has_timeout;
 use super::{FAILED_SEED, SECONDS};
 use crate::{Evidence, Finding, Run};
 use quorate_model::{Counterexample, Effect, RunModel, Trace, TraceStep, What};
-use quorate_simulator::fault::Kind;
 use quorate_simulator::{
     COMPACTION, Cause, Consequence, DETERMINISTIC, DRIVER_COUNTERS, Keep, LoggedEvent, PROGRESS,
-    Plan, RunReport, Runner, is_scrambled, minimise, quietly,
+    Plan, RunReport, Runner, clock_advice, is_scrambled, minimise, quietly,
 };
+use std::cell::LazyCell;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -25,7 +28,8 @@ const SHORTENED_EVENTS_MAX: usize = 30_000;
 /// The steps that the shortening of a scrambled run may take. Its many timeouts would use up the usual limit, which takes
 /// minutes in an unoptimised build.
 const SCRAMBLED_EFFORT: usize = 60_000;
-const CLOCKS_JUMP: &str = "clocks jump in this run; if the protocol assumes that they do not, use `without_faults([Kind::Jump])`";
+const NO_CLOCK: &str = "these steps have no clock, so one timer can overtake another; they keep their times with \
+                        `drifting(percent)` or `without_faults([Kind::Jump])`";
 /// The end of a configuration's name in the counterexample of a simulation.
 const SIMULATED: &str = " (simulated)";
 /// The beginning of the only step of a counterexample without a model.
@@ -55,10 +59,14 @@ pub(super) fn is_of_seed(part: &str, title: &str) -> bool {
     title.strip_suffix(SIMULATED) == Some(part)
 }
 
-/// Whether `counterexample` is of a simulation, and has steps instead of a seed.
-pub(crate) fn is_shortened(counterexample: &Counterexample) -> bool {
-    let is_seed = matches!(&counterexample.steps[..], [step] if step.starts_with(SEED));
-    counterexample.configuration.ends_with(SIMULATED) && !is_seed
+/// Whether `counterexample` is of a simulation.
+pub(crate) fn is_simulated(counterexample: &Counterexample) -> bool {
+    counterexample.configuration.ends_with(SIMULATED)
+}
+
+/// Whether the counterexample of a simulation has only a seed, and no steps.
+pub(crate) fn is_seed(counterexample: &Counterexample) -> bool {
+    matches!(&counterexample.steps[..], [step] if step.starts_with(SEED))
 }
 
 /// The file for a violation that a simulation has found.
@@ -84,11 +92,30 @@ pub(super) fn reduced(
     plan: &Plan,
     report: &RunReport,
 ) -> (Trace, bool) {
-    let both = source.zip(report.failure.as_ref());
-    match both.and_then(|(source, one)| shortened(source, plan, &one.violation.property)) {
-        Some(trace) => (trace, true),
-        None => (minimised(runner, plan, report), false),
+    let failure = report.failure.as_ref();
+    let Some(property) = failure
+        .map(|one| one.violation.property.as_str())
+        .filter(|name| *name != DETERMINISTIC)
+    else {
+        return (trace(report), false);
+    };
+    // Minimising takes far longer than a shortening, so it is done at most once, and only if it is needed.
+    let small = LazyCell::new(|| minimise(runner, plan, MINIMISE_RUNS, EVENTS));
+    let small_plan = || Some(small.as_ref()?.plan.clone());
+    if let Some(trace) =
+        source.and_then(|source| shorten_either(source, plan, &small_plan, property))
+    {
+        return (trace, true);
     }
+    let Some(small) = &*small else {
+        return (trace(report), false);
+    };
+    let mut trace = trace(&small.report);
+    explain(
+        &mut trace,
+        clock_advice(runner, &small.plan).map(str::to_owned),
+    );
+    (trace, false)
 }
 
 /// The failure in `report` without any steps, for one whose reduction was abandoned.
@@ -98,41 +125,70 @@ pub(super) fn unreduced(report: &RunReport) -> Trace {
     trace
 }
 
-/// The last events of the failure in `report`, with as few faults as are needed.
-fn minimised(runner: &Runner, plan: &Plan, report: &RunReport) -> Trace {
-    let failure = report.failure.as_ref();
-    let is_repeatable = failure.is_some_and(|one| one.violation.property != DETERMINISTIC);
-    let small = is_repeatable.then(|| minimise(runner, plan, MINIMISE_RUNS, EVENTS));
-    trace(
-        small
-            .flatten()
-            .as_ref()
-            .map_or(report, |small| &small.report),
-    )
+/// Adds `lines` to the reason of `trace`.
+fn explain(trace: &mut Trace, lines: impl IntoIterator<Item = String>) {
+    let reason = trace.reason.take().filter(|reason| !reason.is_empty());
+    trace.reason = Some(Vec::from_iter(reason.into_iter().chain(lines)).join("\n"));
 }
 
-/// A short path in the model to the violation of `property` that the run of `plan` has.
+/// A short path in the model to the violation of `property` that the seed of `plan` has. A plan without some of the seed's
+/// faults is taken to be minimised already.
 pub(super) fn shortened(source: &Arc<dyn Source>, plan: &Plan, property: &str) -> Option<Trace> {
+    let whole = Plan::new(plan.seed, plan.seconds);
+    let small = || match *plan == whole {
+        true => Some(minimise(&runner(source), plan, MINIMISE_RUNS, 0)?.plan),
+        false => Some(plan.clone()),
+    };
+    shorten_either(source, &whole, &small, property)
+}
+
+fn runner(source: &Arc<dyn Source>) -> impl Fn(&Plan) -> RunReport + use<> {
+    let source = Arc::clone(source);
+    move |plan| source.run(plan)
+}
+
+/// Shortens the run of `plan`, or else that of the `small` plan, which has fewer faults.
+fn shorten_either(
+    source: &Arc<dyn Source>,
+    plan: &Plan,
+    small: &dyn Fn() -> Option<Plan>,
+    property: &str,
+) -> Option<Trace> {
     // A model may panic in a state that no run reaches, and the seed is still a counterexample then.
     let attempt = || {
-        let model = source.model(plan)?;
+        let (mut model, timing) = (source.model(plan)?, source.timing(plan));
+        if let Some(timing) = &timing {
+            model = timing.applied_to(&model);
+        }
         // The model loses no request, so it follows a run with fewer faults more closely.
-        shorten(source, &model, plan, property).or_else(|| {
-            let runner = Arc::clone(source);
-            let small = minimise(&move |plan| runner.run(plan), plan, MINIMISE_RUNS, 0)?;
-            shorten(source, &model, &small.plan, property)
-        })
+        let (goal, mut trace) = shorten(source, &model, plan, property)
+            .or_else(|| shorten(source, &model, &small()?, property))?;
+        let lines = match timing {
+            Some(timing) if !timing.allows(&trace) => return None,
+            Some(timing) => timing.causes(&model, &goal, &trace),
+            None if has_timeout(&trace) => {
+                vec![
+                    clock_advice(&runner(source), plan)
+                        .unwrap_or(NO_CLOCK)
+                        .to_owned(),
+                ]
+            }
+            None => Vec::new(),
+        };
+        explain(&mut trace, lines);
+        Some(trace)
     };
     let is_of_states = ![DETERMINISTIC, PROGRESS].contains(&property);
     is_of_states.then(|| quietly(attempt))??
 }
 
+/// The name under which the model knows the violation, and a short path to it.
 fn shorten(
     source: &Arc<dyn Source>,
     model: &RunModel,
     plan: &Plan,
     property: &str,
-) -> Option<Trace> {
+) -> Option<(String, Trace)> {
     let keep = Keep::Last(SHORTENED_EVENTS_MAX);
     let report = source.run(&Plan {
         keep,
@@ -141,22 +197,14 @@ fn shorten(
     let is_whole = report.events.len() < SHORTENED_EVENTS_MAX;
     let violation = &report.failure.as_ref()?.violation;
     let goal = (is_whole && violation.property == property).then(|| violation.signature())?;
-    let steps = untimed(&report);
+    let steps = model_steps(&report);
     let mut trace = match is_scrambled(plan.seed) {
         true => model.shorten_within(&goal, &steps, SCRAMBLED_EFFORT)?,
         false => model.shorten(&goal, &steps)?,
     };
-    let mut origin = format!("{SEED}{}, shortened from {} steps", plan.seed, report.steps);
-    let mut faults = report.faults.iter().filter(|one| one.from <= report.lasted);
-    let is_timeout = |step: &TraceStep| matches!(step.what, What::Timeout { .. });
-    if faults.any(|one| one.fault.kind() == Kind::Jump) && trace.steps.iter().any(is_timeout) {
-        origin += &format!("\n{CLOCKS_JUMP}");
-    }
-    trace.reason = Some(match trace.reason.filter(|reason| !reason.is_empty()) {
-        Some(reason) => format!("{reason}\n{origin}"),
-        None => origin,
-    });
-    Some(trace)
+    let origin = format!("{SEED}{}, shortened from {} steps", plan.seed, report.steps);
+    explain(&mut trace, [origin]);
+    Some((goal, trace))
 }
 
 /// The events after the start of each node, with which every run begins.
@@ -166,7 +214,7 @@ fn after_starts(report: &RunReport) -> impl Iterator<Item = &LoggedEvent> {
 }
 
 /// The events of a whole run as steps of the model, in which a sync covers at most one step and a crash keeps none.
-fn untimed(report: &RunReport) -> Vec<TraceStep> {
+fn model_steps(report: &RunReport) -> Vec<TraceStep> {
     // For each node, the number of records of each unsynced step, and whether the model has that step.
     let mut unsynced: HashMap<_, VecDeque<(usize, bool)>> = HashMap::new();
     // The index of the latest delivery of each message.

@@ -1,5 +1,6 @@
 //! The runs of a subject that the user's function draws, without the subject's type.
 
+use super::timing::Timing;
 use quorate_machine::Machine;
 use quorate_model::RunModel;
 use quorate_simulator::{Encoding, Goal, Plan, Random, RunReport, Subject, run_subject};
@@ -14,6 +15,8 @@ pub(super) trait Source: Send + Sync {
     /// The goals of all runs so far. Each is reached if some run has reached it.
     fn goals(&self) -> Vec<Goal>;
     fn model(&self, plan: &Plan) -> Option<RunModel>;
+    /// `None` if clocks may jump in the run of `plan`.
+    fn timing(&self, plan: &Plan) -> Option<Timing>;
 }
 
 pub(super) struct Drawn<F, M: Machine> {
@@ -59,6 +62,11 @@ where
     fn model(&self, plan: &Plan) -> Option<RunModel> {
         let (make, stream) = (Arc::clone(&self.make), plan.subject_stream());
         S::model(Arc::new(move || make(&mut stream.clone())), plan)
+    }
+
+    fn timing(&self, plan: &Plan) -> Option<Timing> {
+        let subject = (self.make)(&mut plan.subject_stream());
+        Timing::of(&subject, &|| self.run(plan).faults)
     }
 }
 

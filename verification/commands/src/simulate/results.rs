@@ -66,6 +66,9 @@ impl SimulateArgs {
             text += &format!("\nThe first failure, minimised in {} runs:\n\n", small.runs);
             text += &run_text(simulated, &small.plan, &small.report);
         }
+        if let Some(advice) = found.advice {
+            text += &format!("{advice}\n");
+        }
         if let Some((_, trace)) = short {
             text += &format!("\nThe steps that it needs:\n\n{trace}");
         }

@@ -1,9 +1,8 @@
 //! A design that is known to be wrong: a check that refutes it has passed.
 
-use crate::replay;
 use crate::report::Bound;
 use crate::search::check::check_any;
-use crate::search::replay::replay_any;
+use crate::search::replay::replay_except;
 use crate::system::any::AnyProtocol;
 use crate::{
     CheckError, Configuration, Counterexample, Covered, Declared, Explorable, Options, Protocol,
@@ -73,7 +72,7 @@ impl<P: Protocol> Configuration for KnownBadDesign<P> {
     }
 
     fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
-        replay(self.protocol, counterexample)
+        self.replay_tuned(counterexample, &Tuning::default())
     }
 
     fn replay_tuned(
@@ -81,10 +80,11 @@ impl<P: Protocol> Configuration for KnownBadDesign<P> {
         counterexample: &Counterexample,
         tuning: &Tuning,
     ) -> Result<Replay, ReplayMismatch> {
-        replay_any(
+        replay_except(
             AnyProtocol::shared(Arc::new(self.protocol)),
             counterexample,
             tuning,
+            Some(self.breaks),
         )
     }
 }

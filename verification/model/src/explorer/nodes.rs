@@ -168,6 +168,7 @@ impl Subject for Nodes {
             ..counterexample.clone()
         };
         match crate::liveness::replay(protocol, &own, &Tuning::of(&self.system.bounds)) {
+            Ok(replay) if replay.violated_instead().is_some() => None,
             Ok(Replay::Violated(trace)) => Lasso::new(&trace, lassos::steps(&trace)),
             _ => None,
         }

@@ -228,6 +228,8 @@ impl Explorer<'_> {
             Ok(counterexample) => counterexample,
             Err(error) => return self.refusal(error.to_string()),
         };
+        let steps = counterexample.untimed_steps().into_iter();
+        counterexample.steps = steps.map(str::to_owned).collect();
         let title = &counterexample.configuration;
         let Some(configuration) = self.position(title).or_else(|| self.add_run(title)) else {
             return self.refusal(format!("There is no configuration “{title}” here."));

@@ -1,10 +1,11 @@
 //! Replay of a liveness counterexample: the ordinary check, restricted to the states on its path and around it.
 //!
-//! Steps that leave these states count as enabled, so a lasso that the restricted check finds is a real one.
+//! Steps that leave these states count as enabled, so a lasso that the restricted check finds is a real one. If the file's
+//! property holds there, the other liveness properties and the invariants are judged too.
 
 use super::check::decide;
 use super::model::{Live, LiveState};
-use crate::search::replay::{STATES_MAX, closest, kind};
+use crate::search::replay::{STATES_MAX, closest, kind, violated_invariant};
 use crate::system::any::AnyProtocol;
 use crate::text::line;
 use crate::{
@@ -33,7 +34,12 @@ pub(crate) fn replay(
     if violates != NO_FAILURE && !names.iter().any(|name| line(name) == *violates) {
         return Err(ReplayMismatch::Property(violates.clone()));
     }
-    let path = follow(&live, steps)?;
+    let invariant = || violated_invariant(Arc::clone(&protocol), steps, tuning);
+    let violation = |(name, trace): (&str, Trace)| Replay::violation(counterexample, name, trace);
+    let path = match follow(&live, steps) {
+        Ok(path) => path,
+        Err(mismatch) => return invariant().map(violation).ok_or(mismatch),
+    };
     let taken = path.len() - 1;
     let (keys, kinds) = around(&live, path);
     let states = keys.len();
@@ -47,14 +53,16 @@ pub(crate) fn replay(
         Ok(covered) => covered.report.properties,
         Err(error) => return Ok(Replay::Violated(Trace::undecided(error.to_string()))),
     };
-    let mut findings = findings.into_iter();
-    let violation =
-        findings.find(|one| one.verdict == Verdict::Violated && line(&one.name) == *violates);
+    let violated = findings
+        .iter()
+        .filter(|one| one.verdict == Verdict::Violated);
+    let violated = violated.filter_map(|one| Some((one.name.as_str(), one.trace.clone()?)));
+    let found = violated.min_by_key(|(name, _)| line(name) != *violates);
     match (
-        violation.and_then(|one| one.trace),
+        found.map(violation).or_else(|| invariant().map(violation)),
         steps.get(taken).cloned(),
     ) {
-        (Some(trace), _) => Ok(Replay::Violated(trace)),
+        (Some(replay), _) => Ok(replay),
         (None, Some(step)) if !kinds.contains(&kind(&step, &node_names(&live))) => {
             let number = taken + 1;
             Err(ReplayMismatch::Step {

@@ -100,6 +100,7 @@ impl<M: SharedModel> Subject for Plain<M> {
             ..counterexample.clone()
         };
         match replay::liveness(self.scenario.clone(), &own) {
+            Ok(replay) if replay.violated_instead().is_some() => None,
             Ok(Replay::Violated(trace)) => Lasso::new(&trace, steps(&self.scenario, &trace)),
             _ => None,
         }

@@ -1,7 +1,9 @@
 //! Replay of a plain model's counterexample: the ordinary check, restricted to the states on its path and around it.
+//!
+//! The file's property is checked first. If it holds, every invariant is checked, and for a lasso every liveness property.
 
 use super::search::key;
-use super::{Keys, ModelScenario, SharedModel};
+use super::{Keys, ModelScenario, SharedModel, StateProperty};
 use crate::search::replay::STATES_MAX;
 use crate::text::line;
 use crate::{CheckError, Counterexample, NO_FAILURE, Options, Replay, ReplayMismatch};
@@ -9,21 +11,21 @@ use crate::{Trace, Tuning, Verdict};
 use std::collections::{HashSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+/// The name of a violated property with its trace, if there is one.
+type Checked = Result<Option<(String, Trace)>, CheckError>;
+
 pub(super) fn safety<M: SharedModel>(
-    mut scenario: ModelScenario<M>,
+    scenario: ModelScenario<M>,
     counterexample: &Counterexample,
 ) -> Result<Replay, ReplayMismatch> {
     let violates = &counterexample.violates;
-    scenario
-        .properties
-        .retain(|one| line(one.name) == *violates);
-    let is_known = !scenario.properties.is_empty() || violates == NO_FAILURE;
-    replay(scenario, counterexample, is_known, |scenario| {
-        let covered = super::safety::check(scenario, Options::default(), &Tuning::default())?;
-        Ok(covered
-            .report
-            .violations()
-            .find_map(|one| one.trace.clone()))
+    let is_own = |one: &StateProperty<M>| line(one.name) == *violates;
+    let is_known = scenario.properties.iter().any(is_own) || violates == NO_FAILURE;
+    replay(scenario, counterexample, is_known, &|all| {
+        // A search ends at its first violation, which could hide that of the file's property.
+        let mut alone = all.clone();
+        alone.properties.retain(is_own);
+        check_safety(alone)?.map_or_else(|| check_safety(all), |found| Ok(Some(found)))
     })
 }
 
@@ -32,24 +34,33 @@ pub(super) fn liveness<M: SharedModel>(
     counterexample: &Counterexample,
 ) -> Result<Replay, ReplayMismatch> {
     let violates = &counterexample.violates;
-    scenario.promises.retain(|one| line(one.name) == *violates);
     scenario.continues = false;
-    let is_known = !scenario.promises.is_empty();
-    replay(scenario, counterexample, is_known, |scenario| {
-        let report = super::liveness::check(scenario, Options::default(), &Tuning::default())?;
-        let mut findings = report.properties.into_iter();
-        Ok(findings
-            .find(|one| one.verdict == Verdict::Violated)
-            .and_then(|one| one.trace))
+    let is_known = scenario
+        .promises
+        .iter()
+        .any(|one| line(one.name) == *violates);
+    replay(scenario, counterexample, is_known, &|all| {
+        let report = super::liveness::check(all.clone(), Options::default(), &Tuning::default())?;
+        let findings = report.properties.into_iter();
+        let violated = findings.filter(|one| one.verdict == Verdict::Violated);
+        let violated = violated.filter_map(|one| Some((one.name, one.trace?)));
+        let found = violated.min_by_key(|(name, _)| line(name) != *violates);
+        found.map_or_else(|| check_safety(all), |found| Ok(Some(found)))
     })
 }
 
-/// `violation` checks the restricted model.
+fn check_safety<M: SharedModel>(scenario: ModelScenario<M>) -> Checked {
+    let covered = super::safety::check(scenario, Options::default(), &Tuning::default())?;
+    let mut violations = covered.report.violations();
+    Ok(violations.find_map(|one| Some((one.name.clone(), one.trace.clone()?))))
+}
+
+/// `check` checks the restricted model.
 fn replay<M: SharedModel>(
     scenario: ModelScenario<M>,
     counterexample: &Counterexample,
     is_known: bool,
-    violation: fn(ModelScenario<M>) -> Result<Option<Trace>, CheckError>,
+    check: &dyn Fn(ModelScenario<M>) -> Checked,
 ) -> Result<Replay, ReplayMismatch> {
     let Counterexample {
         configuration,
@@ -73,10 +84,11 @@ fn replay<M: SharedModel>(
     walk.spread();
     let Walk { keys, kinds, .. } = walk;
     let (states, number) = (keys.len(), taken + 1);
-    let found = violation(scenario.restricted(keys));
-    // A check that has no result must not count as a pass.
-    if let Some(trace) = found.unwrap_or_else(|error| Some(Trace::undecided(error.to_string()))) {
-        return Ok(Replay::Violated(trace));
+    match check(scenario.restricted(keys)) {
+        Ok(Some((name, trace))) => return Ok(Replay::violation(counterexample, &name, trace)),
+        // A check that has no result must not count as a pass.
+        Err(error) => return Ok(Replay::Violated(Trace::undecided(error.to_string()))),
+        Ok(None) => {}
     }
     match steps.get(taken).cloned() {
         Some(step) if is_cut => Err(ReplayMismatch::Bounds { number, step }),

@@ -31,7 +31,7 @@ pub struct Counterexample {
     pub configuration: String,
     /// The property that is violated after the last step.
     pub violates: String,
-    /// The steps.
+    /// The steps. Those of a simulation whose clocks do not jump begin with their time in seconds.
     pub steps: Vec<String>,
 }
 
@@ -47,14 +47,27 @@ pub struct NoCounterexample {
 
 const CONFIGURATION: &str = "configuration: ";
 const VIOLATES: &str = "violates: ";
+/// The text between the time of a step and its event.
+const AFTER_TIME: &str = "  ";
+/// The end of a step that has an effect only if timers have durations.
+const RESTARTS_TIMERS: &str = " (only restarts timers)";
+const MICROS_PER_SECOND: u64 = 1_000_000;
 
 impl Counterexample {
     /// The steps of `trace`, which violate a property of a configuration.
     pub fn new(configuration: &str, violates: &str, trace: &Trace) -> Self {
-        let steps = trace.steps.iter().map(|step| match step.what {
-            // The records that a crash loses follow from the steps before.
-            What::Crash { .. } => format!("{} crashes", step.node),
-            _ => step.headline(),
+        let steps = trace.steps.iter().map(|step| {
+            let event = match step.what {
+                // The records that a crash loses follow from the steps before.
+                What::Crash { .. } => format!("{} crashes", step.node),
+                What::Request { .. } => step.headline(),
+                _ if step.is_unchanged() => step.headline() + RESTARTS_TIMERS,
+                _ => step.headline(),
+            };
+            match &step.at {
+                Some(at) => format!("{at}{AFTER_TIME}{event}"),
+                None => event,
+            }
         });
         Counterexample {
             configuration: line(configuration),
@@ -62,6 +75,45 @@ impl Counterexample {
             steps: steps.map(|step| line(&step)).collect(),
         }
     }
+
+    /// The time of each step in microseconds, and its event; `None` unless all steps have times.
+    pub(crate) fn timed_steps(&self) -> Option<Vec<(u64, &str)>> {
+        let steps = self.steps.iter().map(|step| {
+            let (at, event) = split_time(step)?;
+            Some((at, event.strip_suffix(RESTARTS_TIMERS).unwrap_or(event)))
+        });
+        steps.collect()
+    }
+
+    /// The steps for a model without clocks.
+    pub(crate) fn untimed_steps(&self) -> Vec<&str> {
+        let steps = self.steps.iter().filter_map(|step| match split_time(step) {
+            Some((_, event)) => (!event.ends_with(RESTARTS_TIMERS)).then_some(event),
+            None => Some(step.as_str()),
+        });
+        steps.collect()
+    }
+}
+
+fn split_time(step: &str) -> Option<(u64, &str)> {
+    let (at, event) = step.split_once(AFTER_TIME)?;
+    Some((parse_time(at)?, event))
+}
+
+/// A time in microseconds as seconds with six decimals, as the simulator prints it.
+pub(crate) fn time_text(micros: u64) -> String {
+    let (seconds, rest) = (micros / MICROS_PER_SECOND, micros % MICROS_PER_SECOND);
+    format!("{seconds}.{rest:06}")
+}
+
+/// The inverse of [`time_text`].
+pub(crate) fn parse_time(text: &str) -> Option<u64> {
+    let (seconds, rest) = text.split_once('.').filter(|(_, rest)| rest.len() == 6)?;
+    let whole = seconds
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(MICROS_PER_SECOND)?;
+    whole.checked_add(rest.parse().ok()?)
 }
 
 impl fmt::Display for Counterexample {

@@ -11,6 +11,9 @@ pub(crate) const MODEL: &str = "model";
 /// The end of a delivery's line if the network keeps the message.
 pub(crate) const COPY: &str = " (a copy stays in flight)";
 
+/// The [line](TraceStep::now) of a node that a step of a shortened run has left as it was.
+pub(crate) const UNCHANGED: &str = "(unchanged)";
+
 /// Messages in flight that the short form of a trace lists one by one.
 const IN_FLIGHT_LISTED_MAX: usize = 3;
 
@@ -201,6 +204,17 @@ impl TraceStep {
         }
     }
 
+    /// The time of the step in microseconds, if the trace has a clock.
+    #[doc(hidden)]
+    pub fn micros(&self) -> Option<u64> {
+        super::counterexample::parse_time(self.at.as_ref()?)
+    }
+
+    /// Whether the step is marked as [`UNCHANGED`].
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.now.as_deref() == Some(UNCHANGED)
+    }
+
     /// The step's event in one line.
     pub fn headline(&self) -> String {
         let node = &self.node;
@@ -308,10 +322,10 @@ impl ApplicationLine<'_> {
 /// and states. The alternate form, `{:#}`, has all steps after it, with every machine in full.
 impl fmt::Display for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for line in self.reason.iter().flat_map(|reason| reason.lines()) {
+        let folded = self.folded();
+        for line in folded.reason.iter().flat_map(|reason| reason.lines()) {
             writeln!(f, "  {line}")?;
         }
-        let folded = self.folded();
         if self.has_application() {
             folded.write_application(f)?;
             if !f.alternate() && self.cycle.is_none() {

@@ -22,6 +22,9 @@ pub(super) fn reduce(walker: &mut Walker<'_>, walk: Walk, steps_max: usize) -> W
         search.sweep(sync_at_once);
         for substitutes in [false, true] {
             search.walker.substitutes = substitutes;
+            if search.walker.clocks.is_some() {
+                search.sweep(remove_with_time);
+            }
             search.sweep(remove);
         }
         if search.walk.steps.len() == before {
@@ -38,6 +41,17 @@ fn remove(steps: &mut Vec<Step>, count: usize) {
     steps.drain(..count);
 }
 
+/// The later steps move forward in time, so that periodic timers need not fill the gap.
+fn remove_with_time(steps: &mut Vec<Step>, count: usize) {
+    let gap = steps
+        .get(count)
+        .map_or(0, |next| next.at.saturating_sub(steps[0].at));
+    remove(steps, count);
+    steps
+        .iter_mut()
+        .for_each(|step| step.at = step.at.saturating_sub(gap));
+}
+
 /// The separate syncs of these steps then have nothing to do, and disappear.
 #[allow(clippy::ptr_arg, reason = "the signature is that of `Edit`")]
 fn sync_at_once(steps: &mut Vec<Step>, count: usize) {
@@ -51,13 +65,16 @@ struct Search<'a, 'b> {
 }
 
 impl Search<'_, '_> {
+    fn has_steps_left(&self) -> bool {
+        self.walker.steps_taken < self.steps_max
+    }
+
     /// Replaces the steps after the first `kept` with `rest`, if the violation still occurs within `length_max` steps.
     fn attempt(&mut self, kept: usize, rest: Vec<Step>, length_max: usize) -> bool {
-        if self.walker.steps_taken >= self.steps_max {
+        if !self.has_steps_left() {
             return false;
         }
-        let varied = self.walker.vary(&self.walk, kept, rest);
-        let varied = varied.filter(|varied| varied.steps.len() <= length_max);
+        let varied = self.walker.vary(&self.walk, kept, rest, length_max);
         varied.map(|varied| self.walk = varied).is_some()
     }
 
@@ -66,7 +83,7 @@ impl Search<'_, '_> {
         let mut size = self.walk.steps.len();
         while size > 0 {
             let mut end = self.walk.steps.len();
-            while end > 0 {
+            while end > 0 && self.has_steps_left() {
                 let (start, length) = (end.saturating_sub(size), self.walk.steps.len());
                 let mut rest = self.walk.steps[start..].to_vec();
                 edit(&mut rest, end - start);
@@ -99,6 +116,9 @@ impl Search<'_, '_> {
     /// Turns duplications into deliveries where no later step needs the copy.
     fn remove_duplications(&mut self) {
         for place in (0..self.walk.steps.len()).rev() {
+            if !self.has_steps_left() {
+                return;
+            }
             let mut rest = self.walk.steps.get(place..).unwrap_or_default().to_vec();
             if let Some(first) = rest.first_mut()
                 && let Action::Duplicate(message) = &first.action

@@ -5,10 +5,13 @@
 //! Systems", NSDI 2016).
 
 use super::Goal;
+use super::clocks::{Armed, Clocks, Deadline, TURN_MICROS};
+use crate::search::replay::{Syncs, closest};
 use crate::system::any::{AnyMachine, AnyProtocol};
 use crate::system::pool::Parts;
-use crate::system::record::PathStep;
+use crate::system::record::{PathStep, describe};
 use crate::system::step::{self, node_index};
+use crate::text::line;
 use crate::{Action, Cached, Effect, Envelope, Node, Protocol, Request, State, TraceStep, What};
 use std::rc::Rc;
 
@@ -17,6 +20,8 @@ type Message = Cached<Envelope<AnyMachine>>;
 
 /// The id of the start of all nodes, as the origin of a message.
 const START: usize = 0;
+/// The most timeouts that the clocks add to the steps of a run or a file. A timer of zero ticks can fire for ever.
+const ADDED_TIMEOUTS_MAX: usize = 10_000;
 
 /// An action, with the others that it needs or implies: losses before it on an ordered link, and syncs after it.
 #[derive(Clone)]
@@ -28,6 +33,8 @@ pub(super) struct Step {
     origin: usize,
     /// Whether the node's records become durable at once.
     pub(super) syncs: bool,
+    /// The time in microseconds; 0 without clocks.
+    pub(super) at: u64,
 }
 
 /// The system after a step.
@@ -38,9 +45,24 @@ struct Position {
     /// The actions of the step, each with the state before it.
     path: Vec<PathStep<AnyProtocol>>,
     is_violated: bool,
+    /// The armed timers; none without clocks.
+    deadlines: Vec<Deadline>,
 }
 
-/// Steps that end in the violation.
+impl Position {
+    /// The position at the beginning of the next step.
+    fn next(&self) -> Self {
+        Position {
+            state: self.state.clone(),
+            flight: self.flight.clone(),
+            path: Vec::new(),
+            is_violated: false,
+            deadlines: self.deadlines.clone(),
+        }
+    }
+}
+
+/// Steps from the initial state, which end at the first violation.
 pub(super) struct Walk {
     pub(super) steps: Vec<Step>,
     /// The position before each step, and after the last.
@@ -50,6 +72,10 @@ pub(super) struct Walk {
 impl Walk {
     fn end(&self) -> &Position {
         &self.positions[self.steps.len()]
+    }
+
+    pub(super) fn is_violated(&self) -> bool {
+        self.end().is_violated
     }
 
     fn push(&mut self, (step, position): (Step, Position)) {
@@ -68,51 +94,188 @@ pub(super) struct Walker<'a> {
     goal: &'a Goal,
     protocol: &'a AnyProtocol,
     parts: Parts<AnyProtocol>,
+    pub(super) clocks: Option<&'a Clocks>,
     pub(super) steps_taken: usize,
     /// Whether a delivery takes a similar message of another step if its own was not sent.
     pub(super) substitutes: bool,
 }
 
 impl<'a> Walker<'a> {
-    pub(super) fn new(goal: &'a Goal) -> Self {
+    pub(super) fn new(goal: &'a Goal, clocks: Option<&'a Clocks>) -> Self {
         Walker {
             goal,
             protocol: goal.system.protocol(),
             parts: Parts::default(),
+            clocks,
             steps_taken: 0,
             substitutes: false,
         }
     }
 
-    /// Takes the steps of a run as far as they are possible. With `is_lenient`, a similar message stands for one that
-    /// the model has not sent, such as a half of a split one.
-    pub(super) fn follow(&mut self, steps: &[TraceStep], is_lenient: bool) -> Option<Walk> {
+    /// The time of each action of `walk`; none without clocks.
+    pub(super) fn times(&self, walk: &Walk) -> Vec<u64> {
+        let steps = walk.steps.iter().zip(&walk.positions[1..]);
+        let times = steps.flat_map(|(step, after)| after.path.iter().map(|_| step.at));
+        times.filter(|_| self.clocks.is_some()).collect()
+    }
+
+    /// The walk without steps.
+    fn start(&self) -> Walk {
         let (state, sent) = step::start(self.protocol, &self.parts);
         let start = Position {
             is_violated: self.goal.is_violated(&state),
             flight: Vec::from_iter(sent.into_iter().flatten().map(|one| (one, START))),
             path: Vec::new(),
+            deadlines: self.first_deadlines(&state),
             state,
         };
-        let mut walk = Walk {
+        Walk {
             steps: Vec::new(),
             positions: vec![Rc::new(start)],
+        }
+    }
+
+    /// The deadlines in the `initial` state. A state has no durations, so each node is started once more.
+    fn first_deadlines(&self, initial: &State<AnyProtocol>) -> Vec<Deadline> {
+        let Some(clocks) = self.clocks else {
+            return Vec::new();
         };
-        let mut steps = (START + 1..).zip(steps);
-        while !walk.end().is_violated {
-            let (id, step) = steps.next()?;
+        let mut deadlines = Vec::new();
+        for node in 0..initial.nodes.len() {
+            let (mut down, mut armed) = (initial.clone(), Armed::default());
+            let durable = initial.nodes[node].durable_handle();
+            down.nodes[node] = Cached::new(Node::Down { durable });
+            let start = Action::Recover(node);
+            step::play(self.protocol, &self.parts, &down, &start, &mut armed);
+            clocks.update(&mut deadlines, initial, node, armed, 0);
+        }
+        deadlines
+    }
+
+    /// Takes the steps of a run as far as they are possible. With `is_lenient`, a similar message stands for one that
+    /// the model has not sent, such as a half of a split one.
+    pub(super) fn follow(&mut self, steps: &[TraceStep], is_lenient: bool) -> Option<Walk> {
+        let mut walk = self.start();
+        for (id, step) in (START + 1..).zip(steps) {
+            if walk.is_violated() {
+                break;
+            }
             let is_durable = |effect: &&Effect| matches!(effect, Effect::Durable(_));
             let records = step.effects.iter().filter(is_durable).count();
-            match self.parse(walk.end(), id, step, is_lenient) {
-                Some(step) if matches!(step.action, Action::Sync(_)) => {
-                    let records = if records == 0 { usize::MAX } else { records };
-                    self.sync(&mut walk, &step, records);
-                }
-                Some(step) => _ = self.take(walk.end(), step).map(|taken| walk.push(taken)),
-                None => {}
+            let Some(step) = self.parse(walk.end(), id, step, is_lenient) else {
+                continue;
+            };
+            let length_max = walk.steps.len() + ADDED_TIMEOUTS_MAX;
+            if !self.wait(&mut walk, Some(&step.action), step.at, length_max) {
+                break;
+            }
+            if matches!(step.action, Action::Sync(_)) {
+                let records = if records == 0 { usize::MAX } else { records };
+                self.sync(&mut walk, &step, records);
+            } else if let Some(taken) = self.take(walk.end(), step) {
+                walk.push(taken);
             }
         }
-        Some(walk)
+        walk.is_violated().then_some(walk)
+    }
+
+    /// Takes those steps of a file that are possible, each at its time. Also returns the index of the first that is not.
+    pub(super) fn replay(&mut self, steps: &[(u64, &str)], syncs: Syncs) -> (Walk, Option<usize>) {
+        let (mut walk, mut prevented) = (self.start(), None);
+        let length_max = steps.len() + ADDED_TIMEOUTS_MAX;
+        for (index, (at, text)) in steps.iter().enumerate() {
+            if self
+                .replay_step(&mut walk, *at, text, syncs, length_max)
+                .is_none()
+            {
+                prevented.get_or_insert(index);
+            }
+        }
+        // The code may now defer the last step's work to a timer of zero ticks.
+        let end = steps.last().map_or(0, |(at, _)| *at);
+        self.wait(
+            &mut walk,
+            None,
+            end.saturating_add(TURN_MICROS + 1),
+            length_max,
+        );
+        (walk, prevented)
+    }
+
+    /// Takes the action that is most like `text`; `None` if there is none at this time.
+    fn replay_step(
+        &mut self,
+        walk: &mut Walk,
+        at: u64,
+        text: &str,
+        syncs: Syncs,
+        length_max: usize,
+    ) -> Option<()> {
+        self.wait(walk, None, at, length_max).then_some(())?;
+        let mut offers = Vec::new();
+        let system = &self.goal.system;
+        system.unbounded_actions(&walk.end().state, &mut offers);
+        let offers = offers.into_iter().map(|action| {
+            let text = line(&describe(self.protocol, &action));
+            (action, text)
+        });
+        let step = self.new_step(closest(text, offers.collect())?, at);
+        let can_continue = self.wait(walk, Some(&step.action), at, length_max);
+        (can_continue && self.is_in_time(walk.end(), &step)).then_some(())?;
+        // A step that changes nothing has been taken.
+        while let Some(taken) = self.take_alone(walk.end(), step.clone()) {
+            walk.push(taken);
+            let continues =
+                syncs == Syncs::WholeStep && step.action.leaves_batches(&walk.end().state);
+            if !continues || walk.is_violated() {
+                break;
+            }
+        }
+        Some(())
+    }
+
+    /// Fires the timers that the clocks require before the action `next` at this time. Returns false if the walk ends
+    /// there, at the violation or because it would have more than `length_max` steps.
+    fn wait(
+        &mut self,
+        walk: &mut Walk,
+        next: Option<&AnyAction>,
+        at: u64,
+        length_max: usize,
+    ) -> bool {
+        while !walk.is_violated() && walk.steps.len() < length_max {
+            let end = walk.end();
+            let overdue = self
+                .clocks
+                .filter(|_| !end.state.nodes().any(Node::has_failed));
+            let Some((timeout, due)) =
+                overdue.and_then(|one| one.overdue(&end.deadlines, next, at))
+            else {
+                return true;
+            };
+            let now = walk.steps.last().map_or(0, |last| last.at);
+            match self.take_alone(end, self.new_step(timeout, due.max(now))) {
+                Some(taken) => walk.push(taken),
+                None => break,
+            }
+        }
+        false
+    }
+
+    /// A step that the original run does not have.
+    fn new_step(&self, action: AnyAction, at: u64) -> Step {
+        Step {
+            id: usize::MAX - self.steps_taken,
+            action,
+            origin: START,
+            syncs: false,
+            at,
+        }
+    }
+
+    fn is_in_time(&self, from: &Position, step: &Step) -> bool {
+        let both = self.clocks.zip(step.action.node(self.protocol));
+        both.is_none_or(|(clocks, node)| clocks.allow(&from.deadlines, node, &step.action, step.at))
     }
 
     /// Syncs the batches of a node's oldest unsynced step, until that step or this many records are durable.
@@ -129,21 +292,30 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Takes the first `kept` steps of `walk`, and then those of `rest` that are possible, until the violation occurs.
-    pub(super) fn vary(&mut self, walk: &Walk, kept: usize, rest: Vec<Step>) -> Option<Walk> {
+    /// Takes the first `kept` steps of `walk`, and then those of `rest` that are possible; `None` unless the violation
+    /// occurs within `length_max` steps.
+    pub(super) fn vary(
+        &mut self,
+        walk: &Walk,
+        kept: usize,
+        rest: Vec<Step>,
+        length_max: usize,
+    ) -> Option<Walk> {
         // A pool that lasted for all attempts would keep every state of them.
         self.parts = Parts::default();
         let mut varied = Walk {
             steps: walk.steps[..kept].to_vec(),
             positions: walk.positions[..=kept].to_vec(),
         };
-        let mut rest = rest.into_iter();
-        while !varied.end().is_violated {
-            if let Some(taken) = self.take(varied.end(), rest.next()?) {
+        for step in rest {
+            if !self.wait(&mut varied, Some(&step.action), step.at, length_max) {
+                break;
+            }
+            if let Some(taken) = self.take(varied.end(), step) {
                 varied.push(taken);
             }
         }
-        Some(varied)
+        varied.is_violated().then_some(varied)
     }
 
     fn parse(&self, at: &Position, id: usize, step: &TraceStep, is_lenient: bool) -> Option<Step> {
@@ -200,6 +372,7 @@ impl<'a> Walker<'a> {
             action,
             origin,
             syncs: false,
+            at: self.clocks.and_then(|_| step.micros()).unwrap_or(0),
         })
     }
 
@@ -272,15 +445,11 @@ impl<'a> Walker<'a> {
             (Action::Recover(_), Node::Down { .. } | Node::Lost { .. }) => true,
             _ => false,
         };
-        if !is_possible || from.state.nodes().any(Node::has_failed) {
+        if !is_possible || !self.is_in_time(from, &step) || from.state.nodes().any(Node::has_failed)
+        {
             return None;
         }
-        let mut at = Position {
-            state: from.state.clone(),
-            flight: from.flight.clone(),
-            path: Vec::new(),
-            is_violated: false,
-        };
+        let mut at = from.next();
         while let Some(action) = self.prerequisite(&at.state, &step.action) {
             self.act(&mut at, action, &step)?;
             if at.is_violated {
@@ -298,6 +467,13 @@ impl<'a> Walker<'a> {
                 self.act(&mut at, Action::Sync(node), &step)?;
             }
         }
+        Some((step, at))
+    }
+
+    /// Takes the action of `step`, which must be possible, and no other; `None` if it changes nothing.
+    fn take_alone(&mut self, from: &Position, step: Step) -> Option<(Step, Position)> {
+        let mut at = from.next();
+        self.act(&mut at, step.action.clone(), &step)?;
         Some((step, at))
     }
 
@@ -330,8 +506,18 @@ impl<'a> Walker<'a> {
             Action::Lose(_) if !self.protocol.loses_messages() => return None,
             Action::Lose(message) => (step::lose(&at.state, message).build(), Vec::new()),
             _ => {
-                let played = step::play(self.protocol, &self.parts, &at.state, &action, &mut ())?;
-                let next = step::apply(self.protocol, &at.state, &played)?.build();
+                let mut armed = Armed::default();
+                let played =
+                    step::play(self.protocol, &self.parts, &at.state, &action, &mut armed)?;
+                let next = match step::apply(self.protocol, &at.state, &played) {
+                    Some(next) => next.build(),
+                    // The state has no deadlines, so it misses that a timer is restarted.
+                    None if self.clocks.is_some() && !armed.0.is_empty() => at.state.clone(),
+                    None => return None,
+                };
+                if let Some(clocks) = self.clocks {
+                    clocks.update(&mut at.deadlines, &next, played.node, armed, step.at);
+                }
                 (next, played.sent)
             }
         };

@@ -2,7 +2,8 @@
 //!
 //! A step is found by its text. If its values have changed (a field more, another number), the most similar enabled
 //! action of the same kind is taken instead. Where a step is not enabled any more, the protocol does something else
-//! now; so the states around the path are searched before the counterexample counts as refuted.
+//! now; so the states around the path are searched before the counterexample counts as refuted. Every invariant is
+//! evaluated there, because a wrong fix can violate another one.
 
 use crate::report::trace::COPY;
 use crate::system::any::AnyProtocol;
@@ -17,12 +18,16 @@ use std::sync::Arc;
 /// States that are searched around the steps that can still be taken.
 pub(crate) const STATES_MAX: usize = 10_000;
 
+/// The beginning of the reason of a violation that is not the counterexample's. The property's name ends the line.
+const INSTEAD: &str = "another property is violated: ";
+
 /// The outcome of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replay {
-    /// The violation is still there; with its steps as they are now.
+    /// A property is violated; with the steps as they are now. It is the counterexample's property, unless
+    /// [`Replay::violated_instead`] names another.
     Violated(Trace),
-    /// The violation is gone.
+    /// The violation is gone, and the replay has found no other.
     Passed {
         /// The number of steps that were replayed.
         taken: usize,
@@ -65,15 +70,41 @@ pub enum ReplayMismatch {
 }
 
 impl Replay {
-    /// Whether the violation is gone.
+    /// Whether the violation is gone, and the replay has found no other.
     pub fn passed(&self) -> bool {
         matches!(self, Replay::Passed { .. })
+    }
+
+    /// The violated property, if it is not the one that the counterexample names. The first line of the trace's reason
+    /// then names it too.
+    pub fn violated_instead(&self) -> Option<&str> {
+        match self {
+            Replay::Violated(trace) => trace.reason.as_ref()?.lines().next()?.strip_prefix(INSTEAD),
+            Replay::Passed { .. } => None,
+        }
+    }
+
+    /// The outcome of a replay of `counterexample` in which `trace` violates `property`.
+    #[doc(hidden)]
+    pub fn violation(counterexample: &Counterexample, property: &str, mut trace: Trace) -> Self {
+        let property = line(property);
+        if property != counterexample.violates {
+            trace.reason = Some(match trace.reason {
+                Some(reason) => format!("{INSTEAD}{property}\n{reason}"),
+                None => format!("{INSTEAD}{property}"),
+            });
+        }
+        Replay::Violated(trace)
     }
 }
 
 impl fmt::Display for Replay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (taken, prevented, states) = match self {
+            // The trace begins with the line that names the property.
+            Replay::Violated(trace) if self.violated_instead().is_some() => {
+                return f.write_str(trace.to_string().trim_start());
+            }
             Replay::Violated(trace) => return write!(f, "still violated:\n{trace}"),
             Replay::Passed {
                 taken,
@@ -98,7 +129,7 @@ impl fmt::Display for Replay {
     }
 }
 
-/// Replays the steps of `counterexample`, in a fraction of the time of a search.
+/// Replays the steps of `counterexample`, in a fraction of the time of a search, and evaluates every invariant.
 ///
 /// ```
 /// # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -161,6 +192,16 @@ pub(crate) fn replay_any(
     counterexample: &Counterexample,
     tuning: &Tuning,
 ) -> Result<Replay, ReplayMismatch> {
+    replay_except(protocol, counterexample, tuning, None)
+}
+
+/// A replay that ignores the property `broken`, which is violated by design, unless the counterexample is about it.
+pub(crate) fn replay_except(
+    protocol: Arc<AnyProtocol>,
+    counterexample: &Counterexample,
+    tuning: &Tuning,
+    broken: Option<&str>,
+) -> Result<Replay, ReplayMismatch> {
     let name = line(protocol.name());
     if name != counterexample.configuration {
         return Err(ReplayMismatch::Configuration(
@@ -169,26 +210,16 @@ pub(crate) fn replay_any(
         ));
     }
     let original = protocol.original();
-    let nodes = protocol.nodes().iter().map(ToString::to_string).collect();
-    // A counterexample leaves messages in flight that a search would lose, so their number is not bounded here.
-    let bounds = Bounds {
-        in_flight: usize::MAX,
-        ..tuning.applied_to(protocol.bounds())
-    };
-    let system = Erased::new(System::bounded(protocol, bounds));
+    let mut walk = Walk::new(protocol, tuning);
+    let listed = walk.system.listed();
     let is_violated = |(name, _): &(&str, Expectation)| line(name) == counterexample.violates;
-    let Some(slot) = system.listed().iter().position(is_violated) else {
+    let Some(slot) = listed.iter().position(is_violated) else {
         return Err(ReplayMismatch::Property(counterexample.violates.clone()));
     };
-    let walk = Walk {
-        system,
-        slot,
-        nodes,
-        reached: Vec::new(),
-        seen: HashSet::new(),
-        kinds: HashSet::new(),
-    };
-    match (walk.judge(&counterexample.steps), original) {
+    let others =
+        (0..listed.len()).filter(|other| *other != slot && Some(listed[*other].0) != broken);
+    let others = Vec::from_iter(others);
+    match (walk.judge(counterexample, slot, &others), original) {
         // The steps of the model that the protocol was converted from have other texts.
         (Err(ReplayMismatch::Step { number: 1, .. }), Some(original)) => {
             original.replay_safety(counterexample)
@@ -197,11 +228,24 @@ pub(crate) fn replay_any(
     }
 }
 
+/// An invariant that is violated on `steps` or around them, with its trace.
+pub(crate) fn violated_invariant(
+    protocol: Arc<AnyProtocol>,
+    steps: &[String],
+    tuning: &Tuning,
+) -> Option<(&'static str, Trace)> {
+    let mut walk = Walk::new(protocol, tuning);
+    let slots = Vec::from_iter(0..walk.system.listed().len());
+    walk.follow(steps, Syncs::OneBatch);
+    walk.search(&slots).map(|found| walk.violation(found))
+}
+
+/// The index of a reached state, and the slot of a property that it violates.
+type Found = (usize, usize);
+
 /// States around the steps of a counterexample.
 struct Walk {
     system: Erased,
-    /// The place of the property.
-    slot: usize,
     nodes: Vec<String>,
     reached: Vec<Reached>,
     seen: HashSet<Part>,
@@ -231,32 +275,57 @@ pub(crate) enum Syncs {
 }
 
 impl Walk {
-    fn judge(mut self, steps: &[String]) -> Result<Replay, ReplayMismatch> {
+    fn new(protocol: Arc<AnyProtocol>, tuning: &Tuning) -> Self {
+        // A counterexample leaves messages in flight that a search would lose, so their number is not bounded here.
+        let bounds = Bounds {
+            in_flight: usize::MAX,
+            ..tuning.applied_to(protocol.bounds())
+        };
+        Walk {
+            nodes: protocol.nodes().iter().map(ToString::to_string).collect(),
+            system: Erased::new(System::bounded(protocol, bounds)),
+            reached: Vec::new(),
+            seen: HashSet::new(),
+            kinds: HashSet::new(),
+        }
+    }
+
+    /// Looks for a violation of the property in `slot`, and then for one of the `others`.
+    fn judge(
+        &mut self,
+        counterexample: &Counterexample,
+        slot: usize,
+        others: &[usize],
+    ) -> Result<Replay, ReplayMismatch> {
+        let steps = &counterexample.steps;
         let end = self.follow(steps, Syncs::OneBatch);
         let has_batches = self.reached.iter().any(|one| {
             let by = one.by.as_ref();
             by.is_some_and(|(_, action)| self.system.leaves_batches(action, &one.state))
         });
-        let mut found = self.search();
+        let mut found = self.search(&[slot]).map(|found| self.violation(found));
         let states = self.reached.len();
+        let other = found.is_none().then(|| self.first_violation(others));
+        let other = other.flatten().map(|found| self.violation(found));
         if found.is_none() && has_batches {
             self.follow(steps, Syncs::WholeStep);
-            found = self.search();
-        }
-        if let Some(at) = found {
-            return Ok(Replay::Violated(self.trace(at)));
+            found = self.search(&[slot]).map(|found| self.violation(found));
         }
         let (End::Here(taken) | End::Bounds(taken)) = end;
+        let is_unknown = |step: &String| !self.kinds.contains(&kind(step, &self.nodes));
+        // A file whose first step is unknown is of another model, unless a failure has prevented all steps.
+        let is_foreign = taken == 0 && states > 1 && steps.first().is_some_and(is_unknown);
+        if let Some((name, trace)) = found.or(other.filter(|_| !is_foreign)) {
+            return Ok(Replay::violation(counterexample, name, trace));
+        }
         let number = taken + 1;
         match (end, steps.get(taken).cloned()) {
             (End::Bounds(_), Some(step)) => Err(ReplayMismatch::Bounds { number, step }),
-            (_, Some(step)) if !self.kinds.contains(&kind(&step, &self.nodes)) => {
-                Err(ReplayMismatch::Step {
-                    number,
-                    step,
-                    states,
-                })
-            }
+            (_, Some(step)) if is_unknown(&step) => Err(ReplayMismatch::Step {
+                number,
+                step,
+                states,
+            }),
             (_, prevented) => Ok(Replay::Passed {
                 taken,
                 prevented,
@@ -299,12 +368,17 @@ impl Walk {
         End::Here(steps.len())
     }
 
-    /// Looks for the violation in the states that were reached, in their order, and then in those around them, beginning
-    /// with the last.
-    fn search(&mut self) -> Option<usize> {
+    /// The first of the reached states that violates a property in `slots`.
+    fn first_violation(&self, slots: &[usize]) -> Option<Found> {
+        (0..self.reached.len()).find_map(|at| self.violation_at(at, slots))
+    }
+
+    /// Looks for a violation of a property in `slots`: in the states that were reached, in their order, and then in those
+    /// around them, beginning with the last.
+    fn search(&mut self, slots: &[usize]) -> Option<Found> {
         let path = self.reached.len();
-        if let Some(at) = (0..path).find(|at| self.is_violated(*at)) {
-            return Some(at);
+        if let Some(found) = self.first_violation(slots) {
+            return Some(found);
         }
         self.seen = self.reached.iter().map(|one| one.state.clone()).collect();
         let mut open: VecDeque<usize> = (0..path).rev().collect();
@@ -324,8 +398,8 @@ impl Walk {
                     state: next,
                     by: Some((from, action)),
                 });
-                if self.is_violated(at) {
-                    return Some(at);
+                if let Some(found) = self.violation_at(at, slots) {
+                    return Some(found);
                 }
                 open.push_back(at);
             }
@@ -346,17 +420,18 @@ impl Walk {
         offers
     }
 
-    fn is_violated(&self, at: usize) -> bool {
+    fn violation_at(&self, at: usize, slots: &[usize]) -> Option<Found> {
         let state = &self.reached[at].state;
-        match self.system.listed()[self.slot] {
-            (_, Expectation::Always) => !self.system.is_true(self.slot, state),
+        let is_violated = |slot: &&usize| match self.system.listed()[**slot] {
+            (_, Expectation::Always) => !self.system.is_true(**slot, state),
             // Such a property fails in a state only by a panic.
             (name, Expectation::Sometimes) => self.system.reason(name, state).is_some(),
-        }
+        };
+        Some((at, *slots.iter().find(is_violated)?))
     }
 
-    /// The way to a state that violates the property.
-    fn trace(&self, at: usize) -> Trace {
+    /// The name of the violated property, and the path to the state.
+    fn violation(&self, (at, slot): Found) -> (&'static str, Trace) {
         let mut path = vec![(self.reached[at].state.clone(), None)];
         let mut before = &self.reached[at].by;
         while let Some((from, action)) = before {
@@ -364,11 +439,12 @@ impl Walk {
             before = &self.reached[*from].by;
         }
         path.reverse();
-        let (name, _) = self.system.listed()[self.slot];
-        Trace {
+        let (name, _) = self.system.listed()[slot];
+        let trace = Trace {
             reason: self.system.reason(name, &self.reached[at].state),
             ..self.system.trace(path)
-        }
+        };
+        (name, trace)
     }
 }
 

@@ -7,6 +7,7 @@ use quorate_machine::{Effects, Event, Work};
 use quorate_model::Verdict::{Found, Holds, NotFound, Undecided, Violated};
 use quorate_model::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES, NO_PANIC, Replay};
 use quorate_simulator::DETERMINISTIC;
+use quorate_simulator::fault::Kind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -114,7 +115,7 @@ fn an_output_is_not_judged_before_its_node_has_finished_its_own_messages() {
             let counted: usize = state.machines().map(|toy| usize::from(toy.count)).sum();
             state.clients().outputs().count() <= counted
         });
-        SimulatedModel::new(model).without_faults(quorate_simulator::fault::Kind::ALL)
+        SimulatedModel::new(model).without_faults(Kind::ALL)
     });
     expect(&run(checks), HOLDS, Holds);
 }
@@ -257,7 +258,9 @@ fn panics_when_ready(early: impl Fn() + Clone + Send + Sync + 'static) -> Checks
     };
     checks().simulation("toy", move |_| {
         let model = model(1, step.clone()).client([0, 0, 0, 7]);
-        SimulatedModel::new(model).without_faults(quorate_simulator::fault::Kind::ALL)
+        // Without jumps, the steps would keep their times, and the timer would always fire first.
+        let others = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Jump);
+        SimulatedModel::new(model).without_faults(others)
     })
 }
 
@@ -330,7 +333,7 @@ fn lost_disks_are_counted_only_if_the_subject_loses_them() {
         let checks = simulated(move || counters(1).losing_disks(disks));
         let run = checks.tasks()[0].simulation().unwrap().run;
         let reports = (0..40).map(|seed| run(&quorate_simulator::Plan::new(seed, 20)));
-        let kind = quorate_simulator::fault::Kind::LostDisk;
+        let kind = Kind::LostDisk;
         reports
             .filter_map(|report| report.counts.faults.get(&kind).copied())
             .reduce(|a, b| a + b)

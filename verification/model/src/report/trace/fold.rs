@@ -1,4 +1,4 @@
-//! Folding of syncs into the steps that wrote their records, which leaves a reader fewer steps to follow.
+//! Fewer steps for a reader to follow: syncs are folded into their writes, and requests without any effect are omitted.
 
 use super::{Effect, Trace, TraceStep, What};
 use std::borrow::Cow;
@@ -8,22 +8,25 @@ const SYNCED: &str = "  [synced]";
 
 impl Trace {
     /// The number of steps in the trace's text and diagram, which show a write and a sync that directly follows it as
-    /// one step.
+    /// one step, and omit the requests of a shortened simulation that have no effect.
     pub fn listed_steps(&self) -> usize {
         self.folded().steps.len()
     }
 
-    /// The trace with each sync that directly follows its write merged into that step. Lassos and simulated runs stay as
-    /// they are, because fairness arguments refer to their steps by number, and a simulated sync has its own time.
+    /// The trace without requests that have no effect, and with each sync that directly follows its write merged into that
+    /// step. Lassos stay as they are, because fairness arguments refer to their steps by number.
     pub(crate) fn folded(&self) -> Cow<'_, Trace> {
-        if self.cycle.is_some() || self.steps.iter().any(|step| step.at.is_some()) {
+        if self.cycle.is_some() {
             return Cow::Borrowed(self);
         }
+        let mut omitted = 0;
         let mut steps: Vec<TraceStep> = Vec::new();
         // The new number of each step, after that of the start.
         let mut numbers = vec![0];
         for step in &self.steps {
-            if !steps.last_mut().is_some_and(|last| last.absorb(step)) {
+            if matches!(step.what, What::Request { .. }) && step.is_unchanged() {
+                omitted += 1;
+            } else if !steps.last_mut().is_some_and(|last| last.absorb(step)) {
                 steps.push(step.clone());
             }
             numbers.push(steps.len());
@@ -38,9 +41,12 @@ impl Trace {
         in_flight
             .iter_mut()
             .for_each(|one| renumber(&mut one.sent_in));
+        let note = (omitted > 0)
+            .then(|| format!("requests without any effect that are not listed: {omitted}"));
+        let reason = self.reason.clone().into_iter().chain(note);
         Cow::Owned(Trace {
             nodes: self.nodes.clone(),
-            reason: self.reason.clone(),
+            reason: reason.reduce(|first, note| format!("{first}\n{note}")),
             steps,
             in_flight,
             cycle: None,
@@ -51,7 +57,8 @@ impl Trace {
 impl TraceStep {
     /// Merges `next` into this step if it is a sync of records that this step has written, and returns whether it is.
     fn absorb(&mut self, next: &TraceStep) -> bool {
-        if next.what != What::Sync || next.node != self.node {
+        // A simulated sync has its own time.
+        if next.what != What::Sync || next.node != self.node || next.at.is_some() {
             return false;
         }
         let (mut effects, mut notices) = (self.effects.clone(), self.notices.clone());
