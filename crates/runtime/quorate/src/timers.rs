@@ -16,6 +16,8 @@
 
 #[cfg(test)]
 mod model;
+#[cfg(feature = "check")]
+mod offered;
 mod saved;
 pub(crate) mod ticker;
 
@@ -179,6 +181,9 @@ impl<K: Ord + Clone> Timers<K> {
 
     /// Applies a tick. Removes the timers that are due, and returns their keys in the order of their deadlines.
     ///
+    /// One tick can return no key, or several whose deadlines differ. All of them have fired when this call returns, so `cancel`
+    /// and `set` in a loop over the keys do not keep a later one out of that loop.
+    ///
     /// A tick that is outdated or repeated has no effect. The time of this call depends on the number of timers that are new or
     /// due, and only logarithmically on the others.
     #[must_use = "these timers have fired, and are not returned again"]
@@ -308,26 +313,6 @@ impl<K: Ord> Timers<K> {
         let ((deadline, _), _) = self.running.first()?;
         Some(deadline.saturating_sub(self.clock.now_nanos))
     }
-
-    /// The ticks that the checker tries. Each ends the earliest of the timers that its leader has seen, and that leader may have
-    /// missed any number of the latest ones. The last tick is stale.
-    #[cfg(feature = "check")]
-    pub(crate) fn ticks_to_check(&self) -> Vec<Tick> {
-        let mut earliest = self.first_due_nanos();
-        let mut ticks = Vec::from_iter(earliest.map(|nanos| self.tick_for(0, nanos)));
-        for &(number, duration) in self.new.keys() {
-            let nanos = duration.min(earliest.unwrap_or(duration));
-            ticks.push(self.tick_for(number, nanos));
-            earliest = Some(nanos);
-        }
-        let stale = ticks.last().map(|tick| Tick {
-            after: tick.after.wrapping_sub(1),
-            id: tick.after,
-            ..*tick
-        });
-        ticks.extend(stale);
-        ticks
-    }
 }
 
 impl<K: Ord> Default for Timers<K> {
@@ -365,10 +350,12 @@ impl fmt::Debug for Tick {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The checker's stale tick follows tick -1.
         let (after, elapsed) = (self.after as i64, Duration::from_nanos(self.elapsed_nanos));
-        write!(
-            f,
-            "{elapsed:?} after tick {after}, seeing {} sets",
-            self.sets
-        )
+        // A replay finds a tick by this text, so ticks with different effects must differ in it.
+        let verb = match self.includes_new {
+            true => "seeing",
+            false => "then starting",
+        };
+        let sets = self.sets;
+        write!(f, "{elapsed:?} after tick {after}, {verb} {sets} sets")
     }
 }

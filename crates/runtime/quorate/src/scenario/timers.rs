@@ -16,13 +16,21 @@ const TICKS_DEFAULT: u64 = 2;
 /// The timers of a scenario.
 #[derive(Clone)]
 pub(super) struct Ticking<S: StateMachine> {
-    /// One function for each call of [`ReplicaScenario::timers`].
-    fields: Vec<Offer<S>>,
+    /// One for each call of [`ReplicaScenario::timers`].
+    fields: Vec<Field<S>>,
     limit: u64,
 }
 
-/// Returns the id of the latest tick of a state, and the commands that may follow it.
-type Offer<S> = Arc<dyn Fn(&S) -> (u64, Vec<<S as StateMachine>::Command>) + Send + Sync>;
+/// One field of timers in the state.
+#[derive(Clone)]
+struct Field<S: StateMachine> {
+    /// The id of the latest tick.
+    latest: OfState<S, u64>,
+    /// The commands with the ticks to try. The last one is stale.
+    offer: OfState<S, Vec<S::Command>>,
+}
+
+type OfState<S, T> = Arc<dyn Fn(&S) -> T + Send + Sync>;
 
 impl<S: StateMachine> Default for Ticking<S> {
     fn default() -> Self {
@@ -44,20 +52,22 @@ impl<S: StateMachine> ReplicaScenario<S> {
     /// Lets the [`Timers`] of the state fire at any point. The arguments are those of
     /// [`Replica::run_timers`](crate::Replica::run_timers).
     ///
-    /// Whenever a leader's state has timers, it may submit a tick that ends the earliest of them, or a stale tick. The leader may
-    /// not have seen the latest timers yet, so an older one can fire before a shorter new one. A run has at most
-    /// [two ticks](ReplicaScenario::ticks), and each costs about as much time as a command.
+    /// Whenever a leader's state has timers, it may submit a tick that is early, on time, late, past several deadlines, or stale.
+    /// The leader may not have seen the latest timers yet, so an older one can fire before a shorter new one. A run has at most
+    /// [two ticks](ReplicaScenario::ticks). Each multiplies the states, the more so the more timers are set.
     #[must_use]
     pub fn timers<K: Ord + 'static>(
         mut self,
         timers: fn(&S) -> &Timers<K>,
         command: fn(Tick) -> S::Command,
     ) -> Self {
-        self.ticking.fields.push(Arc::new(move |state| {
-            let timers = timers(state);
-            let ticks = timers.ticks_to_check().into_iter();
-            (timers.outlook().tick, ticks.map(command).collect())
-        }));
+        self.ticking.fields.push(Field {
+            latest: Arc::new(move |state| timers(state).outlook().tick),
+            offer: Arc::new(move |state| {
+                let ticks = timers(state).ticks_to_check();
+                ticks.into_iter().map(command).collect()
+            }),
+        });
         self.configured()
     }
 
@@ -97,8 +107,15 @@ impl<S: StateMachine> ReplicaScenario<S> {
         let Some(leader) = leader.filter(|_| submitted < self.ticking.limit) else {
             return;
         };
-        for offer in &self.ticking.fields {
-            let (_, commands) = offer(&leader.replicated().state);
+        let uncommitted = leader.log().entries().skip(leader.commit().0 as usize);
+        let pending = Vec::from_iter(uncommitted.filter_map(|entry| tick_in(&entry.payload)));
+        for field in &self.ticking.fields {
+            let mut commands = (field.offer)(&leader.replicated().state);
+            // If one of the fresh ticks is in the log already, any other would be ignored like the stale one.
+            let fresh = ..commands.len().saturating_sub(1);
+            if pending.iter().any(|tick| commands[fresh].contains(tick)) {
+                commands.drain(fresh);
+            }
             out.extend(commands.into_iter().map(|command| Request {
                 client: self.scripts.len() as u8,
                 node,
@@ -115,9 +132,9 @@ impl<S: StateMachine> ReplicaScenario<S> {
     pub(super) fn tick_property(&self) -> Option<Property<Self>> {
         self.ticking.limit().filter(|limit| *limit > 0)?;
         let has_advanced = |state: &State<Self>, scenario: &Self| {
-            scenario.ticking.fields.iter().all(|offer| {
-                let first = offer(&scenario.genesis).0;
-                (state.machines()).any(|raft| offer(&raft.replicated().state).0 != first)
+            scenario.ticking.fields.iter().all(|Field { latest, .. }| {
+                let first = latest(&scenario.genesis);
+                (state.machines()).any(|raft| latest(&raft.replicated().state) != first)
             })
         };
         Some(Property::sometimes(
@@ -141,12 +158,16 @@ impl Callers {
 
 /// A tick in counterexamples; `None` for any other entry.
 pub(super) fn describe<C: std::fmt::Debug>(payload: &Payload<C>) -> Option<String> {
+    tick_in(payload).map(|command| format!("{command:?}"))
+}
+
+fn tick_in<C>(payload: &Payload<C>) -> Option<&C> {
     match payload {
         Payload::Write {
             session: SESSION,
             command,
             ..
-        } => Some(format!("{command:?}")),
+        } => Some(command),
         _ => None,
     }
 }

@@ -4,6 +4,8 @@
 #[allow(unreachable_pub)]
 mod model;
 #[cfg(feature = "check")]
+mod one_tick;
+#[cfg(feature = "check")]
 mod race;
 #[allow(unreachable_pub)]
 mod scheduler;

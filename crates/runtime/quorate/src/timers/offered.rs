@@ -1,0 +1,105 @@
+//! The ticks that the checker tries.
+//!
+//! A leader's tick reports any time, and its leader may have missed any number of the latest timers. The *result* of a tick is the
+//! timers that it fires, the timers that it starts, and the order of the deadlines that remain. The result changes only at a few
+//! times, so a few ticks have the results of all.
+//!
+//! Most of these ticks also count their time for the timers that they start. Each stands for two ticks of a leader, of which the
+//! first fires nothing, and so keeps the runs short.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Tick, Timers};
+use std::collections::BTreeSet;
+
+/// The numbers of the fired timers, and of the running ones grouped by deadline, each in order.
+type TickResult = (Vec<u64>, Vec<Vec<u64>>);
+
+impl<K: Ord> Timers<K> {
+    /// A tick at each deadline, one just before it, one for each other result, and last a stale tick.
+    pub(crate) fn ticks_to_check(&self) -> Vec<Tick> {
+        // A leader has seen all running timers, and the new ones up to some number.
+        let views = (!self.running.is_empty()).then_some(0).into_iter();
+        let views = Vec::from_iter(views.chain(self.new.keys().map(|(number, _)| *number)));
+        let mut ticks = Vec::from_iter(views.iter().flat_map(|sets| self.at_deadlines(*sets)));
+
+        let idle = self.tick_for(0, 0);
+        let known = ticks.iter().chain([&idle]);
+        let mut results = BTreeSet::from_iter(known.map(|tick| self.result_of(tick)));
+        let starting = views.iter().flat_map(|sets| self.starting_late(*sets));
+        ticks.extend(starting.filter(|tick| results.insert(self.result_of(tick))));
+
+        ticks.extend(views.last().map(|sets| {
+            let first_due = self.deadlines(*sets).first().copied();
+            Tick {
+                after: self.clock.tick.wrapping_sub(1),
+                id: self.clock.tick,
+                ..self.tick_for(*sets, first_due.unwrap_or(0))
+            }
+        }));
+        ticks
+    }
+
+    /// The time left of each running timer, and the duration of each new one up to the number `sets`.
+    fn deadlines(&self, sets: u64) -> BTreeSet<u64> {
+        let now = self.clock.now_nanos;
+        let running = self.running.keys().map(|(at, _)| at.saturating_sub(now));
+        running.chain(self.durations(sets)).collect()
+    }
+
+    fn durations(&self, sets: u64) -> impl Iterator<Item = u64> {
+        let seen = self
+            .new
+            .keys()
+            .take_while(move |(number, _)| *number <= sets);
+        seen.map(|(_, duration)| *duration)
+    }
+
+    /// The shortest and the longest tick that fire each set of timers. Their time also counts for the new timers.
+    fn at_deadlines(&self, sets: u64) -> impl Iterator<Item = Tick> {
+        let mut times = self.deadlines(sets);
+        if times.contains(&0) {
+            // A timer without a duration fires in the tick that starts it, so no time can have passed for the other new ones.
+            times = BTreeSet::from([0]);
+        }
+        let just_before = times.iter().filter(|at| **at > 1).map(|at| at - 1);
+        times.extend(Vec::from_iter(just_before));
+        (times.into_iter()).map(move |nanos| self.tick_for(sets, nanos))
+    }
+
+    /// Ticks that start the new timers at their end, as a leader's do. A result changes when a running timer fires, or when a new
+    /// timer's deadline passes that of a running one. There is a tick just before each such time, and one after all of them.
+    fn starting_late(&self, sets: u64) -> impl Iterator<Item = Tick> {
+        let running = self.deadlines(0);
+        let mut times = BTreeSet::from([running.last().copied().unwrap_or(0)]);
+        for duration in self.durations(sets).chain([0]) {
+            let changes = running.iter().map(|left| left.saturating_sub(duration));
+            times.extend(changes.filter_map(|at| at.checked_sub(1)));
+        }
+        times.into_iter().map(move |nanos| Tick {
+            includes_new: false,
+            ..self.tick_for(sets, nanos)
+        })
+    }
+
+    /// The checker calls this in every state, so it computes the result without a copy of the timers.
+    fn result_of(&self, tick: &Tick) -> TickResult {
+        let now = self.clock.now_nanos;
+        let start = if tick.includes_new {
+            0
+        } else {
+            tick.elapsed_nanos
+        };
+        let running = self.running.keys();
+        let running = running.map(|&(at, number)| (at.saturating_sub(now), number));
+        let started = self.new.keys().filter(|(number, _)| *number <= tick.sets);
+        let started = started.map(|&(number, duration)| (start.saturating_add(duration), number));
+        let mut all = Vec::from_iter(running.chain(started));
+        all.sort_unstable();
+        let (fired, left) = all.split_at(all.partition_point(|it| it.0 <= tick.elapsed_nanos));
+        let numbers = |timers: &[(u64, u64)]| Vec::from_iter(timers.iter().map(|it| it.1));
+        let groups = left.chunk_by(|one, other| one.0 == other.0);
+        (numbers(fired), groups.map(numbers).collect())
+    }
+}

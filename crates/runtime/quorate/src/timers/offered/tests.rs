@@ -1,0 +1,149 @@
+//! Compares the offered ticks with all ticks of a leader, on small random sets of timers.
+
+use crate::timers::{Tick, Timers};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Durations are a few nanoseconds, so that a test can try every time. This one is past all deadlines.
+const NANOS_MAX: u64 = 9;
+
+/// Up to four timers, of which some are running, renewed, or without a duration.
+fn random_timers(seed: u64) -> Timers<u8> {
+    let (mut random, mut timers) = (StdRng::seed_from_u64(seed), Timers::new());
+    for _ in 0..random.random_range(1..=6) {
+        let duration = Duration::from_nanos(random.random_range(0..NANOS_MAX));
+        timers.set(random.random_range(0..4), duration);
+        if random.random_bool(0.3) {
+            let tick = leader_tick(&timers, timers.clock.sets, random.random_range(0..3));
+            let _fired = timers.advance(tick);
+        }
+    }
+    timers
+}
+
+fn leader_tick(timers: &Timers<u8>, sets: u64, nanos: u64) -> Tick {
+    Tick {
+        includes_new: false,
+        ..timers.tick_for(sets, nanos)
+    }
+}
+
+fn leader_ticks(timers: &Timers<u8>) -> Vec<Tick> {
+    let at = |sets| (0..=NANOS_MAX).map(move |nanos| leader_tick(timers, sets, nanos));
+    (0..=timers.clock.sets).flat_map(at).collect()
+}
+
+fn after(timers: &Timers<u8>, tick: Tick) -> (Vec<u8>, Timers<u8>) {
+    let mut timers = timers.clone();
+    (timers.advance(tick), timers)
+}
+
+/// The keys that each of `count` consecutive ticks returns, for every choice of those ticks. A tick may also be left out.
+fn returns(
+    timers: &Timers<u8>,
+    count: usize,
+    ticks: fn(&Timers<u8>) -> Vec<Tick>,
+) -> BTreeSet<Vec<Vec<u8>>> {
+    let mut all = BTreeSet::from([Vec::new()]);
+    if count == 0 {
+        return all;
+    }
+    for tick in ticks(timers) {
+        let (fired, next) = after(timers, tick);
+        for mut later in returns(&next, count - 1, ticks) {
+            later.splice(..0, (!fired.is_empty()).then(|| fired.clone()));
+            all.insert(later);
+        }
+    }
+    all
+}
+
+#[test]
+fn offered_ticks_return_all_that_as_many_ticks_of_a_leader_can() {
+    let mut several_keys = 0;
+    for seed in 0..100 {
+        let timers = random_timers(seed);
+        for count in [1, 2] {
+            let real = returns(&timers, count, leader_ticks);
+            let offered = returns(&timers, count, Timers::ticks_to_check);
+            let missed = Vec::from_iter(real.difference(&offered));
+            assert!(missed.is_empty(), "seed {seed}, {timers:?}: {missed:?}");
+            several_keys += real.iter().flatten().filter(|it| it.len() > 1).count();
+        }
+    }
+    assert!(several_keys > 100, "{several_keys}");
+}
+
+#[test]
+fn offered_ticks_leave_the_deadlines_in_every_order_that_a_leader_can() {
+    // Equal deadlines fire in one tick. So can deadlines that differ, and only their order matters.
+    let result = |timers: &Timers<u8>, tick| {
+        let (fired, next) = after(timers, tick);
+        (fired, Vec::from_iter(next.running.values().copied()))
+    };
+    for seed in 0..500 {
+        let timers = random_timers(seed);
+        let offered = timers.ticks_to_check().into_iter();
+        let offered = BTreeSet::from_iter(offered.map(|tick| result(&timers, tick)));
+        for tick in leader_ticks(&timers) {
+            let is_offered = offered.contains(&result(&timers, tick));
+            assert!(
+                is_offered || timers.is_empty(),
+                "seed {seed}, {timers:?}: {tick:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn each_offered_tick_is_stale_or_does_what_a_leader_can() {
+    for seed in 0..500 {
+        let timers = random_timers(seed);
+        let offered = timers.ticks_to_check();
+        let Some((stale, fresh)) = offered.split_last() else {
+            assert!(timers.is_empty());
+            continue;
+        };
+        assert_eq!(after(&timers, *stale), (Vec::new(), timers.clone()));
+        for &tick in fresh {
+            let (mut fired, mut real) = (Vec::new(), timers.clone());
+            if tick.includes_new {
+                fired = real.advance(leader_tick(&real, tick.sets, 0));
+            }
+            let later = real.advance(leader_tick(&real, tick.sets, tick.elapsed_nanos));
+            assert!(
+                fired.is_empty() || later.is_empty(),
+                "seed {seed}: {tick:?}"
+            );
+            fired.extend(later);
+            let (returned, next) = after(&timers, tick);
+            assert_eq!((returned, next.by_key), (fired, real.by_key), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn ticks_are_early_on_time_and_late_and_have_distinct_labels() {
+    let mut timers = Timers::new();
+    timers.set(0, Duration::from_secs(2));
+    let _fired = timers.advance(timers.tick_after(Duration::ZERO));
+    timers.set(1, Duration::from_secs(1));
+    let labels = timers.ticks_to_check().into_iter();
+    // A counterexample names its ticks by these labels, so its file replays only while they stay the same.
+    assert_eq!(
+        Vec::from_iter(labels.map(|tick| format!("{tick:?}"))),
+        [
+            "1.999999999s after tick 1, seeing 0 sets",
+            "2s after tick 1, seeing 0 sets",
+            "999.999999ms after tick 1, seeing 2 sets",
+            "1s after tick 1, seeing 2 sets",
+            "1.999999999s after tick 1, seeing 2 sets",
+            "2s after tick 1, seeing 2 sets",
+            "1.999999999s after tick 1, then starting 2 sets",
+            "2s after tick 1, then starting 2 sets",
+            "1s after tick 0, seeing 2 sets",
+        ]
+    );
+}

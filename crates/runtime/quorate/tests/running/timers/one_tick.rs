@@ -1,0 +1,54 @@
+//! One tick can return several keys, and the model finds a state machine that overlooks this.
+
+use quorate::{Index, Options, ReplicaScenario, StateMachine, Tick, Timers, check};
+use std::time::Duration;
+
+/// A loan that ends with the first of two timers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Loan {
+    skips_cancelled_keys: bool,
+    ends: u8,
+    timers: Timers<&'static str>,
+}
+
+impl StateMachine for Loan {
+    type Command = Tick;
+    type Query = ();
+    type Response = ();
+
+    fn apply(&mut self, _: Index, tick: &Tick) {
+        for _key in self.timers.advance(tick) {
+            if self.skips_cancelled_keys && self.ends > 0 {
+                continue;
+            }
+            self.ends += 1;
+            // This comes too late for a key that the same tick has returned.
+            self.timers.clear();
+        }
+    }
+
+    fn query(&self, (): &()) {}
+}
+
+#[test]
+fn the_model_finds_two_deadlines_that_one_tick_passes() {
+    let report = |skips_cancelled_keys| {
+        let mut loan = Loan {
+            skips_cancelled_keys,
+            ends: 0,
+            timers: Timers::new(),
+        };
+        loan.timers.set("idle", Duration::from_millis(1000));
+        loan.timers.set("lifetime", Duration::from_millis(1500));
+        let scenario = ReplicaScenario::new("a loan ends", loan)
+            .terms(1)
+            .timers(|loan| &loan.timers, |tick| tick)
+            .ticks(1)
+            .always("the loan ends once", |loan| loan.ends <= 1);
+        check(scenario, Options::default()).unwrap()
+    };
+    let careless = report(false);
+    let violated = Vec::from_iter(careless.violations().map(|it| it.name.as_str()));
+    assert_eq!(violated, ["the loan ends once"]);
+    assert!(report(true).passed());
+}
