@@ -12,6 +12,7 @@ mod effort;
 mod endings;
 mod faults;
 mod files;
+mod histories;
 mod identity;
 mod linearizable;
 mod progress;

@@ -1,8 +1,32 @@
 //! Linearizability of what the clients of a [`Scenario`](crate::Scenario) saw.
 
+mod pairing;
+mod search;
+
+use self::pairing::Operations;
+use self::search::{Move, Outcome, Prefer, Search, Strategy};
+use crate::hash::fixed_hash;
 use crate::{History, Seen};
 use quorate_machine::{Machine, NodeId};
-use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// The calls of `execute` after which a search of the whole history gives up. The manual states the sum of all limits.
+const CALLS_MAX: usize = 500_000;
+
+/// The first, exhaustive attempt gets this many calls. That decides most short histories, and most extensions of an earlier order.
+const CALLS_QUICK: usize = 100;
+
+/// The attempts to revise an earlier order that cannot be extended, each with the number of last moves that it reverts, and its
+/// limit of calls.
+const REVISIONS: [(usize, Prefer, usize); 3] = [
+    (8, Prefer::Newest, 5_000),
+    (24, Prefer::Newest, 200_000),
+    (48, Prefer::Oldest, 300_000),
+];
+
+/// The order of a history with at least this many events is kept for the next call.
+const EVENTS_LONG: usize = 16;
 
 impl<M: Machine> History<M> {
     /// Whether some order of the requests explains all answers: each request takes effect at one moment between its
@@ -16,7 +40,13 @@ impl<M: Machine> History<M> {
     /// may have overlooked a wrong answer. Remove notifications and refusals with [`History::without_outputs`] first.
     /// [`History::check_linearizable`] gives the reason for a failure.
     ///
-    /// The time that this takes grows fast with the requests that overlap, so it is for short scripts.
+    /// In a long history, such as that of a simulated run, the search also tries `execute` with requests out of their order, to
+    /// see which answers an object would give.
+    ///
+    /// # Panics
+    ///
+    /// If the result is [undecided](LinearizabilityError::Undecided), as it usually is for a violation in a long history. Use
+    /// [`History::check_linearizable`] in a simulation, which can then shorten the run.
     ///
     /// ```
     /// # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -87,31 +117,116 @@ impl<M: Machine> History<M> {
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> bool {
-        self.check_linearizable(object, execute, answers).is_ok()
+        match self.check_linearizable(object, execute, answers) {
+            Err(error @ LinearizabilityError::Undecided) => {
+                panic!("{error}; `always_because` with `check_linearizable` shortens such a run")
+            }
+            result => result.is_ok(),
+        }
     }
 
     /// [`History::is_linearizable`] with a reason, whose text suits [`Scenario::always_because`](crate::Scenario::always_because).
     ///
     /// # Errors
     ///
-    /// If no pairing of answers with requests is linearizable. The error is that of the first pairing.
+    /// If no pairing of answers with requests is linearizable, or if the search gives up. An unmatched output is reported for
+    /// the pairing in which each output answers its oldest request.
     pub fn check_linearizable<O: Clone>(
         &self,
         object: O,
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let pairings = Pairings {
-            seen: self.seen(),
-            answers: &answers,
+        let all = Operations::new(self.seen(), &answers);
+        let earlier = Solved::take(self.seen()).unwrap_or_default();
+        let error = match find_order(&all, &object, &execute, &earlier) {
+            Outcome::Found(order) => {
+                Solved::keep(self.seen(), order);
+                return Ok(());
+            }
+            Outcome::NotFound => LinearizabilityError::NoOrder,
+            Outcome::LimitReached => LinearizabilityError::Undecided,
         };
-        let execute = &execute;
-        let tester = LinearizabilityTester::new(Single::<M, O> { object, execute });
-        pairings.check(0, tester, Vec::new())
+        Err(match all.first_unmatched() {
+            Some(answer) => LinearizabilityError::UnmatchedOutput {
+                node: answer.node,
+                output: format!("{:?}", answer.output),
+            },
+            None => error,
+        })
     }
 }
 
-/// The reason why a [`History`] is not linearizable.
+/// Tries the strategies, the cheapest first. `earlier` is an order for a prefix of the history. The outcome is `NotFound` only if
+/// there is no order.
+fn find_order<M: Machine, O: Clone>(
+    all: &Operations<'_, M>,
+    object: &O,
+    execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
+    earlier: &[Move],
+) -> Outcome {
+    let run = |strategy, prefer, kept: usize, calls| {
+        Search::new(all, execute, strategy, prefer).run(object.clone(), &earlier[..kept], calls)
+    };
+    match run(
+        Strategy::Exhaustive,
+        Prefer::Newest,
+        earlier.len(),
+        CALLS_QUICK,
+    ) {
+        Outcome::Found(order) => return Outcome::Found(order),
+        Outcome::NotFound if earlier.is_empty() => return Outcome::NotFound,
+        Outcome::NotFound | Outcome::LimitReached => {}
+    }
+    let revisions = REVISIONS.into_iter().filter(|_| !earlier.is_empty());
+    let revisions = revisions.map(|(reverted, prefer, calls)| {
+        let kept = earlier.len().saturating_sub(reverted);
+        (Strategy::Overwriting, prefer, kept, calls)
+    });
+    // The profiles along a single path take a quadratic number of calls.
+    let calls = CALLS_MAX + all.requests.len() * all.answers.len();
+    let whole = [Strategy::Overwriting, Strategy::Merging].map(|it| (it, Prefer::Newest, 0, calls));
+    for (strategy, prefer, kept, calls) in revisions.chain(whole) {
+        // `execute` may reject a request that is out of its order, such as the use of a handle before its creation.
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(strategy, prefer, kept, calls)));
+        if let Ok(found @ Outcome::Found(_)) = outcome {
+            return found;
+        }
+    }
+    run(Strategy::Exhaustive, Prefer::Newest, 0, calls)
+}
+
+/// The order that was found for a long history.
+struct Solved {
+    events: usize,
+    hash: u64,
+    order: Vec<Move>,
+}
+
+thread_local! {
+    /// A simulation checks its history after each event, and the previous order is usually nearly right. The search executes and
+    /// checks that order again, so it cannot cause a wrong verdict.
+    static LATEST: Cell<Option<Solved>> = const { Cell::new(None) };
+}
+
+impl Solved {
+    /// Takes the latest order of this thread, if it is for a prefix of `history`. One of another run could decide whether the
+    /// search gives up, and the result would depend on the number of threads.
+    fn take<M: Machine>(history: &[Seen<M>]) -> Option<Vec<Move>> {
+        let latest = LATEST.take()?;
+        (fixed_hash(history.get(..latest.events)?) == latest.hash).then_some(latest.order)
+    }
+
+    fn keep<M: Machine>(history: &[Seen<M>], order: Vec<Move>) {
+        LATEST.set((history.len() >= EVENTS_LONG).then(|| Solved {
+            events: history.len(),
+            hash: fixed_hash(history),
+            order,
+        }));
+    }
+}
+
+/// The reason why a [`History`] is not linearizable, or is not known to be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LinearizabilityError {
@@ -128,111 +243,9 @@ pub enum LinearizabilityError {
         /// The output as text.
         output: String,
     },
-}
-
-/// Each request is a thread of its own, named by its position in the history, because a client may continue without an
-/// answer.
-type Tester<'a, M, O> = LinearizabilityTester<usize, Single<'a, M, O>>;
-
-/// The ways to pair the outputs of a history with its requests.
-struct Pairings<'a, M: Machine> {
-    seen: &'a [Seen<M>],
-    answers: &'a dyn Fn(&M::Command, &M::Output) -> bool,
-}
-
-impl<M: Machine> Pairings<'_, M> {
-    /// Checks the history from the position `first` on. `tester` has the earlier events, and `open` the positions of the
-    /// earlier requests that have no answer yet.
-    fn check<O: Clone>(
-        &self,
-        first: usize,
-        mut tester: Tester<'_, M, O>,
-        mut open: Vec<usize>,
-    ) -> Result<(), LinearizabilityError> {
-        for (at, seen) in self.seen.iter().enumerate().skip(first) {
-            let (node, output) = match seen {
-                Seen::Asked { command, .. } => {
-                    open.push(at);
-                    let invoked = tester.on_invoke(at, command.clone());
-                    invoked.expect("each request has a thread of its own");
-                    continue;
-                }
-                Seen::Told { node, output } => (*node, output),
-            };
-            let answer = |request: usize, tester: &mut Tester<'_, M, O>, open: &mut Vec<usize>| {
-                open.retain(|other| *other != request);
-                let returned = tester.on_return(request, output.clone());
-                returned.expect("an open request has been invoked");
-            };
-            match self.candidates(&open, node, output)[..] {
-                [] if self.is_unmatched(at, &open, node, output) => {
-                    let output = format!("{output:?}");
-                    return Err(LinearizabilityError::UnmatchedOutput { node, output });
-                }
-                [] => {}
-                [request] => answer(request, &mut tester, &mut open),
-                [oldest, ref others @ ..] => {
-                    let check = |request| {
-                        let (mut tester, mut open) = (tester.clone(), open.clone());
-                        answer(request, &mut tester, &mut open);
-                        self.check(at + 1, tester, open)
-                    };
-                    let result = check(oldest);
-                    let fits = result.is_ok() || others.iter().any(|one| check(*one).is_ok());
-                    return if fits { Ok(()) } else { result };
-                }
-            }
-        }
-        match tester.is_consistent() {
-            true => Ok(()),
-            false => Err(LinearizabilityError::NoOrder),
-        }
-    }
-
-    /// The open requests that `output` can answer: those to its own node, or those to other nodes if there are none.
-    fn candidates(&self, open: &[usize], node: NodeId, output: &M::Output) -> Vec<usize> {
-        let matching = open.iter().filter(|at| self.is_answer(**at, output));
-        let (own, others): (Vec<_>, _) = matching.partition(|at| self.is_request_to(**at, node));
-        if own.is_empty() { others } else { own }
-    }
-
-    /// Whether the output at `at`, which answers no open request, may be an answer that `answers` has overlooked. One that
-    /// matches an earlier request is a repeated answer.
-    fn is_unmatched(&self, at: usize, open: &[usize], node: NodeId, output: &M::Output) -> bool {
-        open.iter()
-            .any(|request| self.is_request_to(*request, node))
-            && !(0..at).any(|earlier| self.is_answer(earlier, output))
-    }
-
-    fn is_answer(&self, at: usize, output: &M::Output) -> bool {
-        matches!(&self.seen[at], Seen::Asked { command, .. } if (self.answers)(command, output))
-    }
-
-    fn is_request_to(&self, at: usize, receiver: NodeId) -> bool {
-        matches!(self.seen[at], Seen::Asked { node, .. } if node == receiver)
-    }
-}
-
-/// The single copy of an object, to which requests are done one after the other.
-struct Single<'a, M: Machine, O> {
-    object: O,
-    execute: &'a dyn Fn(&mut O, &M::Command) -> M::Output,
-}
-
-impl<M: Machine, O: Clone> Clone for Single<'_, M, O> {
-    fn clone(&self) -> Self {
-        Single {
-            object: self.object.clone(),
-            execute: self.execute,
-        }
-    }
-}
-
-impl<M: Machine, O> SequentialSpec for Single<'_, M, O> {
-    type Op = M::Command;
-    type Ret = M::Output;
-
-    fn invoke(&mut self, command: &M::Command) -> M::Output {
-        (self.execute)(&mut self.object, command)
-    }
+    /// The search has found no order, and has given up before it had tried all of them.
+    #[error(
+        "undecided: no order of the requests was found that explains their answers, and the history is too long to try all orders"
+    )]
+    Undecided,
 }

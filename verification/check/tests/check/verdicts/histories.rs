@@ -1,0 +1,55 @@
+//! `History::check_linearizable` follows simulated runs, agrees with stateright's tester, and says when it gives up.
+
+mod random;
+mod register;
+
+use self::register::{Design, Register, answers, execute, scenario};
+use quorate_check::{Checks, Run, Settings, SimulatedModel, Table, passed};
+use quorate_model::Scenario;
+use quorate_simulator::Time;
+
+const LINEARIZABLE: &str = "the register is linearizable";
+
+fn simulate(design: Design, runs: u64) -> Vec<Run> {
+    let model = move || -> Scenario<Register> {
+        scenario(design).always_because(LINEARIZABLE, |state| {
+            let result = state.clients().check_linearizable(0, execute, answers);
+            result.map_err(|error| error.to_string())
+        })
+    };
+    let checks = Checks::new("register").simulation("three nodes", move |_| {
+        SimulatedModel::new(model()).think(Time::millis(800))
+    });
+    checks.run_all(&Settings {
+        threads: 1,
+        runs,
+        ..Settings::default()
+    })
+}
+
+fn assert_correct_registers_pass(runs: u64) {
+    for names_requests in [true, false] {
+        for retries in [true, false] {
+            for values in [u8::MAX, 3] {
+                let design = Design {
+                    names_requests,
+                    retries,
+                    values,
+                };
+                let runs = simulate(design, runs);
+                assert!(passed(&runs), "{design:?}\n{}", Table(&runs));
+            }
+        }
+    }
+}
+
+#[test]
+fn runs_of_100_requests_to_a_correct_register_pass() {
+    assert_correct_registers_pass(1);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn runs_of_100_requests_to_a_correct_register_pass_in_a_matrix_of_seeds() {
+    assert_correct_registers_pass(200);
+}
