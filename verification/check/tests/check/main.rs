@@ -3,6 +3,7 @@
 mod adapter;
 mod driver;
 mod findings;
+mod lease;
 mod link;
 mod models;
 mod pace;
