@@ -5,10 +5,12 @@
 //! - **A leader is elected**, and **a leader stays**: eventually one node leads for ever and a majority follows it.
 //! - **A submitted command is applied**: after a client has submitted a command to some leader, there comes a moment
 //!   when a majority is running, and every running node has applied the command once.
+//! - **A crashed leader is replaced**: in a configuration without [restarts](Limits::restarts), the other nodes elect a
+//!   leader and apply the submitted commands.
 //!
 //! # Assumptions
 //!
-//! - **A majority stays up**: crashes are bounded, and crashed nodes restart.
+//! - **A majority stays up**: crashes are bounded. Crashed nodes restart, unless the configuration keeps them down.
 //! - **The network loses a bounded number of messages**, and all others arrive, in any order: weak fairness of the
 //!   deliveries of each kind on each link.
 //! - **Disks work**: weak fairness of the syncs of each node.
@@ -40,6 +42,8 @@ pub const ELECTED: &str = "a leader is elected";
 pub const STAYS: &str = "a leader stays, and a majority follows it";
 /// A submitted command is eventually applied on all running nodes.
 pub const APPLIED: &str = "a submitted command is applied";
+/// The running nodes make progress after their leader has crashed for ever.
+pub const REPLACED: &str = "a crashed leader is replaced";
 
 /// The machine that `P` checks.
 pub type MachineOf<P> = <<P as Progress>::Protocol as Inspect<Digits>>::Machine;

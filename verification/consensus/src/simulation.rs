@@ -3,7 +3,8 @@
 //! The nodes replicate a [`Ledger`], whose every answer identifies the whole history before it. Clients open sessions,
 //! write, read, ask the wrong node, lose answers and retry. An operator may have nodes take snapshots. The
 //! [shared properties](crate::properties) are checked after every event. Once the faults end, all clients must finish,
-//! and all running members must reach the same state.
+//! and all running members must reach the same state. In half of the runs with fixed members, only a majority is running
+//! by then, and the other nodes stay down for ever.
 //!
 //! The model searches histories of a few operations for a linearization. A run has hundreds, so its history is checked
 //! by arithmetic instead (`history.rs`).
@@ -52,6 +53,9 @@ pub struct Setup<M: Machine> {
     pub loses_disks: bool,
     /// Whether clocks jump; true by default.
     pub clocks_jump: bool,
+    /// The bound on the [drift](quorate_simulator::Subject::drift_percent) of every clock; none by default. With a bound,
+    /// no clock jumps.
+    pub drift_percent: Option<u32>,
 }
 
 impl<M: Machine> Setup<M> {
@@ -64,6 +68,7 @@ impl<M: Machine> Setup<M> {
             snapshots: false,
             loses_disks: false,
             clocks_jump: true,
+            drift_percent: None,
         }
     }
 
@@ -72,6 +77,7 @@ impl<M: Machine> Setup<M> {
         snapshots: bool,
         loses_disks: bool,
         clocks_jump: bool,
+        drift_percent: Option<u32>,
     }
 }
 
@@ -95,6 +101,19 @@ pub trait Simulate: Sized {
         _view: View<'_, MachineOf<Self>>,
         _node: usize,
         _what: Happened,
+    ) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    /// Checks the invariants that hold only at the end of a turn of `node`, when all its due timers have fired.
+    ///
+    /// # Errors
+    ///
+    /// The invariant that does not hold.
+    fn turn_ended(
+        &mut self,
+        _view: View<'_, MachineOf<Self>>,
+        _node: usize,
     ) -> Result<(), Violation> {
         Ok(())
     }

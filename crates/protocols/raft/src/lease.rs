@@ -22,9 +22,9 @@
 //!   of its term, even if the transfer fails.
 //!
 //! The crate `quorate` sets the lease period to 200 ms and a follower's promise to 500 ms. A promise thus lasts 25%
-//! longer than two lease periods, so clock rates may differ by 25%. The simulator tests leases with clocks that drift.
-//! The model checker does not measure time: it only restricts the order in which `Timer::Lease` and `Timer::Promise`
-//! fire.
+//! longer than two lease periods, so clock rates may differ by 25%. The simulator tests these durations with clocks that
+//! run up to 11% fast or slow. The model checker does not measure time: it only restricts the order in which
+//! `Timer::Lease` and `Timer::Promise` fire.
 //!
 //! Leases are off by default, because a virtual machine that is paused together with its clocks may give one stale
 //! answer. A pause of the process alone is safe. The driver reads its clock after it has collected the events of a

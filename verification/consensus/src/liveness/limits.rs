@@ -6,6 +6,9 @@ use quorate_model::{Bound, Bounds};
 /// Each command appends a digit of its own.
 pub(super) const COMMANDS_MAX: u8 = 9;
 
+/// The name of the bound that keeps crashed nodes down.
+pub(super) const RESTARTS: &str = "restarts";
+
 /// The limits of one configuration. Start from the default, and call the methods that are named after the fields.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -18,6 +21,9 @@ pub struct Limits {
     pub commands: u8,
     /// The number of crashes, of all nodes together; 255 for any number.
     pub crashes: u8,
+    /// Whether crashed nodes restart. If not, the others must make progress without them. Clients then submit
+    /// commands only while the system is [at rest](super::Model::is_at_rest), which keeps the search small.
+    pub restarts: bool,
     /// The number of messages that are lost.
     pub losses: u8,
     /// The number of timers that fire before they are due.
@@ -38,6 +44,7 @@ impl Default for Limits {
             joins: 0,
             commands: 0,
             crashes: 0,
+            restarts: true,
             losses: 0,
             untimely: 0,
             entries: 4,
@@ -53,6 +60,7 @@ impl Limits {
         joins: u32,
         commands: u8,
         crashes: u8,
+        restarts: bool,
         losses: u8,
         untimely: u8,
         entries: u64,

@@ -1,7 +1,7 @@
 //! The liveness model. Its clients only remember whether their command was submitted and answered.
 
-use super::limits::COMMANDS_MAX;
-use super::{APPLIED, ELECTED, Limits, MachineOf, Missing, Progress, STAYS, TimerClass};
+use super::limits::{COMMANDS_MAX, RESTARTS};
+use super::{APPLIED, ELECTED, Limits, MachineOf, Missing, Progress, REPLACED, STAYS, TimerClass};
 use crate::Digits;
 use crate::inspect::is_leader;
 use crate::limits::{ENTRIES, WAITING};
@@ -58,10 +58,14 @@ impl<P: Progress> Model<P> {
         let configs = configs(&nodes, limits.joins, &genesis, |config| {
             own.configure(config)
         });
+        let mut bounds = own.bounds();
+        bounds
+            .own
+            .extend((!limits.restarts).then_some((RESTARTS, 0)));
         Model {
             name: name.into(),
             configs,
-            bounds: own.bounds(),
+            bounds,
             nodes,
             limits,
             missing,
@@ -134,6 +138,14 @@ impl<P: Progress> Model<P> {
         state.machines().count() >= majority(self.nodes.len()) && state.machines().all(has_all)
     }
 
+    /// Whether a running node follows a leader that is down, after every command was submitted.
+    fn has_lost_leader(&self, state: &State<Self>) -> bool {
+        let mut nodes = self.nodes.iter().zip(state.nodes());
+        let is_followed = |id: NodeId| state.machines().any(|one| one.leader() == Some(id));
+        !state.clients().submitted.contains(&false)
+            && nodes.any(|(id, node)| node.up().is_none() && is_followed(*id))
+    }
+
     /// Drops the assumption that this configuration is to show necessary.
     fn weaken(&self, liveness: Liveness<Self>) -> Liveness<Self> {
         let weakened = match &self.missing {
@@ -175,6 +187,13 @@ impl<P: Progress> Protocol for Model<P> {
         &self.bounds
     }
 
+    fn nodes_staying_down(&self) -> usize {
+        match self.limits.restarts {
+            true => 0,
+            false => self.limits.crashes.into(),
+        }
+    }
+
     fn disk(&self, node: NodeId) -> <MachineOf<P> as Machine>::Durable {
         self.own.disk(node)
     }
@@ -213,6 +232,10 @@ impl<P: Progress> Protocol for Model<P> {
     /// not have it.
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<MachineOf<P>>>) {
         self.own.requests(self, state, out);
+        // Requests during an election would make the search many times as large.
+        if !self.limits.restarts && !self.is_at_rest(state) {
+            return;
+        }
         let asked = state.clients();
         for (node, leader) in self.leaders(state) {
             let clients = (0..self.limits.commands).filter(|client| {
@@ -271,6 +294,10 @@ impl<P: Progress> Protocol for Model<P> {
     }
 
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
+        let down = || self.nodes.len() - state.machines().count();
+        if !self.limits.restarts && down() < usize::from(state.spent().crashes) {
+            return Some(RESTARTS);
+        }
         let mut running = state.nodes().filter_map(Node::up);
         let of_a_node = running.find_map(|up| {
             if up.gate().waiting().len() > 3 * self.limits.unsynced + 1 {
@@ -285,7 +312,9 @@ impl<P: Progress> Protocol for Model<P> {
     }
 
     fn omitted(&self) -> Vec<&'static str> {
-        self.own.omitted()
+        let mut omitted = self.own.omitted();
+        omitted.extend((!self.limits.restarts).then_some("recovery"));
+        omitted
     }
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
@@ -349,6 +378,14 @@ impl<P: Progress> Protocol for Model<P> {
                 APPLIED,
                 |state, _| state.clients().submitted.contains(&true),
                 |state, model| model.is_applied(state),
+            );
+        }
+        if !self.limits.restarts && matches!(self.missing, Missing::Nothing(_)) {
+            // The other properties imply this one. It is undecided unless some run has a leader that crashes.
+            liveness = liveness.leads_to(
+                REPLACED,
+                |state, model| model.has_lost_leader(state),
+                |state, model| model.is_led(state) && model.is_applied(state),
             );
         }
         if self.missing != Missing::Timing {

@@ -9,7 +9,7 @@ use crate::properties::{AGREEMENT, DURABLE, MEMORY};
 use crate::{Committed, Inspect};
 use quorate_machine::{Machine, NodeId, majority};
 use quorate_replicated::{Command, Consensus, Index, Output, Refusal, Snapshot, Term};
-use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake};
+use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake, draw_core};
 use std::collections::{BTreeSet, VecDeque};
 
 /// The size of a snapshot's parts; small, so that a snapshot has several.
@@ -34,6 +34,8 @@ pub struct Group<P: Simulate> {
     snapshots: u64,
     installed: u64,
     is_calm: bool,
+    /// The number of nodes that stay down after the last fault, in half of the runs.
+    staying_down: usize,
     damages_records: bool,
     own: P,
 }
@@ -57,6 +59,10 @@ impl<P: Simulate> Group<P> {
             snapshots: 0,
             installed: 0,
             is_calm: false,
+            staying_down: match setup.joins {
+                0 => nodes - majority(nodes),
+                _ => 0,
+            },
             damages_records: false,
             setup,
             mutant,
@@ -70,6 +76,20 @@ impl<P: Simulate> Group<P> {
         let mut group = Self::drawn(random, mutant);
         group.damages_records = mutant == Mutant::None && random.percent(50);
         group
+    }
+
+    /// Lets this many nodes stay down in half of the runs, in place of the largest minority.
+    #[must_use]
+    pub fn staying_down(mut self, nodes: usize) -> Self {
+        self.staying_down = nodes;
+        self
+    }
+
+    /// Replaces the protocol's [bound on the drift](field@Setup::drift_percent), to show that it needs that bound.
+    #[must_use]
+    pub fn drifting(mut self, percent: u32) -> Self {
+        self.setup.drift_percent = Some(percent);
+        self
     }
 
     /// The operator writes the next part of a snapshot, or now and then requests a new one.
@@ -156,7 +176,11 @@ impl<P: Simulate> Subject for Group<P> {
     }
 
     fn clocks_jump(&self) -> bool {
-        self.setup.clocks_jump
+        self.setup.clocks_jump && self.setup.drift_percent.is_none()
+    }
+
+    fn drift_percent(&self) -> Option<u32> {
+        self.setup.drift_percent
     }
 
     /// The operator that takes snapshots is the last client.
@@ -242,15 +266,15 @@ impl<P: Simulate> Subject for Group<P> {
         self.check_agreement(view, node, machine)
     }
 
+    fn turn_ended(&mut self, view: View<'_, MachineOf<P>>, node: usize) -> Result<(), Violation> {
+        self.own.turn_ended(view, node)
+    }
+
+    /// The other nodes crash only when the faults end. With `nodes_staying_down` they would crash earlier, and a bare
+    /// majority cannot have the rival leaders that the invariants need.
     fn core(&self, random: &mut Random) -> Vec<usize> {
-        let mut nodes: Vec<usize> = (0..self.ids.len()).collect();
-        if self.setup.joins == 0 {
-            random.shuffle(&mut nodes);
-            if random.percent(50) {
-                nodes.truncate(majority(nodes.len()));
-            }
-        }
-        nodes
+        let size = self.ids.len().saturating_sub(self.staying_down);
+        draw_core(self, size, random)
     }
 
     fn calm(&mut self, now: Time) {

@@ -20,7 +20,7 @@ pub mod properties;
 #[cfg(feature = "refinement")]
 mod refinement;
 mod scopes;
-mod simulation;
+pub mod simulation;
 
 #[cfg(feature = "entry")]
 pub use entry::ENTRY;

@@ -147,6 +147,7 @@ pub fn liveness(scope: Scope) -> Vec<Box<dyn LivenessCheck>> {
         pre_vote: true,
         ..limits(shared, &[])
     };
+    let down = |crashes| three().crashes(crashes).restarts(false);
     let holds = |name, limits| Model::new(name, limits, Missing::Nothing(Vec::new()));
     let needed = Missing::Nothing(vec![
         ("working disks", ELECTED, Pattern::syncs(), Fairness::None),
@@ -162,6 +163,15 @@ pub fn liveness(scope: Scope) -> Vec<Box<dyn LivenessCheck>> {
         holds("a gap", limits(three(), GAP)),
         holds("a lagging member", limits(three(), LAGGING)),
         holds("lost proposals", limits(two().commands(2).losses(1), &[])),
+        holds(
+            "a command, and a node that stays down",
+            pre_vote(down(1).commands(1)),
+        ),
+        Model::new(
+            "a majority stays down",
+            pre_vote(down(2)),
+            Missing::Recovery,
+        ),
     ];
     let ci = [
         holds("a crash", limits(two().commands(1).crashes(1), &[])),

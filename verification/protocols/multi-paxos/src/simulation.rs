@@ -13,12 +13,13 @@ use quorate_verify_consensus::simulation::{Group, Ledger, Mutant, Setup, Simulat
 /// Executes one run.
 pub fn simulate(plan: &Plan, mutant: Mutant) -> RunReport {
     run_encoded(plan, |random| {
-        Group::<Run>::drawn_with_damage(random, mutant)
+        Group::<MultiPaxosRun>::drawn_with_damage(random, mutant)
     })
 }
 
+/// Multi-Paxos's part of one run.
 #[derive(Default)]
-struct Run {
+pub struct MultiPaxosRun {
     /// The highest promise that each node's disk has had.
     promised: Vec<Ballot>,
     /// The highest slot that any node has executed.
@@ -27,7 +28,7 @@ struct Run {
     repairs: u64,
 }
 
-impl Run {
+impl MultiPaxosRun {
     /// Checks the slots that `member` is the first to execute.
     fn check_executed(
         &mut self,
@@ -48,7 +49,7 @@ impl Run {
     }
 }
 
-impl Simulate for Run {
+impl Simulate for MultiPaxosRun {
     type Protocol = MultiPaxosProtocol;
 
     fn draw(random: &mut Random, _: Mutant) -> (Self, Setup<MultiPaxos<Ledger>>) {
@@ -72,9 +73,9 @@ impl Simulate for Run {
             ..shared.clone()
         });
         let setup = Setup::new(configs, clients).snapshots(random.percent(70));
-        let run = Run {
+        let run = MultiPaxosRun {
             promised: vec![Ballot(0); members.len()],
-            ..Run::default()
+            ..MultiPaxosRun::default()
         };
         (run, setup.loses_disks(true))
     }

@@ -41,6 +41,8 @@ use quorate_paxos::{Command, Config, Durable, Message, Output, invariants};
 /// The property that every request is eventually answered.
 pub const ANSWERED: &str = "a request is answered";
 
+const ANSWERED_BY_MAJORITY: &str = "a request is answered while a node is down";
+
 /// If a configuration is expected to violate liveness, the checker must find the counterexample within this number of
 /// states.
 const LASSO_STATES_MAX: usize = 100_000;
@@ -163,6 +165,16 @@ fn quick() -> Vec<Named> {
             },
             Missing::Timing,
         ),
+        (
+            "one proposer, and another node that never restarts",
+            Limits { crashes: 1, ..ONE },
+            Missing::Recovery,
+        ),
+        (
+            "a majority stays down",
+            Limits { crashes: 2, ..ONE },
+            Missing::Majority,
+        ),
     ]
 }
 
@@ -182,16 +194,6 @@ fn ci() -> Vec<Named> {
                 ..ONE
             },
             Missing::Nothing(Vec::new()),
-        ),
-        (
-            "one proposer, and another node that never restarts",
-            Limits { crashes: 1, ..ONE },
-            Missing::Recovery,
-        ),
-        (
-            "a majority stays down",
-            Limits { crashes: 2, ..ONE },
-            Missing::Majority,
         ),
     ]
 }
@@ -377,7 +379,15 @@ impl Protocol for PaxosLiveness {
             Missing::Nothing(without) => without.iter().fold(liveness, |liveness, (what, whom)| {
                 liveness.without(*what, ANSWERED, whom.clone(), Fairness::None)
             }),
-            Missing::Recovery => liveness.fair(recoveries, Fairness::None),
+            // The first property implies this one. It is undecided unless a proposer is at work while a node is down.
+            Missing::Recovery => liveness.fair(recoveries, Fairness::None).leads_to(
+                ANSWERED_BY_MAJORITY,
+                |state: &State<Self>, _: &Self| {
+                    state.nodes().any(|node| node.up().is_none())
+                        && state.machines().any(|paxos| !paxos.attempts().is_empty())
+                },
+                |state: &State<Self>, model: &Self| model.all_answered(state),
+            ),
             Missing::Timing => liveness
                 .modulo("round numbers", |_, state| rounds::canonical_state(state))
                 .must_fail(LASSO_STATES_MAX),

@@ -3,12 +3,16 @@
 //! A follower that grants a lease *promises* not to vote for another node until its promise timer fires. Leases are safe
 //! only if the promise outlasts every lease that relies on it, even if the clocks run at different rates. The model has
 //! no clocks, so it enforces this order directly: the promise timer fires only after the timers of those leases. All
-//! other timers may fire at any moment and in any order.
+//! other timers may fire at any moment and in any order. The simulation checks that the durations of production give this
+//! order (`simulation/leases.rs`).
 
 use super::{Digits, Limits, Op, RaftModel};
 use quorate_machine::NodeId;
 use quorate_model::{Property, Protocol, State};
 use quorate_raft::{Leader, Lease, Message, Progress, Raft, Role, StateMachine, Term, Timer};
+
+/// The name of the invariant that a lease excludes leaders of later terms.
+pub(super) const EXCLUSIVE: &str = "no node is elected while another holds a lease";
 
 /// Whether some leader's lease relies on `node`'s promise not to vote for another node. This includes a promise whose
 /// message has not reached the leader yet. A lease is ignored once its timer has fired, even if a buggy leader still
@@ -81,8 +85,7 @@ pub(super) fn safety(limits: &Limits) -> Option<Property<RaftModel>> {
             .running(state)
             .any(|(id, up)| holds_lease(id, &up.machine))
     };
-    let property =
-        Property::always_because("no node is elected while another holds a lease", exclusive);
+    let property = Property::always_because(EXCLUSIVE, exclusive);
     (limits.leases > 0 && !has_reads(limits)).then(|| property.given(is_held))
 }
 
@@ -101,7 +104,7 @@ fn has_reads(limits: &Limits) -> bool {
 }
 
 /// Whether node `id` is a leader that would answer a read without contacting its followers.
-fn holds_lease(id: NodeId, raft: &Raft<Digits>) -> bool {
+pub(super) fn holds_lease<S: StateMachine>(id: NodeId, raft: &Raft<S>) -> bool {
     let Role::Leader(leader) = raft.role() else {
         return false;
     };

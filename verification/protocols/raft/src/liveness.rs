@@ -79,6 +79,7 @@ impl Progress for Limits {
             .joins(self.joins)
             .commands(self.commands)
             .crashes(self.crashes)
+            .restarts(self.restarts)
             .losses(self.losses)
             .untimely(self.untimely)
             .entries(self.entries)

@@ -3,15 +3,20 @@
 //! A *run* is one simulated execution, whose configuration is chosen at random from a seed. A run has two to seven
 //! initial members, pre-vote and check-quorum on or off, and long or short election timeouts. The limits on entries per
 //! request and on unacknowledged entries are large or tiny. A simulated administrator, the *operator*, requests
-//! leadership transfers. In some runs the nodes take snapshots, and in some the members change.
+//! leadership transfers. In some runs the nodes take snapshots, and in some the members change. Half of the runs have
+//! leader leases, with the durations of production and clocks that drift by up to [`DRIFT_PERCENT`].
 //! [`quorate_verify_consensus::simulation`] supplies the clients and the shared properties.
 //!
 //! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. The invariants that
 //! compare whole logs are checked only after a step that changes a log, a commit index, a term, a vote or a role. No
 //! other step can violate them.
 
+mod leases;
+
+pub use leases::DRIFT_PERCENT;
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
 
+use self::leases::Leases;
 use crate::RaftProtocol;
 use quorate_machine::NodeId;
 use quorate_raft::{Command, Config, Durable, Index, Output, Payload, Raft, Term, invariants};
@@ -54,6 +59,8 @@ pub struct RaftRun {
     members_at: Vec<Index>,
     /// The number of membership changes that the operator has requested.
     changes: u64,
+    /// Present in a run with leader leases.
+    leases: Option<Leases>,
 }
 
 impl RaftRun {
@@ -146,16 +153,8 @@ impl Simulate for RaftRun {
         let clients = random.within(2..=6) as usize;
         let election_ticks = random.within(10..=40) as u32;
         let spread = random.within(5..=40) as u32;
-        // Enable leases in half of the simulations that have no deliberate bug (mutant). A follower's promise not to vote
-        // must outlast two leases, even if the follower's clock runs four times as fast as the leader's. So
-        // `promise_ticks` below is just over 2 * 4 times the lease duration.
-        let lease = match mutant == Mutant::None && random.percent(50) {
-            true => random.within(1..=u64::from(election_ticks / 3)) as u32,
-            false => 0,
-        };
-        let model = Config {
-            promise_ticks: 2 * 4 * lease + lease.min(1),
-            lease_ticks: lease,
+        let has_leases = mutant == Mutant::None && random.percent(50);
+        let mut model = Config {
             election_ticks: election_ticks..=election_ticks + spread,
             heartbeat_ticks: random.within(1..=u64::from(election_ticks / 3)) as u32,
             pre_vote: random.percent(60),
@@ -168,6 +167,7 @@ impl Simulate for RaftRun {
                 .unwrap_or(1024),
             ..Config::new(ids[0], founders.iter().copied(), Ledger::default())
         };
+        let leases = has_leases.then(|| Leases::enable(&mut model, ids.len(), random));
         let configs = ids.iter().map(|id| {
             let joins = !founders.contains(id);
             Config {
@@ -181,7 +181,7 @@ impl Simulate for RaftRun {
             .joins(joining as usize)
             .snapshots(random.percent(60))
             .loses_disks(true)
-            .clocks_jump(lease == 0);
+            .drift_percent(has_leases.then_some(DRIFT_PERCENT));
         let run = RaftRun {
             before: vec![None; ids.len()],
             changes_members,
@@ -192,6 +192,7 @@ impl Simulate for RaftRun {
             votes: BTreeMap::new(),
             damaged: BTreeSet::new(),
             hand_overs: 0,
+            leases,
         };
         (run, setup)
     }
@@ -232,7 +233,17 @@ impl Simulate for RaftRun {
         Ok(())
     }
 
+    fn turn_ended(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
+        match &mut self.leases {
+            Some(leases) => leases.turn_ended(view, &self.ids, node),
+            None => Ok(()),
+        }
+    }
+
     fn told(&mut self, node: usize, output: &Output<Ledger>) {
+        if let (Some(leases), Output::Answered { id, .. }) = (&mut self.leases, output) {
+            leases.answered(node, *id);
+        }
         if let Output::Members { index, .. } = output {
             self.members_at[node] = *index;
         }
@@ -261,11 +272,13 @@ impl Simulate for RaftRun {
         let changed = self.past.committed().iter().filter(|first| {
             matches!(&first.entry.payload, Payload::Members(members) if members.is_settled())
         });
-        vec![
+        let mut counters = vec![
             ("hand-overs requested", self.hand_overs),
             ("membership changes requested", self.changes),
             ("membership changes committed", changed.count() as u64),
-        ]
+        ];
+        counters.extend(self.leases.as_ref().map(Leases::coverage));
+        counters
     }
 
     fn forget(disk: &mut Durable<u64>) {

@@ -162,6 +162,7 @@ fn models(scope: Scope) -> Vec<Model<ZabLiveness>> {
     let without = |label, property, pattern| (label, property, pattern, Fairness::None);
     let (three, two) = (Limits::default, || Limits::default().nodes(2));
     let (command, empty, diverged) = (|| two().commands(1), Disks::Empty, Disks::Diverged);
+    let down = |crashes| three().crashes(crashes).restarts(false);
     let election_needs = Missing::Nothing(vec![
         without(
             "election timers that fire",
@@ -210,6 +211,12 @@ fn models(scope: Scope) -> Vec<Model<ZabLiveness>> {
             empty,
             Missing::Losses("Ack"),
         ),
+        holds(
+            "a command, and a node that stays down",
+            down(1).commands(1),
+            empty,
+        ),
+        model("a majority stays down", down(2), empty, Missing::Recovery),
     ];
     match scope {
         Scope::Quick => quick,

@@ -1,6 +1,8 @@
 //! The simulator finds what it must find, finds nothing where nothing is, and a seed means one run.
 
 mod kinds;
+mod leases;
+mod outages;
 
 use quorate_simulator::{Keep, Plan, Simulated, minimise};
 use quorate_suite::PROTOCOLS;

@@ -24,6 +24,9 @@ pub struct Limits {
     pub change: Vec<u32>,
     /// The maximum number of crashes, for all nodes together. 255 means no limit.
     pub crashes: u8,
+    /// Whether crashed nodes restart. If not, the others must make progress without them, and clients submit commands
+    /// only while nothing is in flight.
+    pub restarts: bool,
     /// The maximum number of lost messages.
     pub losses: u8,
     /// The maximum number of premature timeouts, such as an election timeout while the leader is working normally.
@@ -59,6 +62,7 @@ impl Default for Limits {
             joins: 0,
             change: Vec::new(),
             crashes: 0,
+            restarts: true,
             losses: 0,
             untimely: 0,
             pre_vote: false,

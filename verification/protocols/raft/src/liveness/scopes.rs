@@ -88,6 +88,16 @@ fn quick() -> Vec<Named> {
             without(vec![]),
         ),
         (
+            "a command, and a node that stays down",
+            Limits {
+                commands: 1,
+                crashes: 1,
+                restarts: false,
+                ..production()
+            },
+            without(vec![]),
+        ),
+        (
             "a command and a lost message",
             Limits {
                 commands: 1,
