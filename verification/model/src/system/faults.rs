@@ -21,7 +21,9 @@ pub(crate) fn staying_down<P: Protocol>(protocol: &P, bounds: &Bounds) -> usize 
 pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     let (crashing, stable) = crashing(protocol);
     let mut notes = Vec::new();
-    if bounds.crashes > 0 && !stable.is_empty() {
+    // Lost disks and damaged records do not count as crashes, but they spare the same nodes.
+    let has_disk_faults = protocol.lost_disks() > 0 || protocol.damaged_records() > 0;
+    if (bounds.crashes > 0 || has_disk_faults) && !stable.is_empty() {
         notes.push(match crashing.is_empty() {
             true => Note::NoCrashes,
             false => Note::never_crashing(&stable),

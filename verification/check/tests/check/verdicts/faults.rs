@@ -205,6 +205,13 @@ fn a_node_that_never_crashes_does_so_in_no_search() {
 }
 
 #[test]
+fn a_search_without_crashes_names_the_node_that_keeps_its_disk() {
+    let model = first_runs().bounds(crashing(0)).losing_disks(1);
+    let runs = run(checks().safety(model.never_crashing([NODES[0]])));
+    assert_passes_assuming(&runs, "no crash of n1 (`never_crashing`)");
+}
+
+#[test]
 fn a_node_that_never_crashes_is_not_interchangeable_with_others() {
     let runs = run(checks().safety(first_runs().symmetric().never_crashing([NODES[0]])));
     expect(&runs, RUNS, Holds);
