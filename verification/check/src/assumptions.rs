@@ -168,7 +168,7 @@ impl Run {
         }
     }
 
-    /// Whether a search lacks this assumption only because it has nothing to which it applies.
+    /// Whether a search lacks this assumption only because it has nothing to which it applies, or makes a stronger one.
     fn is_unaffected_by(&self, premise: &Note) -> bool {
         let lets_nodes_stay_down = |note| matches!(note, Note::StayingDown { .. });
         match premise {
@@ -177,7 +177,12 @@ impl Run {
             Note::Restarts if self.engine == Engine::Safety => {
                 !self.notes().any(lets_nodes_stay_down)
             }
-            Note::Restarts | Note::StayingDown { .. } => self.has_note(&Note::NoCrashes),
+            Note::Restarts => self.has_note(&Note::NoCrashes),
+            Note::StayingDown { nodes: most } => self.notes().any(|note| match note {
+                Note::NoCrashes | Note::Restarts => true,
+                Note::StayingDown { nodes } => nodes <= *most,
+                _ => false,
+            }),
             Note::IntactDisks => self.coverage().count(Category::Step, "sync") == 0,
             _ => false,
         }

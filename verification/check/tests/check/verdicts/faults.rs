@@ -156,6 +156,14 @@ fn a_configuration_without_crashes_does_not_hide_that_nodes_restart() {
 }
 
 #[test]
+fn configurations_that_differ_in_restarts_share_the_weakest_assumption() {
+    let both = checks().liveness(write(1).staying_down(1));
+    let runs = run(both.liveness(write(2)));
+    assert_passes_assuming(&runs, "all crashed nodes but 1 restart");
+    assert_passes_assuming(&runs, "more in some configurations");
+}
+
+#[test]
 fn a_node_that_stays_down_is_no_way_out_of_a_deadlock() {
     let make = || {
         let once = writer(2, false).never_crashing([NODES[0]]);
