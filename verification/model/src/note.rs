@@ -118,8 +118,8 @@ sentences! {
         Drift { percent: usize } = "clocks drift by at most {percent} % and never jump",
         /// The faults of a simulation are drawn from its seeds.
         FaultsEnd = "an outage lasts up to 6 s, and all faults end",
-        /// A simulation has restored lost disks.
-        OneLostDisk = "one disk is lost at a time",
+        /// A simulation has restored lost disks. A restore reads the disk of every peer, also of one that stays down.
+        OneLostDisk = "one disk is lost at a time, and even peers that are down answer its restore",
         /// A run loses a limited number of messages.
         Losses { limit: LossLimit } = "{limit}",
         /// A simulation passes values instead of bytes.

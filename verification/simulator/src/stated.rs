@@ -176,12 +176,14 @@ impl Campaign {
             }
         }
         let bounded: u64 = self.values(DRIFT).map(|(_, runs)| runs).sum();
+        // A script has its own drift, whatever the statement says.
+        let is_bounded = is_drawn && bounded >= self.runs;
         match self
             .values(DRIFT)
             .map(|(percent, _)| percent as usize)
             .max()
         {
-            Some(percent) if bounded >= self.runs && (percent == 0 || has(Kind::Drift)) => {
+            Some(percent) if is_bounded && (percent == 0 || has(Kind::Drift)) => {
                 notes.push(Note::Drift { percent });
             }
             _ if is_drawn && has(Kind::Drift) => notes.push(Note::DefaultDrift),
@@ -199,5 +201,38 @@ impl Campaign {
             let number = counter.strip_prefix(before)?.strip_suffix(after)?;
             Some((number.parse().ok()?, *runs))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn campaign(counters: &[&'static str]) -> Campaign {
+        Campaign {
+            runs: 1,
+            coverage: counters.iter().map(|name| (*name, 1)).collect(),
+            ..Campaign::default()
+        }
+    }
+
+    #[test]
+    fn scripted_drift_does_not_cover_the_stated_range() {
+        let claims_range = |counters: &[&'static str]| {
+            let mut runs = campaign(counters);
+            runs.counts.add_fault(Kind::Drift);
+            runs.assumptions().contains(&Note::Drift { percent: 5 })
+        };
+        let stated = "runs within 5 % of drift";
+        assert!(claims_range(&[stated]));
+        assert!(!claims_range(&[stated, SCRIPTED]));
+    }
+
+    #[test]
+    fn a_restore_assumes_answers_of_peers_that_are_down() {
+        let mut runs = campaign(&[]);
+        runs.counts.restored = 1;
+        let text = runs.assumptions()[0].to_string();
+        assert!(text.contains("peers that are down answer"), "{text}");
     }
 }
