@@ -12,8 +12,9 @@ use quorate_simulator::{Subject, Time};
 const DELAYS_MAX: usize = 3;
 /// The steps that may be replayed to find the faults that do not affect a trace. Those that are not tried stay listed.
 const REPLAYED_STEPS_MAX: usize = 20_000;
-const NEEDS_DRIFT: &str = "these steps need the drift of a clock, by which one timer overtakes another; if the protocol \
-                           assumes less drift, use `drifting(percent)` or `without_faults([Kind::Drift])`";
+const NEEDS_DRIFT: &str = "these steps do not fail at these times if all clocks have the same rate, so probably one timer \
+                           overtakes another; if the protocol assumes less drift, use `drifting(percent)` or \
+                           `without_faults([Kind::Drift])`";
 const NEEDS_PAUSE: &str = "these steps need a pause, after which a node takes its events before the timers that are due; if \
                            the protocol assumes that no process pauses, use `without_faults([Kind::Pause])`";
 
@@ -43,10 +44,10 @@ impl Timing {
 
     /// `model` with the clocks of the run.
     pub(super) fn applied_to(&self, model: &RunModel) -> RunModel {
-        self.with_faults(model, &self.faults)
+        model.with_clocks(self.clocks(&self.faults))
     }
 
-    fn with_faults(&self, model: &RunModel, faults: &[Injected]) -> RunModel {
+    fn clocks(&self, faults: &[Injected]) -> Clocks {
         let mut clocks = Clocks::new(self.tick.0);
         for injected in faults {
             let during = injected.from.0..injected.until.0;
@@ -56,7 +57,7 @@ impl Timing {
                 _ => {}
             }
         }
-        model.with_clocks(clocks)
+        clocks
     }
 
     /// Whether the simulation is known to allow the steps of `trace`. The model can leave out any delivery and any sync,
@@ -80,7 +81,7 @@ impl Timing {
     /// A line for each drift, pause and long delay in `trace`, which violates `property`, and advice on those that it needs.
     pub(super) fn causes(&self, model: &RunModel, property: &str, trace: &Trace) -> Vec<String> {
         let file = Counterexample::new("", property, trace);
-        let replayed = |faults: &[Injected]| self.with_faults(model, faults).replay(&file);
+        let replayed = |faults: &[Injected]| model.with_clocks(self.clocks(faults)).replay(&file);
         let end = trace.steps.last().and_then(time).unwrap_or_default();
         let mut faults = self.faults.clone();
         faults.retain(|one| one.from <= end);
@@ -94,12 +95,27 @@ impl Timing {
         }
         let mut lines = Vec::from_iter(faults.iter().map(|fault| format!("fault {fault}")));
         lines.extend(self.delays(trace));
-        for (kind, advice) in [(Kind::Drift, NEEDS_DRIFT), (Kind::Pause, NEEDS_PAUSE)] {
-            let mut others = faults.clone();
-            others.retain(|one| one.fault.kind() != kind);
-            if others.len() < faults.len() && replayed(&others).is_none() {
-                lines.push(advice.to_owned());
-            }
+        let is_drift = |one: &Injected| one.fault.kind() == Kind::Drift;
+        let (drifts, pauses): (Vec<_>, Vec<_>) = faults.into_iter().partition(is_drift);
+        // Without its drift, the timer of a fast clock is not due at its time in the steps, whatever causes the failure.
+        let fails_at = |rate: u64| {
+            let mut clocks = self.clocks(&pauses);
+            (0..trace.nodes.len()).for_each(|node| clocks.drift(node, 0..u64::MAX, rate));
+            model.with_clocks(clocks).replay(&file).is_some()
+        };
+        let rates = drifts.iter().filter_map(|one| match one.fault {
+            Fault::Drift(_, rate) => Some(rate),
+            _ => None,
+        });
+        if let Some((fastest, slowest)) = rates.clone().min().zip(rates.max())
+            && replayed(&pauses).is_none()
+            && !fails_at(fastest)
+            && !fails_at(slowest)
+        {
+            lines.push(NEEDS_DRIFT.to_owned());
+        }
+        if !pauses.is_empty() && replayed(&drifts).is_none() {
+            lines.push(NEEDS_PAUSE.to_owned());
         }
         lines
     }

@@ -307,3 +307,21 @@ fn no_message_is_left_out_if_the_simulation_loses_none() {
     let text = describe_replay(&file, &toy::replay(make(30), &file));
     assert!(text.starts_with("passed: the file has no steps"), "{text}");
 }
+
+#[test]
+fn a_fast_clock_is_not_blamed_for_a_failure_with_only_one_timer() {
+    let checks = checks().simulation("toy", |_| {
+        let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
+            toy.count += u8::from(input.is_some());
+            fx.arm(Timer::Tick, 100..=100);
+        };
+        let model = model(1, step).always("below 10", |state| highest_count(state) < 10);
+        let others = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Drift);
+        SimulatedModel::new(model).without_faults(others)
+    });
+    let shorten = |seed| checks.tasks()[0].shorten(&Plan::new(seed, 20), "below 10");
+    let traces = (0..100).filter_map(shorten);
+    let text: String = traces.map(|(_, trace)| trace.to_string()).collect();
+    assert!(text.contains("the ticks of n1"), "{text}");
+    assert!(!text.contains("overtakes"), "{text}");
+}
