@@ -3,6 +3,7 @@
 //! A script cannot skip a command, so a path that needs a late command has all earlier ones. A file keeps them for its replay,
 //! but the text and the diagram omit those without any effect.
 
+use super::clocks::Armed;
 use crate::report::trace::UNCHANGED;
 use crate::system::any::AnyProtocol;
 use crate::system::pool::Parts;
@@ -32,6 +33,7 @@ pub(super) fn mark(
         let is_idle = step.effects.is_empty()
             && step.now.is_none()
             && is_earlier_request(&path[index..])
+            && (step.at.is_none() || !arms_timer(&path[index], protocol))
             && (before.nodes == after.nodes || is_needless());
         idle.extend(is_idle.then_some(index));
         if is_idle || (before == after && client(&path[index]).is_none()) {
@@ -44,6 +46,15 @@ pub(super) fn mark(
 fn is_earlier_request(steps: &[PathStep<AnyProtocol>]) -> bool {
     let own = client(&steps[0]);
     own.is_some() && steps[1..].iter().any(|later| client(later) == own)
+}
+
+/// Whether the step starts or restarts a timer. A state has no deadlines, but the times of later steps depend on them.
+fn arms_timer((before, action): &PathStep<AnyProtocol>, protocol: &AnyProtocol) -> bool {
+    let mut armed = Armed::default();
+    if let Some(action) = action {
+        step::play(protocol, &Parts::default(), before, action, &mut armed);
+    }
+    !armed.0.is_empty()
 }
 
 fn client((_, action): &PathStep<AnyProtocol>) -> Option<u8> {

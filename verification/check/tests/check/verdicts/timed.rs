@@ -325,3 +325,26 @@ fn a_fast_clock_is_not_blamed_for_a_failure_with_only_one_timer() {
     assert!(text.contains("the ticks of n1"), "{text}");
     assert!(!text.contains("overtakes"), "{text}");
 }
+
+#[test]
+fn a_request_that_only_restarts_a_timer_is_listed() {
+    // The node counts after 200 ticks, unless it has had no request for 50.
+    let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        None => {
+            fx.arm(Timer::Retry, 50..=50);
+            fx.arm(Timer::Tick, 200..=200);
+        }
+        Some(Event::Timeout(Timer::Tick)) => toy.count = 1 - toy.phase,
+        Some(Event::Timeout(Timer::Retry)) => toy.phase = 1,
+        Some(_) => fx.arm(Timer::Retry, 50..=50),
+    };
+    let checks = checks().simulation("toy", move |_| {
+        let model = model(1, step).client([0; 100]);
+        let model = model.always("no count", |state| highest_count(state) == 0);
+        SimulatedModel::new(model).without_faults(Kind::ALL)
+    });
+    let (trace, file) = failure(checks, "no count");
+    let requests = trace.to_string().matches("asks n1").count();
+    assert!(requests >= 3, "{trace}");
+    assert_eq!(trace.listed_steps(), file.steps.len(), "{trace}");
+}
