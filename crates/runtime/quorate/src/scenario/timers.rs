@@ -28,6 +28,8 @@ struct Field<S: StateMachine> {
     latest: OfState<S, u64>,
     /// The commands with the ticks to try. The last one is stale.
     offer: OfState<S, Vec<S::Command>>,
+    /// Those of them that end at the earliest deadline, and the stale one.
+    punctual: OfState<S, Vec<S::Command>>,
 }
 
 type OfState<S, T> = Arc<dyn Fn(&S) -> T + Send + Sync>;
@@ -65,6 +67,10 @@ impl<S: StateMachine> ReplicaScenario<S> {
             latest: Arc::new(move |state| timers(state).outlook().tick),
             offer: Arc::new(move |state| {
                 let ticks = timers(state).ticks_to_check();
+                ticks.into_iter().map(command).collect()
+            }),
+            punctual: Arc::new(move |state| {
+                let ticks = timers(state).punctual_ticks();
                 ticks.into_iter().map(command).collect()
             }),
         });
@@ -111,10 +117,11 @@ impl<S: StateMachine> ReplicaScenario<S> {
         let pending = Vec::from_iter(uncommitted.filter_map(|entry| tick_in(&entry.payload)));
         for field in &self.ticking.fields {
             let mut commands = (field.offer)(&leader.replicated().state);
-            // If one of the fresh ticks is in the log already, any other would be ignored like the stale one.
+            // If one of the fresh ticks is in the log already, `advance` ignores any other, so a few stand for all. The stale
+            // one is not enough: `apply` may drop the first tick, and the counterexample files of 0.7 name punctual ones.
             let fresh = ..commands.len().saturating_sub(1);
             if pending.iter().any(|tick| commands[fresh].contains(tick)) {
-                commands.drain(fresh);
+                commands = (field.punctual)(&leader.replicated().state);
             }
             out.extend(commands.into_iter().map(|command| Request {
                 client: self.scripts.len() as u8,

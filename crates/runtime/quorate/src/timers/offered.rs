@@ -19,9 +19,7 @@ type TickResult = (Vec<u64>, Vec<Vec<u64>>);
 impl<K: Ord> Timers<K> {
     /// A tick at each deadline, one just before it, one for each other result, and last a stale tick.
     pub(crate) fn ticks_to_check(&self) -> Vec<Tick> {
-        // A leader has seen all running timers, and the new ones up to some number.
-        let views = (!self.running.is_empty()).then_some(0).into_iter();
-        let views = Vec::from_iter(views.chain(self.new.keys().map(|(number, _)| *number)));
+        let views = self.views();
         let mut ticks = Vec::from_iter(views.iter().flat_map(|sets| self.at_deadlines(*sets)));
 
         let idle = self.tick_for(0, 0);
@@ -30,15 +28,27 @@ impl<K: Ord> Timers<K> {
         let starting = views.iter().flat_map(|sets| self.starting_late(*sets));
         ticks.extend(starting.filter(|tick| results.insert(self.result_of(tick))));
 
-        ticks.extend(views.last().map(|sets| {
-            let first_due = self.deadlines(*sets).first().copied();
-            Tick {
-                after: self.clock.tick.wrapping_sub(1),
-                id: self.clock.tick,
-                ..self.tick_for(*sets, first_due.unwrap_or(0))
-            }
-        }));
+        ticks.extend(self.punctual_ticks().pop());
         ticks
+    }
+
+    /// Those of the ticks to check that end at the earliest deadline that their leader has seen, and last the stale tick.
+    pub(crate) fn punctual_ticks(&self) -> Vec<Tick> {
+        let punctual = |sets: u64| Some(self.tick_for(sets, *self.deadlines(sets).first()?));
+        let mut ticks = Vec::from_iter(self.views().into_iter().filter_map(punctual));
+        let stale = ticks.last().map(|tick| Tick {
+            after: tick.after.wrapping_sub(1),
+            id: tick.after,
+            ..*tick
+        });
+        ticks.extend(stale);
+        ticks
+    }
+
+    /// A leader has seen all running timers, and the new ones up to one of these numbers.
+    fn views(&self) -> Vec<u64> {
+        let running = (!self.running.is_empty()).then_some(0).into_iter();
+        Vec::from_iter(running.chain(self.new.keys().map(|(number, _)| *number)))
     }
 
     /// The time left of each running timer, and the duration of each new one up to the number `sets`.

@@ -147,3 +147,25 @@ fn ticks_are_early_on_time_and_late_and_have_distinct_labels() {
         ]
     );
 }
+
+/// The counterexample files of 0.7 name these ticks.
+#[test]
+fn the_tick_at_the_earliest_deadline_is_offered_for_each_view() {
+    for seed in 0..500 {
+        let timers = random_timers(seed);
+        let mut earliest = timers.first_due_nanos();
+        let mut expected = Vec::from_iter(earliest.map(|nanos| timers.tick_for(0, nanos)));
+        for &(number, duration) in timers.new.keys() {
+            let nanos = duration.min(earliest.unwrap_or(duration));
+            expected.push(timers.tick_for(number, nanos));
+            earliest = Some(nanos);
+        }
+        let (offered, mut punctual) = (timers.ticks_to_check(), timers.punctual_ticks());
+        assert!(
+            punctual.iter().all(|it| offered.contains(it)),
+            "seed {seed}"
+        );
+        assert_eq!(punctual.pop().as_ref(), offered.last(), "seed {seed}");
+        assert_eq!(punctual, expected, "seed {seed}");
+    }
+}

@@ -52,3 +52,39 @@ fn the_model_finds_two_deadlines_that_one_tick_passes() {
     assert_eq!(violated, ["the loan ends once"]);
     assert!(report(true).passed());
 }
+
+/// An alarm that notices if the tick that ended it arrives again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Alarm {
+    ended_by: Option<Tick>,
+    is_repeated: bool,
+    timers: Timers<u8>,
+}
+
+impl StateMachine for Alarm {
+    type Command = Tick;
+    type Query = ();
+    type Response = ();
+
+    fn apply(&mut self, _: Index, tick: &Tick) {
+        self.is_repeated |= self.ended_by == Some(*tick);
+        if !self.timers.advance(tick).is_empty() {
+            self.ended_by = Some(*tick);
+        }
+    }
+
+    fn query(&self, (): &()) {}
+}
+
+#[test]
+fn the_model_repeats_a_tick_that_is_not_committed_yet() {
+    let mut alarm = Alarm::default();
+    alarm.timers.set(0, Duration::ZERO);
+    let scenario = ReplicaScenario::new("an alarm", alarm)
+        .terms(1)
+        .timers(|alarm| &alarm.timers, |tick| tick)
+        .always("no tick is repeated", |alarm| !alarm.is_repeated);
+    let report = check(scenario, Options::default()).unwrap();
+    let violated = Vec::from_iter(report.violations().map(|it| it.name.as_str()));
+    assert_eq!(violated, ["no tick is repeated"]);
+}
