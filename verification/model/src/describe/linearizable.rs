@@ -1,6 +1,7 @@
 //! Linearizability of what the clients of a [`Scenario`](crate::Scenario) saw.
 
 mod pairing;
+mod refute;
 mod search;
 
 use self::pairing::Operations;
@@ -9,6 +10,7 @@ use crate::hash::fixed_hash;
 use crate::{History, Seen};
 use quorate_machine::{Machine, NodeId};
 use std::cell::Cell;
+use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The calls of `execute` after which a search of the whole history gives up. The manual states the sum of all limits.
@@ -45,8 +47,8 @@ impl<M: Machine> History<M> {
     ///
     /// # Panics
     ///
-    /// If the result is [undecided](LinearizabilityError::Undecided), as it usually is for a violation in a long history. Use
-    /// [`History::check_linearizable`] in a simulation, which can then shorten the run.
+    /// If the result is [undecided](LinearizabilityError::Undecided), as it usually is for a violation in a long history. In a
+    /// simulation, use [`History::check_linearizable_hashed`].
     ///
     /// ```
     /// # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -119,7 +121,7 @@ impl<M: Machine> History<M> {
     ) -> bool {
         match self.check_linearizable(object, execute, answers) {
             Err(error @ LinearizabilityError::Undecided) => {
-                panic!("{error}; `always_because` with `check_linearizable` shortens such a run")
+                panic!("{error}")
             }
             result => result.is_ok(),
         }
@@ -138,8 +140,37 @@ impl<M: Machine> History<M> {
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
         let all = Operations::new(self.seen(), &answers);
+        self.judge(&all, &object, &execute, &|| false)
+    }
+
+    /// [`History::check_linearizable`] for an object that can be compared and hashed. Prefer it in a simulation, because it can
+    /// also prove a violation in a long history, such as a stale read.
+    ///
+    /// Equal objects must give equal answers, and stay equal. `execute` may get a request that it has executed already.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`History::check_linearizable`].
+    pub fn check_linearizable_hashed<O: Clone + Eq + Hash>(
+        &self,
+        object: O,
+        execute: impl Fn(&mut O, &M::Command) -> M::Output,
+        answers: impl Fn(&M::Command, &M::Output) -> bool,
+    ) -> Result<(), LinearizabilityError> {
+        let all = Operations::new(self.seen(), &answers);
+        let has_no_order = || refute::has_no_order(&all, &object, &execute);
+        self.judge(&all, &object, &execute, &has_no_order)
+    }
+
+    fn judge<O: Clone>(
+        &self,
+        all: &Operations<'_, M>,
+        object: &O,
+        execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
+        has_no_order: &dyn Fn() -> bool,
+    ) -> Result<(), LinearizabilityError> {
         let earlier = Solved::take(self.seen()).unwrap_or_default();
-        let error = match find_order(&all, &object, &execute, &earlier) {
+        let error = match find_order(all, object, execute, &earlier, has_no_order) {
             Outcome::Found(order) => {
                 Solved::keep(self.seen(), order);
                 return Ok(());
@@ -158,12 +189,13 @@ impl<M: Machine> History<M> {
 }
 
 /// Tries the strategies, the cheapest first. `earlier` is an order for a prefix of the history. The outcome is `NotFound` only if
-/// there is no order.
+/// there is no order. `has_no_order` tries to prove that.
 fn find_order<M: Machine, O: Clone>(
     all: &Operations<'_, M>,
     object: &O,
     execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
     earlier: &[Move],
+    has_no_order: &dyn Fn() -> bool,
 ) -> Outcome {
     let run = |strategy, prefer, kept: usize, calls| {
         Search::new(all, execute, strategy, prefer).run(object.clone(), &earlier[..kept], calls)
@@ -186,8 +218,13 @@ fn find_order<M: Machine, O: Clone>(
     // The profiles along a single path take a quadratic number of calls.
     let calls = CALLS_MAX + all.requests.len() * all.answers.len();
     let whole = [Strategy::Overwriting, Strategy::Merging].map(|it| (it, Prefer::Newest, 0, calls));
-    for (strategy, prefer, kept, calls) in revisions.chain(whole) {
+    // The first revision is cheaper than a refutation, and usually succeeds if there is an order.
+    let cheaper = usize::from(!earlier.is_empty());
+    for (index, (strategy, prefer, kept, calls)) in revisions.chain(whole).enumerate() {
         // `execute` may reject a request that is out of its order, such as the use of a handle before its creation.
+        if index == cheaper && catch_unwind(AssertUnwindSafe(has_no_order)).unwrap_or(false) {
+            return Outcome::NotFound;
+        }
         let outcome = catch_unwind(AssertUnwindSafe(|| run(strategy, prefer, kept, calls)));
         if let Ok(found @ Outcome::Found(_)) = outcome {
             return found;
@@ -245,7 +282,8 @@ pub enum LinearizabilityError {
     },
     /// The search has found no order, and has given up before it had tried all of them.
     #[error(
-        "undecided: no order of the requests was found that explains their answers, and the history is too long to try all orders"
+        "undecided: no order of the requests was found that explains their answers, but there are too many to try all; \
+         `History::check_linearizable_hashed` decides more histories, as do fewer requests and answers that name their request"
     )]
     Undecided,
 }

@@ -13,7 +13,9 @@ const LINEARIZABLE: &str = "the register is linearizable";
 fn simulate(design: Design, runs: u64) -> Vec<Run> {
     let model = move || -> Scenario<Register> {
         scenario(design).always_because(LINEARIZABLE, |state| {
-            let result = state.clients().check_linearizable(0, execute, answers);
+            let result = state
+                .clients()
+                .check_linearizable_hashed(0, execute, answers);
             result.map_err(|error| error.to_string())
         })
     };
@@ -35,6 +37,7 @@ fn assert_correct_registers_pass(runs: u64) {
                     names_requests,
                     retries,
                     values,
+                    reads_locally: false,
                 };
                 let runs = simulate(design, runs);
                 assert!(passed(&runs), "{design:?}\n{}", Table(&runs));
@@ -46,6 +49,21 @@ fn assert_correct_registers_pass(runs: u64) {
 #[test]
 fn runs_of_100_requests_to_a_correct_register_pass() {
     assert_correct_registers_pass(1);
+}
+
+#[test]
+fn a_stale_read_in_a_run_of_100_requests_is_a_violation() {
+    let design = Design {
+        names_requests: true,
+        retries: true,
+        values: u8::MAX,
+        reads_locally: true,
+    };
+    let table = Table(&simulate(design, 10)).to_string();
+    assert!(
+        table.contains("no order of the requests explains"),
+        "{table}"
+    );
 }
 
 #[test]

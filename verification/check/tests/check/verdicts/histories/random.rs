@@ -16,7 +16,7 @@ const DONE: u8 = 200;
 /// An output that answers no command.
 const NOTICE: u8 = 201;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Object {
     Register(u8),
     Counter(u8),
@@ -185,6 +185,9 @@ fn short_histories_get_the_verdict_of_staterights_tester() {
         let tester = LinearizabilityTester::new(object.clone());
         let expected = stateright_accepts(&events, 0, tester, Vec::new());
         assert_eq!(result.is_ok(), expected, "{object:?}: {events:?}");
+        let hashed =
+            history(&events).check_linearizable_hashed(object.clone(), Object::invoke, answers);
+        assert_eq!(hashed, result, "{object:?}: {events:?}");
         match result {
             Ok(()) => linearizable += 1,
             Err(NoOrder) => without_order += 1,
@@ -211,6 +214,45 @@ fn long_histories_of_each_object_are_linearizable() {
         let result = history(&events).check_linearizable(object.clone(), Object::invoke, answers);
         assert_eq!(result, Ok(()), "seed {seed}, {object:?}");
     }
+}
+
+#[test]
+fn comparing_objects_refutes_no_linearizable_history() {
+    // These are too long for the first attempt of the search, so the refutation sees them all.
+    let workload = Workload {
+        requests: 30,
+        lost_percent: 3,
+        ..LONG
+    };
+    for seed in 0..40 {
+        let object = &OBJECTS[seed as usize % 2];
+        let mut events = generate(object.clone(), &workload, &mut Random::new(seed, 0));
+        let read = [asked(NodeId(1), READ), told(NodeId(1), 0)];
+        events.splice(..0, read.into_iter().cycle().take(204));
+        let result =
+            history(&events).check_linearizable_hashed(object.clone(), Object::invoke, answers);
+        assert_eq!(result, Ok(()), "seed {seed}, {object:?}");
+    }
+}
+
+#[test]
+fn comparing_objects_proves_stale_reads_in_long_histories() {
+    let (one, three) = (NodeId(1), NodeId(3));
+    let check = |tail: &[Seen<Toy>]| {
+        let mut events = races(50, 1);
+        events.extend_from_slice(tail);
+        history(&events).check_linearizable_hashed(Object::Register(0), Object::invoke, answers)
+    };
+    let read = |value| [asked(one, READ), told(one, value)];
+    assert_eq!(check(&read(1)), Ok(()));
+    assert_eq!(check(&read(2)), Err(NoOrder));
+
+    // Each of twenty lost writes can take effect at any time, but only once.
+    let mut tail = Vec::from_iter((10..30).map(|value| asked(three, value)));
+    tail.extend([10, 11].into_iter().flat_map(read));
+    assert_eq!(check(&tail), Ok(()));
+    tail.extend(read(10));
+    assert_eq!(check(&tail), Err(NoOrder));
 }
 
 /// Concurrent writes of 1 and 2, `count` times, and then a read of `value`.

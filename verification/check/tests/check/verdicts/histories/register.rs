@@ -15,6 +15,8 @@ pub(super) struct Design {
     pub(super) retries: bool,
     /// The written values are below this number.
     pub(super) values: u8,
+    /// The mistake of answering a read from the node's own copy.
+    pub(super) reads_locally: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -144,6 +146,9 @@ impl Machine for Register {
     fn step(&mut self, config: &Self::Config, event: Event<Self>, fx: &mut Effects<Self>) {
         let may_arm = !matches!(event, Event::Receive { .. });
         match event {
+            Event::Command(command) if config.1.reads_locally && command.write.is_none() => {
+                fx.output(execute(&mut self.disk.stored.value, &command));
+            }
             Event::Command(command) => {
                 self.disk.operations += 1;
                 fx.persist(self.disk);
