@@ -5,6 +5,7 @@
 
 mod cluster;
 mod faulty;
+mod leases;
 
 use cluster::{Run, Sum, run};
 use faulty::VotesTwice;

@@ -44,6 +44,11 @@ impl<P: Simulate> Group<P> {
     /// A group with a random size and configuration.
     pub fn drawn(random: &mut Random, mutant: Mutant) -> Self {
         let (own, setup) = P::draw(random, mutant);
+        Self::new(own, setup, mutant, random)
+    }
+
+    /// A group with this setup, in place of one from [`Simulate::draw`]. Only the pace of its clients is random.
+    pub fn new(own: P, setup: Setup<MachineOf<P>>, mutant: Mutant, random: &mut Random) -> Self {
         let nodes = setup.configs.len();
         // Logs are compared as a whole, so runs are many rather than long: some 200 operations each.
         let think = Time::millis(random.within(20..=200) * setup.clients as u64);

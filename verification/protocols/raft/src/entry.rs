@@ -32,6 +32,12 @@ pub static ENTRY: Entry = Entry {
             },
         },
         Simulated {
+            name: "raft-leases",
+            about: "lease reads with the durations of production, and clocks that drift",
+            is_mutant: false,
+            run: |plan| run_encoded(plan, simulation::leases::drawn),
+        },
+        Simulated {
             name: "raft-amnesia",
             about: "mutant: a node loses its vote at a restart",
             is_mutant: true,

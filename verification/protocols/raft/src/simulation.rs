@@ -3,17 +3,16 @@
 //! A *run* is one simulated execution, whose configuration is chosen at random from a seed. A run has two to seven
 //! initial members, pre-vote and check-quorum on or off, and long or short election timeouts. The limits on entries per
 //! request and on unacknowledged entries are large or tiny. A simulated administrator, the *operator*, requests
-//! leadership transfers. In some runs the nodes take snapshots, and in some the members change. Half of the runs have
-//! leader leases, with the durations of production and clocks that drift by up to [`DRIFT_PERCENT`].
+//! leadership transfers. In some runs the nodes take snapshots, and in some the members change. [`leases`] has a
+//! second simulation, with the lease durations of production.
 //! [`quorate_verify_consensus::simulation`] supplies the clients and the shared properties.
 //!
 //! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. The invariants that
 //! compare whole logs are checked only after a step that changes a log, a commit index, a term, a vote or a role. No
 //! other step can violate them.
 
-mod leases;
+pub mod leases;
 
-pub use leases::DRIFT_PERCENT;
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
 
 use self::leases::Leases;
@@ -59,11 +58,76 @@ pub struct RaftRun {
     members_at: Vec<Index>,
     /// The number of membership changes that the operator has requested.
     changes: u64,
-    /// Present in a run with leader leases.
+    /// Present only in the simulation of [`leases`].
     leases: Option<Leases>,
 }
 
 impl RaftRun {
+    /// Draws the configuration of a group with `nodes` initial members. A change to the order of the draws gives every seed
+    /// another run.
+    fn draw_group(
+        random: &mut Random,
+        mutant: Mutant,
+        nodes: u32,
+        changes_members: bool,
+    ) -> (Self, Setup<Raft<Ledger>>) {
+        let founders: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
+        let joining = if changes_members { 2 } else { 0 };
+        let ids: Vec<NodeId> = (1..=nodes + joining).map(NodeId).collect();
+        let clients = random.within(2..=6) as usize;
+        let election_ticks = random.within(10..=40) as u32;
+        let spread = random.within(5..=40) as u32;
+        // Enable leases in half of the simulations that have no deliberate bug (mutant). A follower's promise not to vote
+        // must outlast two leases, even if the follower's clock runs four times as fast as the leader's. So
+        // `promise_ticks` below is just over 2 * 4 times the lease duration.
+        let lease = match mutant == Mutant::None && random.percent(50) {
+            true => random.within(1..=u64::from(election_ticks / 3)) as u32,
+            false => 0,
+        };
+        let model = Config {
+            promise_ticks: 2 * 4 * lease + lease.min(1),
+            lease_ticks: lease,
+            election_ticks: election_ticks..=election_ticks + spread,
+            heartbeat_ticks: random.within(1..=u64::from(election_ticks / 3)) as u32,
+            pre_vote: random.percent(60),
+            check_quorum: random.percent(60),
+            batch_entries: random.pick(&[1, 2, 8, 1024]).unwrap_or(1),
+            window_entries: random.pick(&[1, 4, 1024]).unwrap_or(1),
+            max_waiting: random.pick(&[2, 16, 1024]).unwrap_or(2),
+            max_sessions: random
+                .pick(&[clients as u32, clients as u32 + 1, 1024])
+                .unwrap_or(1024),
+            ..Config::new(ids[0], founders.iter().copied(), Ledger::default())
+        };
+        let configs = ids.iter().map(|id| {
+            let joins = !founders.contains(id);
+            Config {
+                id: *id,
+                joins,
+                members: if joins { Vec::new() } else { founders.clone() },
+                ..model.clone()
+            }
+        });
+        let setup = Setup::new(configs, clients)
+            .joins(joining as usize)
+            .snapshots(random.percent(60))
+            .loses_disks(true)
+            .clocks_jump(lease == 0);
+        let run = RaftRun {
+            before: vec![None; ids.len()],
+            changes_members,
+            past: invariants::History::new(founders),
+            members_at: vec![Index(0); ids.len()],
+            changes: 0,
+            ids,
+            votes: BTreeMap::new(),
+            damaged: BTreeSet::new(),
+            hand_overs: 0,
+            leases: None,
+        };
+        (run, setup)
+    }
+
     /// Checks the invariants that can fail only after the state of `node` has changed.
     fn check_changed_node(
         &mut self,
@@ -146,55 +210,8 @@ impl Simulate for RaftRun {
 
     fn draw(random: &mut Random, mutant: Mutant) -> (Self, Setup<Raft<Ledger>>) {
         let nodes = random.pick(FOUNDERS).unwrap_or(3);
-        let founders: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         let changes_members = mutant == Mutant::None && random.percent(40);
-        let joining = if changes_members { 2 } else { 0 };
-        let ids: Vec<NodeId> = (1..=nodes + joining).map(NodeId).collect();
-        let clients = random.within(2..=6) as usize;
-        let election_ticks = random.within(10..=40) as u32;
-        let spread = random.within(5..=40) as u32;
-        let has_leases = mutant == Mutant::None && random.percent(50);
-        let mut model = Config {
-            election_ticks: election_ticks..=election_ticks + spread,
-            heartbeat_ticks: random.within(1..=u64::from(election_ticks / 3)) as u32,
-            pre_vote: random.percent(60),
-            check_quorum: random.percent(60),
-            batch_entries: random.pick(&[1, 2, 8, 1024]).unwrap_or(1),
-            window_entries: random.pick(&[1, 4, 1024]).unwrap_or(1),
-            max_waiting: random.pick(&[2, 16, 1024]).unwrap_or(2),
-            max_sessions: random
-                .pick(&[clients as u32, clients as u32 + 1, 1024])
-                .unwrap_or(1024),
-            ..Config::new(ids[0], founders.iter().copied(), Ledger::default())
-        };
-        let leases = has_leases.then(|| Leases::enable(&mut model, ids.len(), random));
-        let configs = ids.iter().map(|id| {
-            let joins = !founders.contains(id);
-            Config {
-                id: *id,
-                joins,
-                members: if joins { Vec::new() } else { founders.clone() },
-                ..model.clone()
-            }
-        });
-        let setup = Setup::new(configs, clients)
-            .joins(joining as usize)
-            .snapshots(random.percent(60))
-            .loses_disks(true)
-            .drift_percent(has_leases.then_some(DRIFT_PERCENT));
-        let run = RaftRun {
-            before: vec![None; ids.len()],
-            changes_members,
-            past: invariants::History::new(founders),
-            members_at: vec![Index(0); ids.len()],
-            changes: 0,
-            ids,
-            votes: BTreeMap::new(),
-            damaged: BTreeSet::new(),
-            hand_overs: 0,
-            leases,
-        };
-        (run, setup)
+        Self::draw_group(random, mutant, nodes, changes_members)
     }
 
     fn check(
@@ -272,13 +289,15 @@ impl Simulate for RaftRun {
         let changed = self.past.committed().iter().filter(|first| {
             matches!(&first.entry.payload, Payload::Members(members) if members.is_settled())
         });
-        let mut counters = vec![
-            ("hand-overs requested", self.hand_overs),
-            ("membership changes requested", self.changes),
-            ("membership changes committed", changed.count() as u64),
-        ];
-        counters.extend(self.leases.as_ref().map(Leases::coverage));
-        counters
+        let hand_overs = ("hand-overs requested", self.hand_overs);
+        match &self.leases {
+            Some(leases) => vec![hand_overs, leases.coverage()],
+            None => vec![
+                hand_overs,
+                ("membership changes requested", self.changes),
+                ("membership changes committed", changed.count() as u64),
+            ],
+        }
     }
 
     fn forget(disk: &mut Durable<u64>) {

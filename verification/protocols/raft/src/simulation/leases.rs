@@ -1,18 +1,19 @@
-//! Leader leases in the simulation, with the durations of production.
+//! The simulation `raft-leases`: leader leases with the durations of production, under the drift that they permit.
 //!
 //! A stale read needs a lease that is too long, a partition, an election and a write, all within some milliseconds. So
 //! the simulation also checks the cause, which the model checker only assumes: a promise outlasts the lease that relies
 //! on it.
 
-use super::Ledger;
+use super::{Ledger, Mutant, RaftGroup, RaftRun};
 use crate::leases::{EXCLUSIVE, holds_lease};
 use quorate_machine::NodeId;
 use quorate_raft::{Config, Leader, Promise, Raft, Role};
 use quorate_simulator::{Random, View, Violation};
 
-/// The durations of `Reads::Leased` in ticks of 10 ms. A test of `quorate-suite` compares them with those of production.
-const LEASE_TICKS: u32 = 20;
-const PROMISE_TICKS: u32 = 51;
+/// The lease period of `Reads::Leased`, in ticks of 10 ms. A test of `quorate-conform` compares it with that of production.
+pub const LEASE_TICKS: u32 = 20;
+/// The duration of a promise, in the same ticks.
+pub const PROMISE_TICKS: u32 = 51;
 
 /// The drift that leases permit: every clock runs within this many percent of true time.
 ///
@@ -20,6 +21,32 @@ const PROMISE_TICKS: u32 = 51;
 pub const DRIFT_PERCENT: u32 = 11;
 
 const OUTLASTS: &str = "a promise outlasts the lease that relies on it";
+
+/// The number of members is drawn from this list. The groups are small and their members are fixed, which keeps runs cheap.
+const MEMBERS: &[u32] = &[2, 3, 3, 3, 3, 5];
+
+/// A random group with the leases of production, whose clocks drift by up to [`DRIFT_PERCENT`] and never jump.
+pub fn drawn(random: &mut Random) -> RaftGroup {
+    let nodes = random.pick(MEMBERS).unwrap_or(3);
+    let (mut run, mut setup) = RaftRun::draw_group(random, Mutant::None, nodes, false);
+    // The default election timeout is longer than a promise, and would hide one that ends early. So most runs keep their
+    // short timeouts.
+    let has_default_timeouts = random.percent(25);
+    for config in &mut setup.configs {
+        (config.lease_ticks, config.promise_ticks) = (LEASE_TICKS, PROMISE_TICKS);
+        if has_default_timeouts {
+            let defaults = Config::new(config.id, [], Ledger::default());
+            config.election_ticks = defaults.election_ticks;
+            config.heartbeat_ticks = defaults.heartbeat_ticks;
+        }
+    }
+    run.leases = Some(Leases {
+        waiting: vec![Vec::new(); setup.configs.len()],
+        local_reads: 0,
+    });
+    let setup = setup.drift_percent(Some(DRIFT_PERCENT));
+    RaftGroup::new(run, setup, Mutant::None, random)
+}
 
 /// The leases of one run.
 pub(super) struct Leases {
@@ -30,22 +57,6 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    /// Enables leases in the configuration of a group of `nodes` nodes.
-    pub(super) fn enable(config: &mut Config<Ledger>, nodes: usize, random: &mut Random) -> Self {
-        (config.lease_ticks, config.promise_ticks) = (LEASE_TICKS, PROMISE_TICKS);
-        // The default election timeout is longer than a promise, and would hide one that ends early. So most runs keep
-        // their short timeouts.
-        if random.percent(25) {
-            let defaults = Config::new(config.id, [], Ledger::default());
-            config.election_ticks = defaults.election_ticks;
-            config.heartbeat_ticks = defaults.heartbeat_ticks;
-        }
-        Leases {
-            waiting: vec![Vec::new(); nodes],
-            local_reads: 0,
-        }
-    }
-
     pub(super) fn answered(&mut self, node: usize, read: u64) {
         self.local_reads += u64::from(!self.waiting[node].contains(&read));
     }
