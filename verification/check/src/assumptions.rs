@@ -149,10 +149,15 @@ impl Run {
         self.notes().filter(Note::is_assumption)
     }
 
-    /// The premises, with one for all that concern fairness.
+    /// The premises, with one for all that concern fairness, and only the cause of an absence of crashes.
     fn summarised_premises(&self) -> Vec<Note> {
         let (fair, mut others): (Vec<_>, Vec<_>) =
             self.premises().partition(|one| one.fairness().is_some());
+        let may_crash = self
+            .within
+            .iter()
+            .any(|one| one.name == "crashes" && one.limit > 0);
+        others.retain(|note| !may_crash || *note != Note::NoCrashes);
         others.extend(fair.first().map(|_| Note::FairScheduling));
         others
     }
@@ -177,7 +182,7 @@ impl Run {
             Note::Restarts if self.engine == Engine::Safety => {
                 !self.notes().any(lets_nodes_stay_down)
             }
-            Note::Restarts => self.has_note(&Note::NoCrashes),
+            Note::Restarts | Note::NoCrashes => self.has_note(&Note::NoCrashes),
             Note::StayingDown { nodes: most } => self.notes().any(|note| match note {
                 Note::NoCrashes | Note::Restarts => true,
                 Note::StayingDown { nodes } => nodes <= *most,

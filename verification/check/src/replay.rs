@@ -2,7 +2,7 @@
 
 use crate::Checks;
 use crate::simulation::{is_seed, is_simulated};
-use quorate_model::{Counterexample, Replay, ReplayMismatch};
+use quorate_model::{Counterexample, Replay, ReplayMismatch, TIMEOUT_LIMIT};
 use std::time::Duration;
 
 /// The end of the text for a pass of a simulation's file.
@@ -64,7 +64,10 @@ pub fn describe_replay(counterexample: &Counterexample, replay: &Replay) -> Stri
     };
     let prevented = prevented
         .as_ref()
-        .map(|step| format!("This step is not possible any more: `{step}`\n"));
+        .map(|step| match step.strip_suffix(TIMEOUT_LIMIT) {
+            Some(step) => format!("This step was not taken: `{step}`{TIMEOUT_LIMIT}\n"),
+            None => format!("This step is not possible any more: `{step}`\n"),
+        });
     format!(
         "passed: {steps}; its seed was simulated again, without a failure in {states} steps\n{}{COVERAGE}",
         prevented.unwrap_or_default()

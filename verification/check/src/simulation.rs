@@ -7,10 +7,10 @@ mod timing;
 mod vacuity;
 
 pub use self::budget::StepBudget;
+pub use self::failure::seed_counterexample;
 pub(crate) use self::failure::{counterexample, is_seed, is_simulated};
 pub use self::vacuity::Searched;
 
-use self::failure::SEED;
 use self::source::{Drawn, Source};
 use crate::link::{FOLLOWS_RULES, SimulatedLink};
 use crate::{
@@ -217,6 +217,7 @@ impl SimulationTask {
         let (mut trace, is_shortened) =
             reduced.unwrap_or_else(|_| (failure::unreduced(report), false));
         explain_crash(&mut trace, report);
+        trace.extend_reason((!is_shortened).then(|| failure::NO_STEPS.to_owned()));
         (trace, is_shortened)
     }
 
@@ -225,7 +226,7 @@ impl SimulationTask {
     /// A pass has no step taken and none prevented if the steps fail, but with a timing that the simulation may exclude.
     fn follow(&self, plan: &Plan, counterexample: &Counterexample) -> Option<Replay> {
         let source = self.source.as_ref()?;
-        let model = source.model(plan)?;
+        let model = source.model(&failure::whole(plan))?;
         let Some(timing) = quorate_simulator::quietly(|| source.timing(plan)).flatten() else {
             return model.judge(counterexample);
         };
@@ -323,27 +324,29 @@ impl Task for SimulationTask {
                 return Some(Ok(followed));
             };
             // The protocol has changed, and the seed may still find a violation in another way.
-            return Some(Ok(match self.repeat(&plan, counterexample) {
-                Replay::Passed { states, .. } => Replay::Passed {
-                    taken,
-                    prevented,
-                    states,
+            return Some(Ok(
+                match self.repeat(&failure::whole(&plan), counterexample) {
+                    Replay::Passed { states, .. } => Replay::Passed {
+                        taken,
+                        prevented,
+                        states,
+                    },
+                    violated => violated,
                 },
-                violated => violated,
-            }));
+            ));
         }
         if !failure::is_of_seed(&self.part, &counterexample.configuration) {
             return None;
         }
         let step = counterexample.steps.first().cloned().unwrap_or_default();
-        let Some(seed) = step.strip_prefix(SEED).and_then(|seed| seed.parse().ok()) else {
+        let Some(plan) = failure::parse_plan(&step) else {
             return Some(Err(ReplayMismatch::Step {
                 number: 1,
                 step,
                 states: 0,
             }));
         };
-        Some(Ok(self.repeat(&Plan::new(seed, SECONDS), counterexample)))
+        Some(Ok(self.repeat(&plan, counterexample)))
     }
 
     fn encode(&mut self, encoding: &dyn Any) {
@@ -371,8 +374,8 @@ impl Task for SimulationTask {
 
     fn shorten(&self, plan: &Plan, property: &str) -> Option<(Counterexample, Trace)> {
         let trace = failure::shortened(self.source.as_ref()?, plan, property)?;
-        let title = failure::title(&self.part, plan);
-        Some((Counterexample::new(&title, property, &trace), trace))
+        let file = failure::steps_counterexample(&self.part, plan, property, &trace);
+        Some((file, trace))
     }
 
     fn run_explorable(&self, title: Option<&str>) -> Option<Explorable> {
@@ -380,7 +383,7 @@ impl Task for SimulationTask {
             Some(title) => failure::plan_of(&self.part, title)?,
             None => Plan::new(0, SECONDS),
         };
-        let model = self.source.as_ref()?.model(&plan)?;
+        let model = self.source.as_ref()?.model(&failure::whole(&plan))?;
         Some(model.explorable(&failure::title(&self.part, &plan)))
     }
 

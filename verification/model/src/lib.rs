@@ -137,7 +137,7 @@ pub use report::trace::{ApplicationStep, Cycle, Effect, Trace, TraceStep, Underw
 pub use report::xml::escape;
 pub use report::{Bound, Expectation, PropertyReport, Report, Stop, Verdict};
 #[doc(hidden)]
-pub use run_model::{Clocks, NO_PANIC, RunModel};
+pub use run_model::{Clocks, NO_PANIC, RunModel, TIMEOUT_LIMIT};
 pub use search::check::{
     CheckError, LivenessError, Options, Progress, ProgressFn, Search, ViolationFn, check,
     check_covered,

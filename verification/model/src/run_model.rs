@@ -11,7 +11,7 @@ mod walk;
 
 pub use self::clocks::Clocks;
 
-use self::walk::{Walk, Walker};
+use self::walk::{ADDED_TIMEOUTS_MAX, Walk, Walker};
 use crate::report::counterexample::time_text;
 use crate::search::replay::Syncs;
 use crate::system::any::AnyProtocol;
@@ -23,6 +23,10 @@ use std::sync::Arc;
 
 /// The name that the simulator has for the part of [`NO_FAILURE`] about panics.
 pub const NO_PANIC: &str = "no step panics";
+
+/// The end of the text of a prevented step, if its replay has added `ADDED_TIMEOUTS_MAX` timeouts.
+#[doc(hidden)]
+pub const TIMEOUT_LIMIT: &str = "\nThe replay has reached its limit of 10 000 timeouts that the file lacks, and has tried no step after them.";
 
 /// The nodes, clients and invariants of one simulated run.
 pub struct RunModel {
@@ -104,11 +108,13 @@ impl RunModel {
             return Some(Replay::Violated(trace));
         }
         let other = goal.other_violation(&walk, walker.times(&walk));
+        let is_cut = walk.steps.len() >= steps.len() + ADDED_TIMEOUTS_MAX;
+        let limit = if is_cut { TIMEOUT_LIMIT } else { "" };
         Some(match other {
             Some((name, trace)) => Replay::violation(counterexample, name, trace),
             None => Replay::Passed {
                 taken: prevented.unwrap_or(steps.len()),
-                prevented: prevented.map(|index| steps[index].1.to_owned()),
+                prevented: prevented.map(|index| steps[index].1.to_owned() + limit),
                 states: walk.steps.len() + 1,
             },
         })

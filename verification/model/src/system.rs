@@ -333,6 +333,12 @@ impl<P: Protocol> System<P> {
                 continue;
             };
             running += usize::from(self.crashing[index]);
+            // The names in `timer_waits_for` are compared with the timers that are ever armed.
+            if !self.protocol.timer_waits().is_empty() {
+                for timer in &up.timers {
+                    held.armed(fixed_hash(timer), timer);
+                }
+            }
             if self.protocol.is_node_busy(&state.nodes[index]) {
                 let mut requests = Vec::new();
                 self.protocol.requests(state, &mut requests);

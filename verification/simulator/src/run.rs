@@ -160,7 +160,7 @@ pub fn run_subject<S: Subject>(
         violation.reason += UNBOUNDED_CRASHES;
     }
     let mut coverage = world.subject.coverage();
-    coverage.extend(stated.coverage(&ids, world.stayed_down, is_scripted));
+    coverage.extend(stated.coverage(&ids, world.stayed_down.len(), is_scripted));
     if world.subject.damages_records() {
         coverage.extend(world.repairs.coverage());
     }

@@ -74,8 +74,8 @@ pub(crate) struct World<S: Subject> {
     delayed_until: Time,
     /// Whether the subject has found that the run has settled.
     pub(crate) has_settled: bool,
-    /// The number of nodes outside the core.
-    pub(crate) stayed_down: usize,
+    /// The nodes outside the core.
+    pub(crate) stayed_down: Vec<NodeId>,
     done: bool,
 }
 
@@ -123,7 +123,7 @@ impl<S: Subject> World<S> {
             calm: None,
             delayed_until: Time(0),
             has_settled: false,
-            stayed_down: 0,
+            stayed_down: Vec::new(),
             done: false,
             subject,
         }

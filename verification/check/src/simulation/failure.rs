@@ -13,7 +13,7 @@ use crate::{Evidence, Finding, Run};
 use quorate_model::{Counterexample, Effect, RunModel, Trace, TraceStep, What};
 use quorate_simulator::{
     COMPACTION, Cause, Consequence, DETERMINISTIC, DRIVER_COUNTERS, Keep, LoggedEvent, PROGRESS,
-    Plan, RunReport, Runner, clock_advice, is_scrambled, minimise, quietly,
+    Plan, RunReport, Runner, Time, clock_advice, is_scrambled, minimise, quietly,
 };
 use std::cell::LazyCell;
 use std::collections::{HashMap, VecDeque};
@@ -33,25 +33,73 @@ const NO_CLOCK: &str = "these steps have no clock, so one timer can overtake ano
 /// The end of a configuration's name in the counterexample of a simulation.
 const SIMULATED: &str = " (simulated)";
 /// The beginning of the only step of a counterexample without a model.
-pub(super) const SEED: &str = "seed ";
+const SEED: &str = "seed ";
+/// The options of `simulate` that select some of a seed's faults.
+const ONLY: &str = " --only ";
+const UNTIL: &str = " --until ";
+/// The beginning of the line in a trace's reason that has those options, if its steps need them.
+const FEWER_FAULTS: &str = "these steps have the drifts and pauses of the run with";
+pub(super) const NO_STEPS: &str =
+    "this failure is not shortened to steps, so its file replays the seed";
+
+/// The run of the same seed with all its faults.
+pub(super) fn whole(plan: &Plan) -> Plan {
+    Plan::new(plan.seed, plan.seconds)
+}
+
+/// The seed of `plan`, with its length if that is not the usual one.
+fn seed_text(plan: &Plan) -> String {
+    match plan.seconds {
+        SECONDS => format!("{SEED}{}", plan.seed),
+        seconds => format!("{SEED}{}, {seconds} s", plan.seed),
+    }
+}
+
+/// The options that select the faults of `plan`; empty if it has all.
+fn options(plan: &Plan) -> String {
+    let only = plan.only.as_deref().map(|numbers| match numbers {
+        [] => format!("{ONLY}none"),
+        _ => ONLY.to_owned() + &Vec::from_iter(numbers.iter().map(usize::to_string)).join(","),
+    });
+    let until = plan.until.map(|until| format!("{UNTIL}{}", until.0));
+    only.into_iter().chain(until).collect()
+}
+
+/// Parses a [`seed_text`], which [`options`] may follow.
+pub(super) fn parse_plan(text: &str) -> Option<Plan> {
+    let (text, until) = match text.split_once(UNTIL) {
+        Some((text, until)) => (text, Some(Time(until.parse().ok()?))),
+        None => (text, None),
+    };
+    let (text, only) = match text.split_once(ONLY) {
+        Some((text, "none")) => (text, Some(Vec::new())),
+        Some((text, numbers)) => {
+            let numbers = numbers.split(',').map(|number| number.parse().ok());
+            (text, Some(numbers.collect::<Option<_>>()?))
+        }
+        None => (text, None),
+    };
+    let text = text.strip_prefix(SEED)?;
+    let (seed, seconds) = match text.split_once(", ") {
+        Some((seed, seconds)) => (seed, seconds.strip_suffix(" s")?.parse().ok()?),
+        None => (text, SECONDS),
+    };
+    Some(Plan {
+        only,
+        until,
+        ..Plan::new(seed.parse().ok()?, seconds)
+    })
+}
 
 /// The name of the configuration in a counterexample with steps. The seed may decide the nodes and their settings.
 pub(super) fn title(part: &str, plan: &Plan) -> String {
-    match plan.seconds {
-        SECONDS => format!("{part}, {SEED}{}{SIMULATED}", plan.seed),
-        seconds => format!("{part}, {SEED}{}, {seconds} s{SIMULATED}", plan.seed),
-    }
+    format!("{part}, {}{}{SIMULATED}", seed_text(plan), options(plan))
 }
 
 /// The plan that [`title`] has named, if it is of `part`.
 pub(super) fn plan_of(part: &str, title: &str) -> Option<Plan> {
     let rest = title.strip_suffix(SIMULATED)?.strip_prefix(part.trim())?;
-    let rest = rest.strip_prefix(", ")?.strip_prefix(SEED)?;
-    let (seed, seconds) = match rest.split_once(", ") {
-        Some((seed, seconds)) => (seed, seconds.strip_suffix(" s")?.parse().ok()?),
-        None => (rest, SECONDS),
-    };
-    Some(Plan::new(seed.parse().ok()?, seconds))
+    parse_plan(rest.strip_prefix(", ")?)
 }
 
 /// Whether `title` is that of a counterexample of `part` that has only a seed.
@@ -72,17 +120,37 @@ pub(crate) fn is_seed(counterexample: &Counterexample) -> bool {
 /// The file for a violation that a simulation has found.
 pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexample> {
     let seed = run.within.iter().find(|bound| bound.name == FAILED_SEED)?;
+    let plan = Plan::new(seed.limit, SECONDS);
     Some(match (&finding.evidence, finding.length) {
         (Some(Evidence::Trace(trace)), Some(_)) => {
-            let title = title(&run.part, &Plan::new(seed.limit, SECONDS));
-            Counterexample::new(&title, &finding.property, trace)
+            steps_counterexample(&run.part, &plan, &finding.property, trace)
         }
-        _ => Counterexample {
-            configuration: format!("{}{SIMULATED}", run.part),
-            violates: finding.property.clone(),
-            steps: vec![format!("{SEED}{}", seed.limit)],
-        },
+        _ => seed_counterexample(&run.part, &plan, &finding.property),
     })
+}
+
+/// The file for the shortened `trace` of the seed of `plan`. Its title names the run whose clocks the steps have.
+pub(super) fn steps_counterexample(
+    part: &str,
+    plan: &Plan,
+    property: &str,
+    trace: &Trace,
+) -> Counterexample {
+    let mut lines = trace.reason.iter().flat_map(|reason| reason.lines());
+    let options = lines.find_map(|line| line.strip_prefix(FEWER_FAULTS));
+    let timed = options.and_then(|options| parse_plan(&(seed_text(plan) + options)));
+    let title = title(part, &timed.unwrap_or_else(|| whole(plan)));
+    Counterexample::new(&title, property, trace)
+}
+
+/// The file that replays the seed of `plan` in the simulation `part`, for a failure without steps.
+#[doc(hidden)]
+pub fn seed_counterexample(part: &str, plan: &Plan, property: &str) -> Counterexample {
+    Counterexample {
+        configuration: format!("{part}{SIMULATED}"),
+        violates: property.to_owned(),
+        steps: vec![seed_text(plan)],
+    }
 }
 
 /// The trace of the failure in `report`, and whether it is a path of the run's model.
@@ -134,7 +202,7 @@ fn explain(trace: &mut Trace, lines: impl IntoIterator<Item = String>) {
 /// A short path in the model to the violation of `property` that the seed of `plan` has. A plan without some of the seed's
 /// faults is taken to be minimised already.
 pub(super) fn shortened(source: &Arc<dyn Source>, plan: &Plan, property: &str) -> Option<Trace> {
-    let whole = Plan::new(plan.seed, plan.seconds);
+    let whole = whole(plan);
     let small = || match *plan == whole {
         true => Some(minimise(&runner(source), plan, MINIMISE_RUNS, 0)?.plan),
         false => Some(plan.clone()),
@@ -156,13 +224,29 @@ fn shorten_either(
 ) -> Option<Trace> {
     // A model may panic in a state that no run reaches, and the seed is still a counterexample then.
     let attempt = || {
-        let (mut model, timing) = (source.model(plan)?, source.timing(plan));
-        if let Some(timing) = &timing {
-            model = timing.applied_to(&model);
-        }
-        // The model loses no request, so it follows a run with fewer faults more closely.
-        let (goal, mut trace) = shorten(source, &model, plan, property)
-            .or_else(|| shorten(source, &model, &small()?, property))?;
+        let model = source.model(plan)?;
+        let follow = |run: &Plan, timed: &Plan| {
+            let timing = source.timing(timed);
+            let with_clocks = timing.as_ref().map(|timing| timing.applied_to(&model));
+            let (goal, trace) = shorten(
+                source,
+                with_clocks.as_ref().unwrap_or(&model),
+                run,
+                property,
+            )?;
+            Some((goal, trace, timing))
+        };
+        // The model neither loses nor reorders requests, so it follows a run with fewer faults more closely. The clocks of
+        // the whole run are tried first, because the seed alone identifies them.
+        let (goal, mut trace, timing) = follow(plan, plan).or_else(|| {
+            let small = small()?;
+            follow(&small, plan).or_else(|| {
+                let (goal, mut trace, timing) =
+                    source.timing(plan).and_then(|_| follow(&small, &small))?;
+                explain(&mut trace, [format!("{FEWER_FAULTS}{}", options(&small))]);
+                Some((goal, trace, timing))
+            })
+        })?;
         let lines = match timing {
             Some(timing) if !timing.allows(&trace) => return None,
             Some(timing) => timing.causes(&model, &goal, &trace),

@@ -5,11 +5,12 @@
 
 use super::clocks::Armed;
 use crate::report::trace::UNCHANGED;
-use crate::system::any::AnyProtocol;
+use crate::system::any::{AnyMachine, AnyProtocol};
 use crate::system::pool::Parts;
 use crate::system::record::PathStep;
-use crate::system::step;
+use crate::system::step::{self, Observer};
 use crate::{Action, Property, Trace};
+use quorate_machine::Machine;
 
 /// Each request whose machine changes costs a replay of the path, so a longer path lists all of those.
 const REPLAYED_STEPS_MAX: usize = 200;
@@ -64,7 +65,18 @@ fn client((_, action): &PathStep<AnyProtocol>) -> Option<u8> {
     }
 }
 
-/// Whether `path` has the same messages and still violates `property` if the requests at the indices `lost` reach no node.
+/// The outputs of a step, as text.
+#[derive(Default, PartialEq)]
+struct Outputs(Vec<String>);
+
+impl Observer<AnyMachine> for Outputs {
+    fn told(&mut self, output: &<AnyMachine as Machine>::Output) {
+        self.0.push(format!("{output:?}"));
+    }
+}
+
+/// Whether `path` has the same messages and outputs, and still violates `property`, if the requests at the indices `lost`
+/// reach no node.
 fn fails_if_lost(
     path: &[PathStep<AnyProtocol>],
     lost: &[usize],
@@ -79,7 +91,13 @@ fn fails_if_lost(
         {
             return false;
         }
-        if let Some(mut next) = step::successor(protocol, &parts, &state, action, &mut ()) {
+        let (mut original, mut outputs) = (Outputs::default(), Outputs::default());
+        step::play(protocol, &parts, &path[index].0, action, &mut original);
+        let next = step::successor(protocol, &parts, &state, action, &mut outputs);
+        if outputs != original {
+            return false;
+        }
+        if let Some(mut next) = next {
             if lost.contains(&index) {
                 next.nodes = state.nodes;
             }

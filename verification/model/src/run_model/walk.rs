@@ -21,7 +21,7 @@ type Message = Cached<Envelope<AnyMachine>>;
 /// The id of the start of all nodes, as the origin of a message.
 const START: usize = 0;
 /// The most timeouts that the clocks add to the steps of a run or a file. A timer of zero ticks can fire for ever.
-const ADDED_TIMEOUTS_MAX: usize = 10_000;
+pub(super) const ADDED_TIMEOUTS_MAX: usize = 10_000;
 
 /// An action, with the others that it needs or implies: losses before it on an ordered link, and syncs after it.
 #[derive(Clone)]

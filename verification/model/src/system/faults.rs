@@ -2,8 +2,8 @@
 
 use crate::note::{Note, Steps};
 use crate::system::liveness::Class;
-use crate::{Bounds, Fairness, Liveness, Protocol};
-use quorate_machine::NodeId;
+use crate::{Bounds, Fairness, Liveness, Pattern, Protocol, State};
+use quorate_machine::{Machine, NodeId};
 
 /// The nodes that [may crash](Protocol::may_crash), and those that never do.
 pub(crate) fn crashing<P: Protocol>(protocol: &P) -> (Vec<NodeId>, Vec<NodeId>) {
@@ -17,6 +17,30 @@ pub(crate) fn staying_down<P: Protocol>(protocol: &P, bounds: &Bounds) -> usize 
     protocol.nodes_staying_down().min(crashes)
 }
 
+/// The timers that this timer of `node` [waits for](Protocol::timer_waits), if one of them is armed in `state`.
+pub(crate) fn awaited<'a, P: Protocol>(
+    protocol: &'a P,
+    state: &State<P>,
+    node: NodeId,
+    timer: <P::Machine as Machine>::Timer,
+) -> Option<&'a Pattern> {
+    let mut waits = protocol.timer_waits().iter();
+    let (_, others) = waits.find(|(timers, others)| {
+        timers.matches_timer(node, &timer)
+            && protocol
+                .nodes()
+                .iter()
+                .zip(state.nodes())
+                .any(|(id, other)| {
+                    let mut armed = other.up().into_iter().flat_map(|up| &up.timers);
+                    armed.any(|one| {
+                        others.matches_timer(*id, one) && !timers.matches_timer(*id, one)
+                    })
+                })
+    })?;
+    Some(others)
+}
+
 /// The notes on the nodes that never crash, and on the timers that wait for others.
 pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     let (crashing, stable) = crashing(protocol);
@@ -24,10 +48,8 @@ pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     // Lost disks and damaged records do not count as crashes, but they spare the same nodes.
     let has_disk_faults = protocol.lost_disks() > 0 || protocol.damaged_records() > 0;
     if (bounds.crashes > 0 || has_disk_faults) && !stable.is_empty() {
-        notes.push(match crashing.is_empty() {
-            true => Note::NoCrashes,
-            false => Note::never_crashing(&stable),
-        });
+        notes.extend(crashing.is_empty().then_some(Note::NoCrashes));
+        notes.push(Note::never_crashing(&stable));
     }
     for (timers, others) in protocol.timer_waits() {
         let [steps, others] = [timers, others].map(|pattern| Steps(pattern.to_string()));

@@ -109,7 +109,8 @@ impl<S: Subject> World<S> {
         let drawn = self.subject.core(&mut self.random.core);
         let is_inside = |node: &usize| drawn.contains(node) || !self.subject.may_crash(*node);
         let core = Vec::from_iter((0..self.nodes.len()).filter(is_inside));
-        self.stayed_down = self.nodes.len() - core.len();
+        let outside = (0..self.nodes.len()).filter(|node| !core.contains(node));
+        self.stayed_down = outside.map(|node| self.nodes[node].id).collect();
         let names: Vec<_> = core.iter().map(|node| self.nodes[*node].id).collect();
         self.journal
             .note(self.now, || format!("--- calm, with {names:?}"));
@@ -167,8 +168,13 @@ impl<S: Subject> World<S> {
                 Ok(())
             }
             Err(missing) if since > self.time_to_settle() => {
+                let down = self.stayed_down.iter();
+                let down = down.filter(|_| self.subject.nodes_staying_down() > 0);
+                let down = String::from_iter(
+                    down.map(|node| format!("; {node} stays down (`staying_down`)")),
+                );
                 let reason = format!(
-                    "{since:?} after the last fault: {missing}; if the protocol may take longer, raise `liveness_timeout`"
+                    "{since:?} after the last fault: {missing}{down}; if the protocol may take longer, raise `liveness_timeout`"
                 );
                 Err(Violation::new(PROGRESS, reason))
             }

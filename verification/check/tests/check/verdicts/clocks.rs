@@ -2,7 +2,7 @@
 
 use super::toy::{self, Config, Input, Message, Model, Timer, Toy};
 use super::toy::{checks, counterexamples, expect, expect_because, model, replay, run};
-use quorate_check::{Run, Settings, SimulatedModel, Table, assumptions, passed};
+use quorate_check::{Run, Settings, SimulatedModel, Summary, Table, assumptions, passed};
 use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Undecided, Violated};
 use quorate_model::{Pattern, State};
@@ -108,6 +108,45 @@ fn a_timer_that_waits_for_ever_leaves_the_properties_undecided() {
     };
     let runs = run(checks().safety(ordered(model(2, step)).always("any", |_| true)));
     expect_because(&runs, "any", Undecided, "holds back every `timer Retry`");
+}
+
+#[test]
+fn a_misspelt_timer_leaves_the_properties_undecided() {
+    for (timers, others, wrong) in [("Rerty", "Tick", "Rerty"), ("Retry", "Tock", "Tock")] {
+        let make = || {
+            let model = model(1, |toy, _, input, fx| match input {
+                None => [Timer::Retry, Timer::Tick]
+                    .into_iter()
+                    .for_each(|timer| fx.arm(timer, 1..=1)),
+                Some(_) => toy.phase = 1,
+            });
+            model.timer_waits_for(Pattern::timers_of(timers), Pattern::timers_of(others))
+        };
+        let reason = format!("names `timer {wrong}`, which no run arms");
+        let runs = run(checks().safety(make().always("any", |_| true)));
+        expect_because(&runs, "any", Undecided, &reason);
+        let runs = run(checks().liveness(make().eventually("fires", |state| holders(state) == 1)));
+        expect_because(&runs, "fires", Undecided, &reason);
+    }
+    let omitting = ordered(lease(110)).omit("timer Other");
+    let omitting =
+        omitting.timer_waits_for(Pattern::timers_of("Retry"), Pattern::timers_of("Other"));
+    expect(&run(checks().safety(omitting)), ONE_HOLDER, Holds);
+}
+
+#[test]
+fn a_lasso_names_the_timer_that_waits() {
+    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        _ if config.me == HOLDER => fx.arm(Timer::Tick, 100..=100),
+        None => fx.arm(Timer::Retry, 110..=110),
+        Some(_) => toy.phase = 1,
+    };
+    let model = ordered(model(2, step)).eventually("takeover", |state| holders(state) == 1);
+    let runs = run(checks().liveness(model));
+    expect(&runs, "takeover", Violated);
+    let text = Summary(&runs).to_string();
+    let line = "timer Retry of n1 waits for Tick timers (`timer_waits_for`)";
+    assert!(text.contains(line), "{text}");
 }
 
 #[test]

@@ -99,7 +99,13 @@ fn a_node_that_stays_down_stops_a_write_that_waits_for_all() {
     }
     // The write takes a millisecond, so this needs a node that stops long before the other faults end.
     let runs = simulate(100, make);
-    expect_because(&runs, simulator::PROGRESS, Violated, ENDS);
+    for part in [
+        ENDS,
+        "stays down (`staying_down`)",
+        "its file replays the seed",
+    ] {
+        expect_because(&runs, simulator::PROGRESS, Violated, part);
+    }
 
     let file = &counterexamples(&run(checks().liveness(make())))[0];
     assert!(!replay(checks().liveness(make()), file).passed());
@@ -245,6 +251,21 @@ fn a_node_that_never_crashes_does_so_in_no_simulated_run() {
 #[should_panic(expected = "`never_crashing` names n4, but the scenario has nodes 1 to 3")]
 fn an_unknown_node_is_refused() {
     let _ = first_runs().never_crashing([NodeId(4)]);
+}
+
+#[test]
+#[should_panic(expected = "`staying_down(4)` exceeds the scenario's number of nodes, which is 3")]
+fn more_nodes_staying_down_than_exist_are_refused() {
+    let _ = first_runs().staying_down(4);
+}
+
+#[test]
+fn a_search_in_which_no_node_may_crash_names_never_crashing() {
+    let stable = || write(2).never_crashing(NODES);
+    let runs = run(checks().safety(stable()).liveness(stable()));
+    assert_passes_assuming(&runs, "no crash of n1, n2, n3 (`never_crashing`)");
+    let text = assumptions(&runs);
+    assert!(!text.contains("`crashes`"), "{text}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use quorate_check::{Checks, Evidence, SimulatedModel, describe_replay};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::Verdict::Violated;
 use quorate_model::{
-    Counterexample, KnownBadDesign, ModelScenario, NO_FAILURE, NO_PANIC, Replay, Scenario,
+    Counterexample, KnownBadDesign, ModelScenario, NO_FAILURE, NO_PANIC, Replay, RunModel, Scenario,
 };
 use stateright::Property;
 
@@ -213,4 +213,24 @@ fn requests_that_only_advance_a_script_are_in_the_file_but_not_in_the_text() {
     let file = &counterexamples(&runs)[0];
     assert_eq!(file.steps.len(), 5);
     assert!(matches!(replay(make(), file), Replay::Violated(again) if again.steps == trace.steps));
+}
+
+#[test]
+fn a_request_whose_answer_waits_for_a_sync_is_listed() {
+    // The answer to the second command is released together with that to the first.
+    let step = |_: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
+        if let Some(Event::Command(command)) = input {
+            if command == 1 {
+                fx.persist(1);
+            }
+            fx.output(command);
+        }
+    };
+    let model = model(1, step).client([1, 2, 3]);
+    let model = model.always(SMALL, |state| state.clients().outputs().all(|one| *one < 3));
+    let steps = "client 0 asks n1: 1\nclient 0 asks n1: 2\nn1 disk has synced\nclient 0 asks n1: 3";
+    let file = format!("configuration: toy\nviolates: {SMALL}\n{steps}");
+    let trace = RunModel::new(model).replay(&file.parse().expect("a counterexample"));
+    let text = trace.expect("a violation").to_string();
+    assert!(text.contains("asks n1: 2"), "{text}");
 }

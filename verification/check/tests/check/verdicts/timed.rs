@@ -1,7 +1,9 @@
 //! The failure of a simulation whose clocks do not jump keeps its times, so that a correct fix passes its replay.
 
 use super::toy::{self, Config, Input, Message, Timer, Toy, checks, expect, highest_count, model};
-use quorate_check::{Checks, Evidence, Settings, SimulatedModel, describe_replay};
+use quorate_check::{
+    Checks, Evidence, Settings, SimulatedModel, describe_replay, seed_counterexample,
+};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::Verdict::Violated;
 use quorate_model::{Counterexample, Replay, Scenario, Trace};
@@ -347,4 +349,77 @@ fn a_request_that_only_restarts_a_timer_is_listed() {
     let requests = trace.to_string().matches("asks n1").count();
     assert!(requests >= 3, "{trace}");
     assert_eq!(trace.listed_steps(), file.steps.len(), "{trace}");
+}
+
+const UNLUCKY: &str = "n2 does not get command 30";
+
+/// Two nodes that can be paused, and a script whose commands all differ.
+fn numbered_commands(think: Time) -> Checks {
+    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| {
+        if let Some(Event::Command(command)) = input {
+            toy.count = u8::from(config.me == NodeId(2) && command == 30);
+            fx.output(command);
+        }
+    };
+    checks().simulation("toy", move |_| {
+        let model = model(2, step).client(1..=30);
+        let model = model.always(UNLUCKY, |state| highest_count(state) == 0);
+        let others = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Pause);
+        SimulatedModel::new(model)
+            .think(think)
+            .without_faults(others)
+    })
+}
+
+#[test]
+fn a_run_whose_pauses_reorder_requests_is_shortened_without_them() {
+    let checks = numbered_commands(Time::millis(1_000));
+    let shorten = |seed| checks.tasks()[0].shorten(&Plan::new(seed, 20), UNLUCKY);
+    let mut shortened = (0..200).filter_map(shorten);
+    let found = shortened.find(|(file, _)| file.configuration.contains("--only"));
+    let (file, trace) = found.expect("steps that need the clocks of the minimised run");
+    let file: Counterexample = file.to_string().parse().expect("a counterexample");
+
+    // The seed cannot cause this violation, because its client is idle.
+    let Replay::Violated(again) = toy::replay(numbered_commands(Time::seconds(100_000)), &file)
+    else {
+        panic!("{file}");
+    };
+    assert_eq!(again.steps, trace.steps);
+    let explorable = checks.tasks()[0].run_explorable(Some(&file.configuration));
+    assert_eq!(explorable.expect("a model").title(), file.configuration);
+}
+
+#[test]
+fn a_file_with_only_a_seed_keeps_the_length_of_its_run() {
+    let make = || lease(SHORT_WAIT, &[]);
+    let checks = make();
+    let run = checks.tasks()[0].simulation().expect("a simulation").run;
+    let mut plans = (0..2_000).map(|seed| Plan::new(seed, 5));
+    let plan = plans
+        .find(|plan| run(plan).failure.is_some())
+        .expect("a failure");
+    let file = seed_counterexample("lease", &plan, IN_ORDER);
+    assert_eq!(file.steps, [format!("seed {}, 5 s", plan.seed)]);
+    assert!(!toy::replay(make(), &file).passed());
+}
+
+#[test]
+fn a_replay_names_its_limit_of_added_timeouts() {
+    let replay_at = |seconds: u32| {
+        let checks = checks().simulation("toy", |_| {
+            let model = model(1, |_, _, _, fx| fx.arm(Timer::Tick, 1..=1)).client([0]);
+            SimulatedModel::new(model.always("any", |_| true)).without_faults(Kind::ALL)
+        });
+        let file = Counterexample {
+            configuration: "toy, seed 0, 1 s (simulated)".to_owned(),
+            violates: "any".to_owned(),
+            steps: vec![format!("{seconds}.000000  client 0 asks n1: 0")],
+        };
+        describe_replay(&file, &toy::replay(checks, &file))
+    };
+    let text = replay_at(200);
+    assert!(text.contains("limit of 10 000 timeouts"), "{text}");
+    assert!(!text.contains("not possible"), "{text}");
+    assert!(!replay_at(1).contains("limit"));
 }

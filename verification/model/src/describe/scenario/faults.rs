@@ -1,7 +1,8 @@
 //! The statements of a scenario about crashes and time.
 
 use super::Scenario;
-use crate::{Pattern, Protocol, State};
+use crate::system::faults::awaited;
+use crate::{Pattern, State};
 use quorate_machine::{Machine, NodeId};
 
 /// The statements. By default every node can crash and then restarts, and nothing is promised about clocks.
@@ -19,8 +20,18 @@ impl<M: Machine> Scenario<M> {
     /// Liveness properties and [`no_deadlock`](Scenario::no_deadlock) must then hold without those nodes.
     ///
     /// A search needs as many [crashes](crate::Bounds::crashes); with fewer, its verdict says that this is not covered.
-    /// See [`Protocol::nodes_staying_down`].
+    /// See [`Protocol::nodes_staying_down`](crate::Protocol::nodes_staying_down).
+    ///
+    /// # Panics
+    ///
+    /// If the scenario has fewer nodes.
+    #[track_caller]
     pub fn staying_down(mut self, nodes: usize) -> Self {
+        assert!(
+            nodes <= self.nodes.len(),
+            "`staying_down({nodes})` exceeds the scenario's number of nodes, which is {}",
+            self.nodes.len()
+        );
         self.faults.staying_down = nodes;
         self
     }
@@ -70,7 +81,7 @@ impl<M: Machine> Scenario<M> {
     /// `timer_waits_for(Pattern::timers().at(NodeId(1)), Pattern::timers())`.
     ///
     /// A timer also waits for one that was armed after it. Simulations ignore the assumption, and so test whether the
-    /// durations justify it.
+    /// durations justify it. A search is undecided if it arms no timer of a named kind, unless [`Scenario::omit`] names it.
     ///
     /// # Panics
     ///
@@ -89,14 +100,6 @@ impl<M: Machine> Scenario<M> {
 
     /// Whether [`Scenario::timer_waits_for`] holds back this timer of `node`.
     pub(super) fn is_waiting(&self, state: &State<Self>, node: NodeId, timer: M::Timer) -> bool {
-        self.faults.timer_waits.iter().any(|(timers, others)| {
-            timers.matches_timer(node, &timer)
-                && self.nodes().iter().zip(state.nodes()).any(|(id, other)| {
-                    let mut armed = other.up().into_iter().flat_map(|up| &up.timers);
-                    armed.any(|one| {
-                        others.matches_timer(*id, one) && !timers.matches_timer(*id, one)
-                    })
-                })
-        })
+        awaited(self, state, node, timer).is_some()
     }
 }

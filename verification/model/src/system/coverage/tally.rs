@@ -42,7 +42,7 @@ struct Counts {
     expanded: usize,
     /// Actions that were not offered, by bound.
     held: Vec<(&'static str, u64)>,
-    /// Armed timers that the protocol did not let fire: the timer's hash, its kind, and the count.
+    /// Armed timers: the timer's hash, its kind, and how often the protocol did not let it fire.
     timers: Vec<(u64, String, u64)>,
 }
 
@@ -87,11 +87,18 @@ impl Held<'_> {
     }
 
     pub(crate) fn timer(&mut self, hash: u64, timer: &dyn Debug) {
+        *self.armed(hash, timer) += 1;
+    }
+
+    /// Lists `timer` in the coverage even if it never fires, and returns how often it was held back.
+    pub(crate) fn armed(&mut self, hash: u64, timer: &dyn Debug) -> &mut u64 {
         let timers = &mut self.0.timers;
-        match timers.iter_mut().find(|(other, ..)| *other == hash) {
-            Some((.., count)) => *count += 1,
-            None => timers.push((hash, name(timer), 1)),
-        }
+        let known = timers.iter().position(|(other, ..)| *other == hash);
+        let index = known.unwrap_or_else(|| {
+            timers.push((hash, name(timer), 0));
+            timers.len() - 1
+        });
+        &mut timers[index].2
     }
 }
 
@@ -212,8 +219,9 @@ impl Tally {
                 coverage.add(Category::CutOff, bound, *count);
             }
             for (_, timer, count) in &counts.timers {
-                let rule = format!("{TIMER_RULE}{timer}");
-                coverage.add(Category::CutOff, &rule, *count);
+                if *count > 0 {
+                    coverage.add(Category::CutOff, &format!("{TIMER_RULE}{timer}"), *count);
+                }
                 coverage.add(Category::Timer, timer, 0);
             }
         }

@@ -167,6 +167,11 @@ impl Pattern {
         self.named.is_some()
     }
 
+    /// The kind of message or timer that the pattern names.
+    pub(crate) fn kind(&self) -> Option<&str> {
+        self.named.as_deref()
+    }
+
     pub(crate) fn is_of_timers(&self) -> bool {
         self.what == What::Timer && self.from.is_none()
     }
