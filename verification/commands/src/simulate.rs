@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use clap::{Args, Command};
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_check::{Checks, REQUESTS, Shard, StepBudget, Task, file_stem};
+use quorate_check::{Checks, REQUESTS, Shard, StepBudget, Task, file_stem, seed_counterexample};
 use quorate_model::{Counterexample, Trace, Watchdog};
 use quorate_simulator::{
     Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, Runner, Time, campaign, clock_advice,
@@ -206,7 +206,7 @@ impl SimulateArgs {
         print(&text)?;
         if let Some(directory) = &self.diagrams {
             let attempt = format!("writing a counterexample to {}", directory.display());
-            write_files(&results, directory).map_err(Failure::local(attempt))?;
+            write_files(&results, self.seconds, directory).map_err(Failure::local(attempt))?;
         }
         if is_interrupted {
             eprintln!("interrupted: this is what is known so far");
@@ -476,18 +476,28 @@ fn exit_if_stuck(
     running
 }
 
-/// Writes the diagram and the file of each shortened failure. The names go to standard error, because the output may be JSON.
-fn write_files(results: &[Found<'_>], directory: &Path) -> io::Result<()> {
+/// Writes the diagram and the file of each shortened failure, and a file with the seed of each other one. The runs had
+/// `seconds` of faults. The names go to standard error, because the output may be JSON.
+fn write_files(results: &[Found<'_>], seconds: u64, directory: &Path) -> io::Result<()> {
     for found in results {
-        let Some((file, trace)) = &found.short else {
-            continue;
+        let first = found.campaign.failures.first();
+        let first = first.and_then(|report| Some((report.seed, report.failure.as_ref()?)));
+        let (file, diagram) = match (&found.short, first) {
+            (Some((file, trace)), _) => (file.clone(), Some(trace.to_svg())),
+            (None, Some((seed, failure))) => {
+                let (plan, property) = (Plan::new(seed, seconds), &failure.violation.property);
+                (
+                    seed_counterexample(found.simulated.about, &plan, property),
+                    None,
+                )
+            }
+            (None, None) => continue,
         };
         let stem = file_stem(&[found.simulated.name, &file.configuration, &file.violates]);
         std::fs::create_dir_all(directory)?;
-        for (kind, extension, text) in [
-            ("diagram", "svg", trace.to_svg()),
-            ("counterexample", "txt", file.to_string()),
-        ] {
+        let diagram = diagram.map(|text| ("diagram", "svg", text));
+        let steps = ("counterexample", "txt", file.to_string());
+        for (kind, extension, text) in diagram.into_iter().chain([steps]) {
             let path = directory.join(format!("{stem}.{extension}"));
             std::fs::write(&path, text)?;
             eprintln!("{kind}: {}", path.display());

@@ -62,6 +62,9 @@ impl SimulateArgs {
             text += &format!("FAILED: {}\n", report.outcome());
             text += &format!("  again: {}\n", command(simulated, &plan));
         }
+        if short.is_none() && !campaign.failures.is_empty() {
+            text += "\nThe first failure is not shortened to steps, so --diagrams writes only a file that replays its seed.\n";
+        }
         if let Some(small) = small {
             text += &format!("\nThe first failure, minimised in {} runs:\n\n", small.runs);
             text += &run_text(simulated, &small.plan, &small.report);

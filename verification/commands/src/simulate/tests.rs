@@ -198,7 +198,7 @@ fn a_shortened_failure_is_written_replayed_and_known_to_the_explorer() {
     let all = protocols(Scope::Quick);
     let chosen = args.chosen(args.simulations(&all)).unwrap();
     let found = args.many(&chosen[0], &Arc::default());
-    write_files(&[found], directory.path()).unwrap();
+    write_files(&[found], args.seconds, directory.path()).unwrap();
 
     let stem = directory
         .path()
@@ -211,6 +211,30 @@ fn a_shortened_failure_is_written_replayed_and_known_to_the_explorer() {
     let explorable = chosen[0].task.run_explorable(Some(&file.configuration));
     assert_eq!(explorable.unwrap().title(), file.configuration);
     let replayed = quorate_check::replay(protocols(Scope::Quick).remove(1), &file);
+    assert!(!replayed.unwrap().unwrap().passed());
+}
+
+#[test]
+fn a_failure_without_steps_is_written_as_its_seed() {
+    let stuck = || {
+        Checks::new("echo").simulation("one", |random| {
+            echo(random).eventually("never", |_, _| false)
+        })
+    };
+    let (all, args) = ([stuck()], parse("simulate --runs 1 --seed 3 --seconds 5"));
+    let chosen = args.chosen(args.simulations(&all)).unwrap();
+    let found = args.many(&chosen[0], &Arc::default());
+    let text = args.to_text(&found);
+    assert!(text.contains("is not shortened to steps"), "{text}");
+
+    let directory = tempfile::tempdir().unwrap();
+    write_files(&[found], args.seconds, directory.path()).unwrap();
+    let files = Vec::from_iter(std::fs::read_dir(directory.path()).unwrap().flatten());
+    assert_eq!(files.len(), 1);
+    let text = std::fs::read_to_string(files[0].path()).unwrap();
+    let file: Counterexample = text.parse().unwrap();
+    assert_eq!(file.steps, ["seed 3, 5 s"]);
+    let replayed = quorate_check::replay(stuck(), &file);
     assert!(!replayed.unwrap().unwrap().passed());
 }
 
