@@ -1,19 +1,13 @@
 //! Hashes that are the same in every run.
 
-use ahash::{AHasher, RandomState};
+use ahash::RandomState;
 use std::fmt::{self, Debug, Write};
-use std::hash::{BuildHasher, Hash};
+use std::hash::Hash;
 
 /// The 64-bit hash of `value` under the checker's fixed seeds.
 #[inline]
 pub(crate) fn fixed_hash<T: Hash + ?Sized>(value: &T) -> u64 {
     FIXED.hash_one(value)
-}
-
-/// The hasher of [`fixed_hash`].
-#[inline]
-pub(crate) fn fixed_hasher() -> AHasher {
-    FIXED.build_hasher()
 }
 
 /// Any four constants will do; these are the first digits of pi, to hide nothing.
@@ -24,15 +18,12 @@ const FIXED: RandomState = RandomState::with_seeds(
     0x082e_fa98_ec4e_6c89,
 );
 
-/// A 128-bit hash: [`fixed_hash`], and another one under the first digits of e.
-pub(crate) fn wide_hash<T: Hash + ?Sized>(value: &T) -> u128 {
-    let other = RandomState::with_seeds(
-        0xb7e1_5162_8aed_2a6a,
-        0xbf71_5880_9cf4_f3c7,
-        0x62e7_160f_38b4_da56,
-        0xa784_d904_5190_cfef,
-    );
-    u128::from(fixed_hash(value)) << 64 | u128::from(other.hash_one(value))
+/// A bijection in which every bit of the result depends on every bit of `word`: the finalizer of SplitMix64.
+#[inline]
+pub(crate) fn mix(word: u64) -> u64 {
+    let word = (word ^ word >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let word = (word ^ word >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    word ^ word >> 31
 }
 
 /// A hash of the debug output of `value`. The order of the members between braces does not count, because a `HashMap`

@@ -4,6 +4,7 @@ pub(crate) mod actors;
 pub(crate) mod check;
 pub(crate) mod checkpoint;
 mod hidden;
+mod numbered;
 pub(crate) mod original;
 pub(crate) mod replay;
 pub(crate) mod shorten;

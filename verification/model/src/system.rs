@@ -6,21 +6,17 @@
 pub(crate) mod any;
 pub(crate) mod cached;
 pub(crate) mod coverage;
-pub(crate) mod cut;
 pub(crate) mod damage;
 pub(crate) mod declared;
 pub(crate) mod determinism;
-pub(crate) mod draft;
 pub(crate) mod erased;
 pub(crate) mod faults;
 pub(crate) mod identity;
-pub(crate) mod known;
 mod limiting;
 pub(crate) mod links;
 pub(crate) mod liveness;
 pub(crate) mod look;
 pub mod monitor;
-pub(crate) mod overflow;
 mod overtaking;
 pub(crate) mod pool;
 pub(crate) mod properties;
@@ -34,19 +30,17 @@ pub(crate) mod symmetry;
 
 use crate::hash::fixed_hash;
 use crate::reads::{Reads, note};
-use crate::system::coverage::{Held, Shape, ShapeId, Tally};
+use crate::system::coverage::{Shape, ShapeId, Tally, Withheld};
 use crate::system::determinism::Repeated;
-use crate::system::draft::Draft;
-use crate::system::known::Known;
 use crate::system::pool::Parts;
 use crate::system::properties::Slot;
 use crate::system::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
 use crate::system::recent::Recent;
+use crate::system::record::PathStep;
 use crate::system::state::{Node, State};
-use crate::system::step::{Action, node_index};
-use crate::system::symmetry::Mirror;
+use crate::system::step::{Action, Played, node_index};
 use crate::{Bounds, Expectation, Protocol, Request, Trace};
-use quorate_machine::NodeId;
+use quorate_machine::{Machine, NodeId};
 use stateright::{Model, Path};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,19 +56,12 @@ pub struct System<P: Protocol> {
     pub(crate) parts: Parts<P>,
     recent: Recent<P>,
     pub(crate) repeated: Repeated,
-    pub(crate) known: Known,
-    /// Whether an invariant has panicked in a [transient](crate::system::overflow) state that the search has yet to visit.
-    pub(crate) has_panicking_witness: AtomicBool,
     /// Present in a search that reports its coverage.
     pub(crate) tally: Option<Tally>,
-    /// Present in a search with symmetry reduction.
-    pub(crate) mirror: Option<Mirror<P>>,
     /// Set to end a search: no state has successors any more, so the search drains what it holds.
     stopped: AtomicBool,
     /// Whether a violation ends the search at once.
     pub(crate) stops_at_violation: bool,
-    /// See [`Tuning::stores_overfull`](crate::Tuning::stores_overfull).
-    pub(crate) stores_overfull: bool,
 }
 
 /// The name in reports of the bound that [`Protocol::is_busy`] applies.
@@ -116,19 +103,15 @@ impl<P: Protocol> System<P> {
         let nodes = protocol.nodes().iter();
         System {
             crashing: nodes.map(|node| protocol.may_crash(*node)).collect(),
-            known: Known::new(slots.iter().map(|slot| slot.property.name)),
             slots,
             protocol,
             bounds,
             parts: Parts::default(),
             recent: Recent::new(),
             repeated: Repeated::new(),
-            has_panicking_witness: AtomicBool::new(false),
             tally: None,
-            mirror: None,
             stopped: AtomicBool::new(false),
             stops_at_violation: false,
-            stores_overfull: false,
         }
     }
 
@@ -136,14 +119,6 @@ impl<P: Protocol> System<P> {
     pub(crate) fn counting(self) -> Self {
         System {
             tally: Some(Tally::new()),
-            ..self
-        }
-    }
-
-    /// The same system with the protocol's symmetry, if it has one.
-    pub(crate) fn reduced(self) -> Self {
-        System {
-            mirror: Mirror::new(&*self.protocol, &self.parts),
             ..self
         }
     }
@@ -210,36 +185,42 @@ impl<P: Protocol> System<P> {
         state: &State<P>,
         action: &Action<P::Machine>,
     ) -> Option<(State<P>, ShapeId)> {
-        self.with_draft(state, action, |next, shape| (next.build(), shape))
-    }
-
-    /// [`System::advance`] for a caller that may not need to build the state.
-    pub(crate) fn with_draft<R>(
-        &self,
-        state: &State<P>,
-        action: &Action<P::Machine>,
-        read: impl FnOnce(Draft<'_, P>, ShapeId) -> R,
-    ) -> Option<R> {
         if let Action::Lose(envelope) = action {
-            return Some(read(step::lose(state, envelope), ShapeId::LOSS));
+            return Some((step::lose(state, envelope), ShapeId::LOSS));
         }
         let index = action.node(&*self.protocol)?;
-        let play = || {
-            let mut played = self.play(state, index, action)?;
-            if let Some(tally) = &self.tally {
-                played.shape = tally.shape(&Shape::outline(&played));
-            }
-            if let Some(mirror) = &self.mirror {
-                mirror.learn(self, state, &played);
-            }
-            Some(Arc::new(played))
-        };
+        let play = || self.play_counted(state, index, action);
         let node = &state.nodes[index];
-        let played = self
-            .recent
-            .get_or_play(node, &state.clients, action, play)?;
-        let next = step::apply(&*self.protocol, state, &played)?;
-        Some(read(next, played.shape))
+        let played = (self.recent).get_or_play(node, &state.clients, action, play)?;
+        Some((step::apply(&*self.protocol, state, &played)?, played.shape))
+    }
+
+    /// [`System::play`], with the shape of the turn if the system counts its steps.
+    pub(crate) fn play_counted(
+        &self,
+        state: &State<P>,
+        index: usize,
+        action: &Action<P::Machine>,
+    ) -> Option<Played<P>> {
+        let mut played = self.play(state, index, action)?;
+        if let Some(tally) = &self.tally {
+            played.shape = tally.shape(&Shape::outline(&played));
+        }
+        Some(played)
+    }
+
+    /// Whether `path` begins in the initial state, and each of its steps is offered and leads to the next state.
+    pub(crate) fn is_path(&self, path: &[PathStep<P>]) -> bool {
+        let is_step = |pair: &[PathStep<P>]| {
+            let ((state, action), (next, _)) = (&pair[0], &pair[1]);
+            let mut offered = Vec::new();
+            self.bounded_actions(state, &mut offered);
+            let action = action.as_ref().filter(|action| offered.contains(action));
+            action.and_then(|it| self.successor(state, it)).as_ref() == Some(next)
+        };
+        path.first()
+            .is_some_and(|(first, _)| *first == self.initial())
+            && path.windows(2).all(is_step)
     }
 
     /// Whether this many messages exceed the bound of a network that cannot lose the excess.
@@ -262,6 +243,25 @@ impl<P: Protocol> System<P> {
         (!self.protocol.within(state)).then(name)
     }
 
+    pub(crate) fn violates_invariant(&self, state: &State<P>) -> bool {
+        let slots = self.slots.iter().filter(|slot| !slot.is_of_steps);
+        slots.map(|slot| &slot.property).any(|property| {
+            property.expectation == Expectation::Always && !property.holds(state, self.protocol())
+        })
+    }
+
+    /// Counts the step of this shape to `next`, and returns whether a search must visit `next`. A state beyond the bounds
+    /// is not explored, but it is reachable, so it is visited if it violates an invariant.
+    pub(crate) fn admits(&self, next: &State<P>, shape: ShapeId) -> bool {
+        let exceeded = self.exceeded(next);
+        match (&self.tally, exceeded) {
+            (Some(tally), Some(bound)) => tally.counter().cut(shape, bound),
+            (Some(tally), None) => tally.counter().taken(shape, next.spent, 1),
+            (None, _) => {}
+        }
+        exceeded.is_none() || self.violates_invariant(next)
+    }
+
     /// Whether `state` is visited only for the invariant that it violates. A search that a violation ends never expands
     /// such a state, so it need not ask.
     pub(crate) fn is_beyond(&self, state: &State<P>) -> bool {
@@ -276,22 +276,30 @@ impl<P: Protocol> System<P> {
         if state.network.len() > self.bounds.in_flight {
             return self.losses(state, actions);
         }
-        let limits = Limits {
-            may_crash: self.may_crash(state),
-            duplications: self.bounds.duplications,
-            events: true,
-        };
-        self.all_actions(state, limits, actions);
+        self.all_actions(state, self.limits(state), actions);
         if self.protocol.loses_messages() {
             let next = state.deliverable(self.protocol());
             actions.extend(next.cloned().map(Action::Lose));
         }
     }
 
+    /// The first of [`System::bounded_actions`] in a state that is not overfull: those that involve no message.
+    pub(crate) fn bounded_offers(&self, state: &State<P>, actions: &mut Vec<Action<P::Machine>>) {
+        self.offers(state, self.limits(state), actions);
+    }
+
+    fn limits(&self, state: &State<P>) -> Limits {
+        Limits {
+            may_crash: self.may_crash(state),
+            duplications: self.bounds.duplications,
+            events: true,
+        }
+    }
+
     /// Adds the loss of each message in flight, unless the links lose none.
     pub(crate) fn losses(&self, state: &State<P>, actions: &mut Vec<Action<P::Machine>>) {
         if self.can_lose() {
-            actions.extend(state.distinct_messages().cloned().map(Action::Lose));
+            actions.extend(links::distinct(&state.network).cloned().map(Action::Lose));
         }
     }
 
@@ -313,21 +321,34 @@ impl<P: Protocol> System<P> {
         let Some(tally) = &self.tally else {
             return;
         };
-        let is_overfull = state.network.len() > self.bounds.in_flight;
-        if is_overfull {
-            self.count_omitted_losses(&state.network);
-        }
-        let mut held = tally.expand();
-        if is_overfull {
+        let mut counter = tally.expand();
+        if state.network.len() > self.bounds.in_flight {
+            counter.omitted_losses(self.protocol.is_ordered(), &state.network);
             // The step that overfilled the network is explored, but never with all of its messages.
-            held.by(IN_FLIGHT, 1);
-        } else if !state.nodes().any(Node::has_failed) {
-            self.count_held(state, offered, &mut held);
+            return counter.withhold(IN_FLIGHT, 1);
+        }
+        if state.nodes().any(Node::has_failed) {
+            return;
+        }
+        let busy = self.withheld_offers(state, offered, &mut |one| counter.add(&one));
+        if !busy.is_empty() {
+            let messages = state.deliverable(self.protocol());
+            counter.withhold(BUSY, messages.filter(|one| busy.contains(&one.to)).count());
+        }
+        if state.spent.duplications >= self.bounds.duplications {
+            let is_delivery = |one: &&Action<_>| matches!(one, Action::Deliver(_));
+            counter.withhold(DUPLICATIONS, offered.iter().filter(is_delivery).count());
         }
     }
 
-    fn count_held(&self, state: &State<P>, offered: &[Action<P::Machine>], held: &mut Held<'_>) {
-        let mut running = 0;
+    /// Reports the requests, timers and crashes that the bounds have left out of `offered`, and returns the busy nodes.
+    pub(crate) fn withheld_offers(
+        &self,
+        state: &State<P>,
+        offered: &[Action<P::Machine>],
+        report: &mut dyn FnMut(Withheld<<P::Machine as Machine>::Timer>),
+    ) -> Vec<NodeId> {
+        let (mut running, mut busy) = (0, Vec::new());
         for (index, (id, node)) in self.protocol.nodes().iter().zip(state.nodes()).enumerate() {
             let Some(up) = node.up() else {
                 continue;
@@ -336,34 +357,27 @@ impl<P: Protocol> System<P> {
             // The names in `timer_waits_for` are compared with the timers that are ever armed.
             if !self.protocol.timer_waits().is_empty() {
                 for timer in &up.timers {
-                    held.armed(fixed_hash(timer), timer);
+                    report(Withheld::Timer(fixed_hash(timer), *timer, 0));
                 }
             }
             if self.protocol.is_node_busy(&state.nodes[index]) {
                 let mut requests = Vec::new();
                 self.protocol.requests(state, &mut requests);
                 let requests = requests.iter().filter(|request| request.node == *id);
-                let messages = state.deliverable(self.protocol());
-                let messages = messages.filter(|one| one.to == *id);
-                held.by(BUSY, requests.count() + messages.count() + up.timers.len());
+                report(Withheld::Steps(BUSY, requests.count() + up.timers.len()));
+                busy.push(*id);
                 continue;
             }
             for timer in &up.timers {
-                let is_this = |action: &Action<_>| matches!(action, Action::Timeout(node, other) if *node == index && other == timer);
-                if !offered.iter().any(is_this) {
-                    held.timer(fixed_hash(timer), timer);
+                if !offered.contains(&Action::Timeout(index, *timer)) {
+                    report(Withheld::Timer(fixed_hash(timer), *timer, 1));
                 }
             }
         }
         if !self.may_crash(state) {
-            held.by(CRASHES, running);
+            report(Withheld::Steps(CRASHES, running));
         }
-        if state.spent.duplications >= self.bounds.duplications {
-            let deliveries = offered
-                .iter()
-                .filter(|one| matches!(one, Action::Deliver(_)));
-            held.by(DUPLICATIONS, deliveries.count());
-        }
+        busy
     }
 
     /// Everything that may happen, whatever is spent of the bounds and however full the network is.
@@ -413,6 +427,11 @@ impl<P: Protocol> System<P> {
     }
 
     fn all_actions(&self, state: &State<P>, limits: Limits, actions: &mut Vec<Action<P::Machine>>) {
+        self.offers(state, limits, actions);
+        self.network_actions(state, limits, actions);
+    }
+
+    fn offers(&self, state: &State<P>, limits: Limits, actions: &mut Vec<Action<P::Machine>>) {
         let mut requests = Vec::new();
         self.protocol.requests(state, &mut requests);
         requests.retain(|request| self.is_open(state, limits, request.node));
@@ -420,7 +439,6 @@ impl<P: Protocol> System<P> {
         for index in 0..state.nodes.len() {
             self.node_actions(index, state, limits, actions);
         }
-        self.network_actions(state, limits, actions);
     }
 
     fn node_actions(
@@ -524,12 +542,6 @@ impl<P: Protocol> Model for System<P> {
         }
         self.bounded_actions(state, actions);
         self.count_expansion(state, actions);
-        if let Some(mirror) = &self.mirror {
-            mirror.audit(self, state, actions);
-            if mirror.asymmetry().is_some() {
-                self.stop();
-            }
-        }
     }
 
     /// A counting search applies the bounds here, where the shape of the step is known.

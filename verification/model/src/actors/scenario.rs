@@ -368,7 +368,7 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
     /// `ActorModel` removes a message whenever its handler calls `to_mut`, even if the state stays equal.
     fn is_consumed(&self, state: &State<Self>, sent: &crate::Envelope<Observed<A>>) -> bool {
         let (src, dst) = (id_of(sent.from), id_of(sent.to));
-        let Some(machine) = state.nodes[usize::from(dst)].machine() else {
+        let Some(machine) = state.hashed_nodes()[usize::from(dst)].machine() else {
             return false;
         };
         let (mut after, mut out) = (Cow::Borrowed(machine.state()), Out::new());

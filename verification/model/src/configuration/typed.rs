@@ -1,7 +1,6 @@
 //! A configuration whose searches are compiled for its own types in every build.
 
 use crate::liveness::decide_typed;
-use crate::search::check::check_typed;
 use crate::search::replay::replay_any;
 use crate::system::any::AnyProtocol;
 use crate::{Bound, CheckError, Configuration, Counterexample, Covered, Declared, Explorable};
@@ -30,7 +29,7 @@ impl<P: Protocol> Configuration for Typed<P> {
     }
 
     fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
-        check_typed(self.0, options, &Tuning::default()).map(|covered| covered.report)
+        crate::check(self.0, options)
     }
 
     fn check_covered(
@@ -38,7 +37,7 @@ impl<P: Protocol> Configuration for Typed<P> {
         options: Options,
         tuning: &Tuning,
     ) -> Result<Covered<Report>, CheckError> {
-        check_typed(self.0, options, tuning)
+        crate::check_covered(self.0, options, tuning)
     }
 
     fn change_bound(&mut self, name: &str, limit: u64) -> bool {

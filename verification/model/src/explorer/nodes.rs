@@ -241,7 +241,7 @@ impl Walk {
         let is_wanted = |action: &&AnyAction| is_named(system, &self.at, action, step);
         match offers.iter().find(is_wanted) {
             Some(action @ Action::Deliver(sent)) if !system.protocol().keeps_delivered() => {
-                let next = lose(&self.at, sent).build();
+                let next = lose(&self.at, sent);
                 self.push(system, action, next);
                 true
             }

@@ -203,10 +203,9 @@ impl<P: Protocol> Live<P> {
         // it may stay, but here it would be something that is for ever about to happen.
         let (mut next, shape) = match (advanced, action) {
             (Some((next, shape)), _) => (next, Some(shape)),
-            (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => (
-                crate::system::step::lose(&last.whole, envelope).build(),
-                None,
-            ),
+            (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => {
+                (crate::system::step::lose(&last.whole, envelope), None)
+            }
             (None, _) => return None,
         };
         self.limit_queues(&last.whole, &mut next);
@@ -365,7 +364,7 @@ impl<P: Protocol> Model for Live<P> {
     fn next_state(&self, last: &LiveState<P>, action: Self::Action) -> Option<LiveState<P>> {
         let next = self.step(last, &action)?;
         if let (Some(tally), Some(shape)) = (&self.system.tally, next.reached_by) {
-            tally.taken(shape, next.whole.spent);
+            tally.counter().taken(shape, next.whole.spent, 1);
         }
         Some(next)
     }

@@ -504,13 +504,13 @@ impl<'a> Walker<'a> {
         self.steps_taken += 1;
         let (mut next, sent) = match &action {
             Action::Lose(_) if !self.protocol.loses_messages() => return None,
-            Action::Lose(message) => (step::lose(&at.state, message).build(), Vec::new()),
+            Action::Lose(message) => (step::lose(&at.state, message), Vec::new()),
             _ => {
                 let mut armed = Armed::default();
                 let played =
                     step::play(self.protocol, &self.parts, &at.state, &action, &mut armed)?;
                 let next = match step::apply(self.protocol, &at.state, &played) {
-                    Some(next) => next.build(),
+                    Some(next) => next,
                     // The state has no deadlines, so it misses that a timer is restarted.
                     None if self.clocks.is_some() && !armed.0.is_empty() => at.state.clone(),
                     None => return None,

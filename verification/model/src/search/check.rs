@@ -7,11 +7,12 @@ mod safety;
 
 pub(crate) use self::found::{Example, Outcome};
 
-use self::disk::Walked;
+use self::disk::Space;
 use self::found::{Examples, Found, Planned};
 use self::safety::SafetyModel;
 use crate::note::{Note, Reason};
 use crate::report::{Expectation, Report, Stop};
+use crate::search::numbered::{Numbered, Settings};
 use crate::search::original::confirm;
 use crate::system::any::AnyProtocol;
 use crate::text::panic_text;
@@ -188,39 +189,10 @@ pub fn check_covered<P: Protocol>(
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
-    // The condition is a constant, so only one of the two forms is compiled.
-    if cfg!(unoptimised) {
-        check_any(AnyProtocol::shared(Arc::new(protocol)), options, tuning)
-    } else {
-        check_typed(protocol, options, tuning)
-    }
+    check_any(AnyProtocol::shared(Arc::new(protocol)), options, tuning)
 }
 
-/// [`check_covered`] with a breadth-first search that is compiled for `P`.
-pub(crate) fn check_typed<P: Protocol>(
-    protocol: P,
-    options: Options,
-    tuning: &Tuning,
-) -> Result<Covered<Report>, CheckError> {
-    let protocol = Arc::new(protocol);
-    if tuning.actors.is_some() || options.search == Search::Dfs || protocol.damaged_records() > 0 {
-        return check_any(AnyProtocol::shared(protocol), options, tuning);
-    }
-    let planned = Planned::new(&*protocol, &options, tuning);
-    let original = protocol.original();
-    if let Some(checkpoint) = &tuning.checkpoint {
-        let build = Box::new(move |plan: &Plan<'_>| Walked::boxed(plan.system(&protocol)));
-        return confirm(original, options, |options| {
-            disk::check(planned, build, checkpoint, options, tuning)
-        });
-    }
-    let begin = move |plan: &Plan<'_>| plan.breadth_first(plan.system(&protocol));
-    confirm(original, options, |options| {
-        judge(planned, Box::new(begin), options, tuning)
-    })
-}
-
-/// [`check_covered`] with engines that are already compiled.
+/// [`check_covered`] for a protocol without its types, so that the engines are compiled once.
 pub(crate) fn check_any(
     protocol: Arc<AnyProtocol>,
     options: Options,
@@ -232,16 +204,16 @@ pub(crate) fn check_any(
     }
     let original = protocol.original();
     if let Some(checkpoint) = &tuning.checkpoint {
-        let build = Box::new(move |plan: &Plan<'_>| Walked::boxed(plan.system(&protocol)));
+        let build = Box::new(move |plan: &Plan<'_>| Space(plan.numbered(&protocol)));
         return confirm(original, options, |options| {
             disk::check(planned, build, checkpoint, options, tuning)
         });
     }
-    let begin = move |plan: &Plan<'_>| match plan.search {
-        Search::Bfs => plan.breadth_first(plan.system(&protocol)),
-        Search::Dfs => {
-            let model = SafetyModel::new(plan.system(&protocol));
-            Box::new(Searching::new(plan.of(model).spawn_dfs()))
+    let begin = move |plan: &Plan<'_>| -> Box<dyn Running> {
+        let checker = plan.of(SafetyModel::new(plan.numbered(&protocol)));
+        match plan.search {
+            Search::Bfs => Box::new(Searching::new(checker.spawn_bfs())),
+            Search::Dfs => Box::new(Searching::new(checker.spawn_dfs())),
         }
     };
     confirm(original, options, |options| {
@@ -425,23 +397,20 @@ impl Plan<'_> {
         checker.finish_when(HasDiscoveries::AnyFailures)
     }
 
-    fn system<P: Protocol>(&self, protocol: &Arc<P>) -> System<P> {
+    fn system(&self, protocol: &Arc<AnyProtocol>) -> System<AnyProtocol> {
         let bounds = self.tuning.applied_to(protocol.bounds());
         let system = System::bounded(Arc::clone(protocol), bounds);
         let mut system = system.counting().stopping_at_violation();
-        system.stores_overfull = self.tuning.stores_overfull;
         system.repeated.activities = Arc::<Activities>::clone(&self.limits.activities);
-        if self.symmetry {
-            system.reduced()
-        } else {
-            system
-        }
+        system
     }
 
-    fn breadth_first<P: Protocol>(&self, system: System<P>) -> Box<dyn Running> {
-        Box::new(Searching::new(
-            self.of(SafetyModel::new(system)).spawn_bfs(),
-        ))
+    fn numbered(&self, protocol: &Arc<AnyProtocol>) -> Numbered {
+        let settings = Settings {
+            uses_symmetry: self.symmetry,
+            stores_overfull: self.tuning.stores_overfull,
+        };
+        Numbered::new(self.system(protocol), settings)
     }
 
     /// Waits for a search to end, and ends it when a limit is reached.

@@ -12,7 +12,7 @@ pub struct Tuning {
     ignores_symmetry: bool,
     queued: Arc<AtomicUsize>,
     states_max: Option<usize>,
-    /// Whether a safety search stores [overfull states](crate::system::overflow), so that each loss adds to the length of a path.
+    /// Whether a safety search stores overfull states, so that each loss adds to the length of a path.
     pub(crate) stores_overfull: bool,
     pub(crate) actors: Option<ActorNetwork>,
     pub(crate) checkpoint: Option<Checkpoint>,

@@ -26,8 +26,6 @@ struct Inner<T> {
     value: T,
     /// The value in the types of its protocol, once it was needed; see [`Cached::converted`].
     converted: OnceLock<Arc<dyn Any + Send + Sync>>,
-    /// See [`Cached::image_labels`].
-    image_labels: OnceLock<(usize, Box<[u64]>)>,
 }
 
 impl<T: Hash> Cached<T> {
@@ -37,7 +35,6 @@ impl<T: Hash> Cached<T> {
             hash: fixed_hash(&value),
             value,
             converted: OnceLock::new(),
-            image_labels: OnceLock::new(),
         }))
     }
 }
@@ -54,7 +51,6 @@ impl<T> Cached<T> {
             hash,
             value,
             converted: OnceLock::new(),
-            image_labels: OnceLock::new(),
         }))
     }
 
@@ -90,13 +86,6 @@ impl<T> Cached<T> {
     pub(crate) fn is_converted_to<U>(&self, other: &Cached<U>) -> bool {
         let converted = self.0.converted.get();
         converted.is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), Arc::as_ptr(&other.0)))
-    }
-
-    /// Room for a search with symmetry reduction to keep the labels of the value's images, with the index of the node
-    /// that they are valid for.
-    #[inline]
-    pub(crate) fn image_labels(&self) -> &OnceLock<(usize, Box<[u64]>)> {
-        &self.0.image_labels
     }
 
     /// The hash of the value, computed when it was made.

@@ -19,7 +19,7 @@ mod vacuity;
 
 pub(crate) use kind::{Shape, ShapeId, name};
 pub use tally::TIMER_RULE;
-pub(crate) use tally::{Held, SavedTally, Tally};
+pub(crate) use tally::{Counter, SavedTally, Tally, Withheld};
 pub(crate) use vacuity::{Observed, Scrutiny, described};
 
 use std::fmt;

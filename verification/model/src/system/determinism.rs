@@ -5,8 +5,8 @@
 //! twice, and a difference makes its node fail.
 
 use crate::hash::fixed_hash;
-use crate::system::recent::Played;
 use crate::system::record::describe;
+use crate::system::step::Played;
 use crate::watchdog::Activities;
 use crate::{Action, Cached, Node, Protocol, State, System, system::step};
 use quorate_machine::Machine;

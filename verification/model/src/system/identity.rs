@@ -10,7 +10,7 @@
 use crate::hash::{fixed_hash, text_hash};
 use crate::system::any::{clone_difference, is_erased_empty};
 use crate::system::pool::Parts;
-use crate::system::recent::Played;
+use crate::system::step::Played;
 use crate::system::step::{self, Observer};
 use crate::{Node, Protocol, State, System};
 use quorate_machine::{Machine, NodeId};

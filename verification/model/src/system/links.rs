@@ -32,12 +32,12 @@ impl<P: Protocol> State<P> {
         });
         groups.filter_map(<[_]>::first)
     }
+}
 
-    /// The messages in flight, equal ones once.
-    pub(crate) fn distinct_messages(&self) -> impl Iterator<Item = &Sent<P::Machine>> {
-        let messages = self.network.iter().enumerate();
-        messages.filter_map(|(at, sent)| (!self.network[..at].contains(sent)).then_some(sent))
-    }
+/// Equal messages once.
+pub(crate) fn distinct<T: PartialEq>(messages: &[T]) -> impl Iterator<Item = &T> {
+    let numbered = messages.iter().enumerate();
+    numbered.filter_map(|(at, sent)| (!messages[..at].contains(sent)).then_some(sent))
 }
 
 /// Whether a safety search continues from an overfull network by losing messages, instead of cutting the run off.

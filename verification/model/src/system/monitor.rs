@@ -5,9 +5,9 @@
 use crate::system::damage::DAMAGED_RECORDS;
 use crate::system::pool::Parts;
 use crate::system::protocol::LOST_DISKS;
-use crate::system::recent::Played;
 use crate::system::sorting::sort_few;
 use crate::system::step::Observer;
+use crate::system::step::Played;
 use crate::{Bounds, Cached, Envelope, Property, Protocol, Request, State, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use std::sync::Arc;

@@ -1,57 +1,16 @@
-//! Caches of the latest turns of nodes, and of the latest hashes.
+//! A cache of the latest turns of nodes, for the engines that keep whole states: liveness, the explorers and replay.
 //!
 //! States that are searched one after the other differ in one node, so the others take the same turns again. A machine is
 //! deterministic: the same node, action and clients give the same result.
 
 use crate::hash::fixed_hash;
-use crate::system::coverage::ShapeId;
-use crate::system::state::{Envelope, Node};
+use crate::system::state::Node;
+use crate::system::step::Played;
 use crate::{Action, Cached, Protocol};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Under three megabytes when all are in use.
 const SLOTS: usize = 1 << 14;
-/// One megabyte.
-const HASHES: usize = 1 << 17;
-
-/// A set of hashes that all threads share. A new hash replaces the one in its slot.
-pub(crate) struct RecentHashes(Vec<AtomicU64>);
-
-impl RecentHashes {
-    pub(crate) fn new() -> Self {
-        RecentHashes((0..HASHES).map(|_| AtomicU64::new(0)).collect())
-    }
-
-    /// If this returns true, the caller also sees all that a thread has written before it inserted the hash.
-    #[inline]
-    pub(crate) fn contains(&self, hash: u64) -> bool {
-        self.0[hash as usize % HASHES].load(Ordering::Acquire) == hash
-    }
-
-    #[inline]
-    pub(crate) fn insert(&self, hash: u64) {
-        self.0[hash as usize % HASHES].store(hash, Ordering::Release);
-    }
-}
-
-/// The part of a state that most turns read and write.
-pub(crate) type Local<P> = (
-    Cached<Node<<P as Protocol>::Machine>>,
-    Cached<<P as Protocol>::Clients>,
-);
-
-/// One turn of a node.
-pub(crate) struct Played<P: Protocol> {
-    pub(crate) action: Action<P::Machine>,
-    /// The index of the node.
-    pub(crate) node: usize,
-    /// Set only in a search that counts its transitions.
-    pub(crate) shape: ShapeId,
-    pub(crate) before: Local<P>,
-    pub(crate) after: Local<P>,
-    pub(crate) sent: Vec<Cached<Envelope<P::Machine>>>,
-}
 
 type Slot<P> = Mutex<Option<Arc<Played<P>>>>;
 
@@ -69,10 +28,10 @@ impl<P: Protocol> Recent<P> {
         node: &Cached<Node<P::Machine>>,
         clients: &Cached<P::Clients>,
         action: &Action<P::Machine>,
-        play: impl FnOnce() -> Option<Arc<Played<P>>>,
+        play: impl FnOnce() -> Option<Played<P>>,
     ) -> Option<Arc<Played<P>>> {
         if !action.is_local() {
-            return play();
+            return play().map(Arc::new);
         }
         let slot = &self.0[fixed_hash(&(node, clients, action)) as usize % SLOTS];
         let lock = || slot.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,7 +42,7 @@ impl<P: Protocol> Recent<P> {
         {
             return Some(played.clone());
         }
-        let played = play()?;
+        let played = Arc::new(play()?);
         *lock() = Some(played.clone());
         Some(played)
     }

@@ -1,11 +1,10 @@
 //! One transition of the system: the node's side of the world, as the production driver plays it.
 
 use crate::hash::fixed_hash;
-use crate::system::draft::{Draft, InFlight};
+use crate::system::coverage::ShapeId;
 use crate::system::monitor::TurnLog;
 use crate::system::pool::Parts;
-use crate::system::recent::Played;
-use crate::system::state::{Envelope, Node, State, Up};
+use crate::system::state::{Envelope, Node, Spent, State, Up};
 use crate::text::panic_text;
 use crate::{Cached, DiskFault, Protocol, Request, system::links};
 use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
@@ -89,6 +88,49 @@ impl<M: Machine> Action<M> {
     }
 }
 
+/// The part of a state that most turns read and write.
+pub(crate) type Local<P> = (
+    Cached<Node<<P as Protocol>::Machine>>,
+    Cached<<P as Protocol>::Clients>,
+);
+
+/// One turn of a node.
+pub(crate) struct Played<P: Protocol> {
+    pub(crate) action: Action<P::Machine>,
+    /// The index of the node.
+    pub(crate) node: usize,
+    /// Set only in a search that counts its transitions.
+    pub(crate) shape: ShapeId,
+    pub(crate) before: Local<P>,
+    pub(crate) after: Local<P>,
+    pub(crate) sent: Vec<Cached<Envelope<P::Machine>>>,
+}
+
+impl<P: Protocol> Played<P> {
+    /// Whether the turn sends nothing, and leaves the node and the clients as they are.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.sent.is_empty() && self.after == self.before
+    }
+}
+
+/// Connections that a step closes. Their messages leave the network.
+#[derive(Clone, Copy)]
+pub(crate) enum Closed {
+    /// From the first node to the second.
+    Link(NodeId, NodeId),
+    /// From and to a node.
+    All(NodeId),
+}
+
+impl Closed {
+    pub(crate) fn has(self, (from, to): (NodeId, NodeId)) -> bool {
+        match self {
+            Closed::Link(sender, receiver) => (sender, receiver) == (from, to),
+            Closed::All(node) => node == from || node == to,
+        }
+    }
+}
+
 /// Is told what happens within a transition, to draw counterexamples. The search itself passes `()`.
 pub(crate) trait Observer<M: Machine> {
     fn received_own(&mut self, _message: &M::Message) {}
@@ -103,8 +145,11 @@ pub(crate) trait Observer<M: Machine> {
 
 impl<M: Machine> Observer<M> for () {}
 
+/// A message in flight.
+type InFlight<P> = Cached<Envelope<<P as Protocol>::Machine>>;
+
 /// The messages that a node sends in one turn, in order.
-type Sent<P> = Vec<Cached<Envelope<<P as Protocol>::Machine>>>;
+type Sent<P> = Vec<InFlight<P>>;
 
 /// The initial state: every node started on its disk.
 pub(crate) fn initial<P: Protocol>(protocol: &P, parts: &Parts<P>) -> State<P> {
@@ -140,9 +185,7 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
         let played = turn.end(node, &Action::Recover(node), started);
         let played = log.follow(parts, played);
         (state.nodes[node], state.clients) = played.after;
-        let mut next = Draft::of(&state);
-        send(protocol, &mut next.messages, &played.sent);
-        state = next.build();
+        send(protocol, &mut state.network, &played.sent);
         sent[node] = played.sent;
     }
     (state, sent)
@@ -157,16 +200,16 @@ pub(crate) fn successor<P: Protocol>(
     observer: &mut dyn Observer<P::Machine>,
 ) -> Option<State<P>> {
     if let Action::Lose(envelope) = action {
-        return Some(lose(before, envelope).build());
+        return Some(lose(before, envelope));
     }
     let played = play(protocol, parts, before, action, observer)?;
-    apply(protocol, before, &played).map(|after| after.build())
+    apply(protocol, before, &played)
 }
 
 /// The state after the network has lost a message.
-pub(crate) fn lose<'a, P: Protocol>(before: &'a State<P>, envelope: &InFlight<P>) -> Draft<'a, P> {
-    let mut after = Draft::of(before);
-    take(&mut after.messages, envelope);
+pub(crate) fn lose<P: Protocol>(before: &State<P>, envelope: &InFlight<P>) -> State<P> {
+    let mut after = before.clone();
+    take(&mut after.network, envelope);
     after
 }
 
@@ -190,11 +233,11 @@ pub(crate) fn play<P: Protocol>(
 }
 
 /// The state after a turn; `None` if nothing worth exploring changes.
-pub(crate) fn apply<'a, P: Protocol>(
+pub(crate) fn apply<P: Protocol>(
     protocol: &P,
-    before: &'a State<P>,
-    played: &'a Played<P>,
-) -> Option<Draft<'a, P>> {
+    before: &State<P>,
+    played: &Played<P>,
+) -> Option<State<P>> {
     let Played { action, sent, .. } = played;
 
     // A message whose delivery changes nothing stays in the network, instead of making a state that
@@ -206,49 +249,70 @@ pub(crate) fn apply<'a, P: Protocol>(
         Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
         _ => false,
     };
-    if sent.is_empty() && played.after == played.before && !is_consumed() {
+    if played.is_idle() && !is_consumed() {
         return None;
     }
 
-    let mut after = Draft::with_network(before, Vec::new());
-    after.set_node(played.node, &played.after.0);
-    after.clients = &played.after.1;
-    let (ids, mut spent) = (protocol.nodes(), before.spent);
-    let mut network = Vec::with_capacity(before.network.len() + sent.len());
-    network.extend(before.network.iter().filter(|envelope| {
-        let receiver = ids.iter().position(|id| *id == envelope.to);
-        let disk = receiver.map(|node| after.node(node).durable());
-        disk.is_some_and(|disk| !protocol.is_dead(&envelope.message, disk))
-    }));
-    if let Action::Request(request) = action {
-        let is_own = |one: &Envelope<_>| one.from == request.node || one.to == request.node;
-        match protocol.disk_fault(request) {
-            Some(DiskFault::Damage) => spent.lost_disks += 1,
-            Some(DiskFault::RepairFromAll) => network.retain(|envelope| !is_own(envelope)),
-            Some(DiskFault::RepairFromSome) | None => {}
+    let nodes = before.nodes.iter().enumerate();
+    let nodes = nodes.map(|(at, node)| {
+        if at == played.node {
+            &played.after.0
+        } else {
+            node
         }
-    }
-    match action {
-        Action::Deliver(envelope) if !protocol.keeps_delivered() => take(&mut network, envelope),
-        Action::Duplicate(_) => spent.duplications += 1,
-        Action::Crash(_) => spent.crashes = crashes_after(protocol, spent.crashes),
-        Action::LoseDisk(_) => spent.lost_disks += 1,
-        _ => {}
-    }
-    if let Action::Readmit { node, by } = action {
-        let (node, by) = (node_id(protocol, *node), node_id(protocol, *by));
-        network.retain(|envelope| (envelope.from, envelope.to) != (node, by));
-    }
-    if let Action::Restore { node, .. } = action
-        && !played.after.0.is_lost()
+    });
+    let nodes = Box::from_iter(nodes.cloned());
+    let (ids, closed) = (protocol.nodes(), closed(protocol, played));
+    let survives = |envelope: &&InFlight<P>| {
+        let receiver = ids.iter().position(|id| *id == envelope.to);
+        receiver.is_some_and(|node| !protocol.is_dead(&envelope.message, nodes[node].durable()))
+            && !closed.is_some_and(|closed| closed.has((envelope.from, envelope.to)))
+    };
+    let mut network = Vec::with_capacity(before.network.len() + sent.len());
+    network.extend(before.network.iter().filter(survives).cloned());
+    if let Action::Deliver(envelope) = action
+        && !protocol.keeps_delivered()
     {
-        // A node that returns has new connections to all others.
-        let node = node_id(protocol, *node);
-        network.retain(|envelope| envelope.from != node && envelope.to != node);
+        take(&mut network, envelope);
     }
     send(protocol, &mut network, sent);
-    (after.messages, after.spent) = (network, spent);
-    Some(after)
+    Some(State {
+        nodes,
+        network,
+        clients: played.after.1.clone(),
+        spent: spent_after(protocol, before.spent, action),
+    })
+}
+
+/// The connections that a turn closes.
+pub(crate) fn closed<P: Protocol>(protocol: &P, played: &Played<P>) -> Option<Closed> {
+    let id = |index: &usize| node_id(protocol, *index);
+    match &played.action {
+        Action::Request(request) => (protocol.disk_fault(request))
+            .filter(|fault| matches!(fault, DiskFault::RepairFromAll))
+            .map(|_| Closed::All(request.node)),
+        Action::Readmit { node, by } => Some(Closed::Link(id(node), id(by))),
+        // A node that returns has new connections to all others.
+        Action::Restore { node, .. } if !played.after.0.is_lost() => Some(Closed::All(id(node))),
+        _ => None,
+    }
+}
+
+/// The counts of faults after `action`.
+pub(crate) fn spent_after<P: Protocol>(
+    protocol: &P,
+    mut spent: Spent,
+    action: &Action<P::Machine>,
+) -> Spent {
+    let is_damage = |request| matches!(protocol.disk_fault(request), Some(DiskFault::Damage));
+    match action {
+        Action::Request(request) if is_damage(request) => spent.lost_disks += 1,
+        Action::LoseDisk(_) => spent.lost_disks += 1,
+        Action::Duplicate(_) => spent.duplications += 1,
+        Action::Crash(_) => spent.crashes = crashes_after(protocol, spent.crashes),
+        _ => {}
+    }
+    spent
 }
 
 /// The count of crashes after one more. If crashes repeat without limit, the count stops at the bound, so that there are
@@ -268,19 +332,15 @@ pub(crate) fn node_index<P: Protocol>(protocol: &P, id: NodeId) -> Option<usize>
     protocol.nodes().iter().position(|node| *node == id)
 }
 
-fn take<M: Machine>(network: &mut Vec<&Cached<Envelope<M>>>, envelope: &Cached<Envelope<M>>) {
-    if let Some(position) = network.iter().position(|other| *other == envelope) {
+fn take<M: Machine>(network: &mut Vec<Cached<Envelope<M>>>, envelope: &Cached<Envelope<M>>) {
+    if let Some(position) = network.iter().position(|other| other == envelope) {
         network.remove(position);
     }
 }
 
-fn send<'a, P: Protocol>(
-    protocol: &P,
-    network: &mut Vec<&'a InFlight<P>>,
-    sent: &'a [InFlight<P>],
-) {
+fn send<P: Protocol>(protocol: &P, network: &mut Vec<InFlight<P>>, sent: &[InFlight<P>]) {
     if protocol.is_ordered() {
-        network.extend(sent);
+        network.extend_from_slice(sent);
         return links::sort(network, true);
     }
     for envelope in sent {
@@ -289,8 +349,8 @@ fn send<'a, P: Protocol>(
         // Beyond the bound, a message that is sent again while it is still in flight is not one more: that it
         // arrives again is what a duplication is for, and that it is lost is always possible.
         let equal = network[position..].iter();
-        if equal.take_while(|other| **other == envelope).count() < protocol.copies() {
-            network.insert(position, envelope);
+        if equal.take_while(|other| *other == envelope).count() < protocol.copies() {
+            network.insert(position, envelope.clone());
         }
     }
 }

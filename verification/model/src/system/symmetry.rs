@@ -1,11 +1,7 @@
 //! Symmetry reduction: of all states that differ only in the ids of interchangeable nodes, one is explored.
 
-mod mirror;
-mod orbits;
-
-pub(crate) use mirror::Mirror;
-
 use crate::system::any::{AnyMachine, AnyTimer, AnyValue};
+use crate::{Action, Request};
 use quorate_machine::{Machine, NodeId};
 use std::sync::Arc;
 
@@ -120,7 +116,7 @@ impl<M: Machine> Symmetry<M> {
     }
 
     /// Splits each group into the nodes of which `is_first` is true and the others.
-    fn split(mut self, is_first: &dyn Fn(NodeId) -> bool) -> Self {
+    pub(crate) fn split(mut self, is_first: &dyn Fn(NodeId) -> bool) -> Self {
         let groups = self.groups.iter().flat_map(|group| {
             let (first, second): (Vec<_>, Vec<_>) = group.iter().partition(|node| is_first(**node));
             [first, second]
@@ -130,7 +126,7 @@ impl<M: Machine> Symmetry<M> {
     }
 
     /// All permutations of `nodes` within the groups, the identity first. Each maps a node's index to its new index.
-    fn permutations(&self, nodes: &[NodeId]) -> Vec<Vec<usize>> {
+    pub(crate) fn permutations(&self, nodes: &[NodeId]) -> Vec<Vec<usize>> {
         let mut all = vec![Vec::from_iter(0..nodes.len())];
         for group in &self.groups {
             let places = group.iter();
@@ -150,6 +146,34 @@ impl<M: Machine> Symmetry<M> {
         all
     }
 
+    /// The image of an action under one of [`Symmetry::permutations`]. A message stays as it is: only a search knows its image.
+    pub(crate) fn renamed(&self, nodes: &[NodeId], to: &[usize], action: &Action<M>) -> Action<M> {
+        let rename = |id| renamed(nodes, to, id);
+        match *action {
+            Action::Request(ref request) => Action::Request(Request {
+                client: request.client,
+                node: rename(request.node),
+                command: (self.commands)(&request.command, &rename),
+            }),
+            Action::Deliver(_) | Action::Duplicate(_) | Action::Lose(_) => action.clone(),
+            Action::Timeout(node, timer) => {
+                Action::Timeout(to[node], (self.timers)(&timer, &rename))
+            }
+            Action::Sync(node) => Action::Sync(to[node]),
+            Action::Crash(node) => Action::Crash(to[node]),
+            Action::Recover(node) => Action::Recover(to[node]),
+            Action::LoseDisk(node) => Action::LoseDisk(to[node]),
+            Action::Readmit { node, by } => Action::Readmit {
+                node: to[node],
+                by: to[by],
+            },
+            Action::Restore { node, from } => Action::Restore {
+                node: to[node],
+                from: to[from],
+            },
+        }
+    }
+
     /// The groups in words.
     pub(crate) fn described(&self) -> String {
         let groups = self.groups.iter().map(|group| {
@@ -158,4 +182,10 @@ impl<M: Machine> Symmetry<M> {
         });
         Vec::from_iter(groups).join(" and of ")
     }
+}
+
+/// The image of an id under one of [`Symmetry::permutations`].
+pub(crate) fn renamed(nodes: &[NodeId], to: &[usize], id: NodeId) -> NodeId {
+    let index = nodes.iter().position(|other| *other == id);
+    index.map_or(id, |index| nodes[to[index]])
 }

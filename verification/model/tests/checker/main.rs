@@ -5,6 +5,7 @@ mod disk;
 mod explorer;
 mod hazards;
 mod liveness;
+mod numbered;
 mod overflow;
 mod replay;
 mod results;

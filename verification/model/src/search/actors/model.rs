@@ -4,7 +4,7 @@ use super::ActorNetwork;
 use super::clients::{Chosen, Clients};
 use super::step::Step;
 use crate::system::coverage::{Shape, ShapeId};
-use crate::system::recent::Played;
+use crate::system::step::Played;
 use crate::{Action, Cached, Protocol, State, System};
 use quorate_actors::{AsActor, NodeMessage, NodeTimer, Participant, Role};
 use quorate_machine::{Machine, NodeId};

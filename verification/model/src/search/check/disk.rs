@@ -22,7 +22,7 @@ mod search;
 mod space;
 mod visited;
 
-pub(super) use self::space::{Space, Walked};
+pub(super) use self::space::Space;
 
 use super::Planned;
 use crate::note::Reason;
@@ -40,7 +40,7 @@ type Fingerprint = u128;
 const FREE_BITS: u128 = u32::MAX as u128;
 
 /// Builds the system that a plan asks for.
-pub(super) type Build = Box<dyn Fn(&super::Plan<'_>) -> Box<dyn Space> + Send>;
+pub(super) type Build = Box<dyn Fn(&super::Plan<'_>) -> Space + Send>;
 
 /// The reason why a search on disk has no result. Each message follows the name of the directory.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,7 @@
 use super::Watched;
 use crate::note::{Note, texts};
 use crate::report::{Bound, Expectation, PropertyReport, Report, Stop, Verdict};
+use crate::search::numbered::Numbered;
 use crate::system::coverage::{Observed, Scrutiny, Tally};
 use crate::system::faults;
 use crate::system::properties;
@@ -132,13 +133,43 @@ impl<P: Protocol> Watched for System<P> {
     }
 
     fn outcome(&self) -> Outcome {
+        self.outcome_with(None)
+    }
+}
+
+impl Watched for Numbered {
+    fn listed(&self) -> Vec<(&'static str, Expectation)> {
+        self.system.listed()
+    }
+
+    fn set_stopped(&self, stopped: bool) {
+        self.system.set_stopped(stopped);
+    }
+
+    fn expanded(&self) -> usize {
+        self.system.expanded()
+    }
+
+    fn hidden_violation(&self, generated: usize) -> Option<(&'static str, Example)> {
+        self.system.hidden_violation(generated)
+    }
+
+    fn outcome(&self) -> Outcome {
+        Outcome {
+            asymmetry: self.asymmetry().map(str::to_owned),
+            ..self.system.outcome_with(self.symmetry_note())
+        }
+    }
+}
+
+impl<P: Protocol> System<P> {
+    fn outcome_with(&self, symmetry: Option<Note>) -> Outcome {
         let slots = self.slots.iter();
         let unapplied = slots.filter(|slot| !slot.has_applied.load(Ordering::Relaxed));
-        let mirror = self.mirror.as_ref();
         let observed = self.observed(Scrutiny::Kinds);
         let mut notes = crate::system::links::notes(self.protocol());
         notes.extend(observed.cuts_overfull.then_some(Note::OverfullCutOff));
-        notes.extend(mirror.map(|mirror| mirror.note()));
+        notes.extend(symmetry);
         notes.extend(self.parts.notes());
         notes.extend(faults::notes(self.protocol(), &self.bounds));
         // Among the properties of states, only those about deadlocks rely on restarts.
@@ -148,13 +179,11 @@ impl<P: Protocol> Watched for System<P> {
         Outcome {
             observed,
             unapplied: unapplied.map(|slot| slot.property.name).collect(),
-            asymmetry: mirror.and_then(|mirror| Some(mirror.asymmetry()?.to_owned())),
+            asymmetry: None,
             notes,
         }
     }
-}
 
-impl<P: Protocol> System<P> {
     /// The coverage of the search so far, and the kinds of step that its bounds have made impossible.
     pub(crate) fn observed(&self, scrutiny: Scrutiny) -> Observed {
         let omitted = self.protocol.omitted();

@@ -1,179 +1,183 @@
-//! The model that stateright searches for a safety check: a [`System`] without its [transient](crate::system::overflow) states.
+//! The model that stateright searches for a safety check: a [`Numbered`] system.
 //!
 //! stateright asks for one successor at a time, copies a path for each, and only then looks it up. So here an action *is*
 //! its successor, and is empty if that state was generated recently. Empty actions keep the positions of the others,
 //! because stateright stores a path as a list of positions.
 
 use super::{Example, Searched, Steps, Watched};
-use crate::hash::fixed_hash;
-use crate::system::draft::Draft;
-use crate::system::overflow::{Choice, Frontier};
+use crate::Expectation;
+use crate::search::numbered::{Cache, Choice, Frontier, Numbered, Packed, View};
 use crate::system::properties::{self, Judge};
-use crate::system::recent::RecentHashes;
-use crate::{Expectation, Protocol, State, System};
 use stateright::Model;
 use std::hash::{Hash, Hasher};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
-pub(super) struct SafetyModel<P: Protocol> {
-    system: System<P>,
+const NO_PATH: &str = "the steps to a state of the search cannot be repeated; does a function of the protocol read a \
+    HashMap, a HashSet, a clock or a random number?";
+
+pub(super) struct SafetyModel {
+    numbered: Numbered,
     /// The fingerprints of recent successors.
-    recent: RecentHashes,
+    recent: Cache,
+    /// The properties that are not decided yet.
+    open: AtomicU64,
     /// Set after the search, when stateright follows its paths again and needs every successor.
     is_retracing: AtomicBool,
-    generated: AtomicUsize,
     witnesses: AtomicUsize,
     depth: AtomicUsize,
+    generated: Contended,
 }
 
+/// A count that all threads change all the time, in a cache line of its own.
+#[repr(align(128))]
+struct Contended(AtomicUsize);
+
 /// A state of the search.
-pub(super) struct Visit<P: Protocol> {
-    state: State<P>,
+pub(super) struct Visit {
+    state: Packed,
     fingerprint: u64,
     /// The states on the path to this one, without transient ones.
     depth: u32,
-    is_witness: bool,
-    /// Whether the state decides no property.
-    is_quiet: OnceLock<bool>,
+    /// [`UNKNOWN`], or whether the state decides a property. stateright asks once for each property.
+    decides: AtomicU8,
 }
+
+const UNKNOWN: u8 = 2;
 
 /// The successors of one state, at the positions of their choices.
-struct Successors<'a, P: Protocol> {
-    model: &'a SafetyModel<P>,
+struct Successors<'a> {
+    model: &'a SafetyModel,
     depth: u32,
-    list: &'a mut Vec<Option<(Choice, Visit<P>)>>,
-    /// The position of the first choice of the current action.
-    first: usize,
+    list: &'a mut Vec<Option<Visit>>,
 }
 
-impl<P: Protocol> Frontier<P> for Successors<'_, P> {
-    fn is_repeated(&mut self, transient: &Draft<'_, P>) -> bool {
-        !self.model.is_new(self.model.fingerprint(transient))
+impl Frontier for Successors<'_> {
+    fn is_repeated(&mut self, transient: &View<'_>) -> bool {
+        let model = self.model;
+        !model.is_new(model.numbered.fingerprint(transient))
     }
 
-    fn add(&mut self, choice: Choice, next: &Draft<'_, P>) {
-        let fingerprint = self.model.fingerprint(next);
+    #[inline]
+    fn add(&mut self, choice: Choice, earlier: usize, next: &View<'_>) {
+        let fingerprint = self.model.numbered.fingerprint(next);
         if next.is_transient || self.model.is_new(fingerprint) {
-            self.list.resize_with(self.first + choice.losses, || None);
-            let visit = Visit::new(next, fingerprint, self.depth);
-            self.list.push(Some((choice, visit)));
+            self.list.resize_with(earlier + choice.losses, || None);
+            (self.list).push(Some(Visit::new(next, fingerprint, self.depth)));
         }
     }
 }
 
-impl<P: Protocol> SafetyModel<P> {
-    pub(super) fn new(system: System<P>) -> Self {
+impl SafetyModel {
+    pub(super) fn new(numbered: Numbered) -> Self {
         SafetyModel {
-            system,
-            recent: RecentHashes::new(),
+            open: AtomicU64::new(numbered.open(|_| true)),
+            generated: Contended(AtomicUsize::new(numbered.initial().is_some().into())),
+            numbered,
+            recent: Cache::new(),
             is_retracing: AtomicBool::new(false),
-            generated: AtomicUsize::new(0),
             witnesses: AtomicUsize::new(0),
             depth: AtomicUsize::new(0),
         }
     }
 
-    fn fingerprint(&self, state: &Draft<'_, P>) -> u64 {
-        let mirror = self.system.mirror.as_ref();
-        let orbit = mirror.and_then(|mirror| mirror.orbit(state));
-        orbit.unwrap_or_else(|| fixed_hash(state))
-    }
-
     /// Records a fingerprint, and returns false if it was recorded recently.
+    #[inline]
     fn is_new(&self, fingerprint: u64) -> bool {
-        let is_new = !self.recent.contains(fingerprint);
+        let is_new = self.recent.get(fingerprint).is_none();
         if is_new {
-            self.recent.insert(fingerprint);
+            self.recent.insert(fingerprint, 0);
         }
         is_new
     }
 
-    /// Lists the successor of every choice.
-    fn retrace(&self, state: &State<P>, list: &mut Vec<Option<(Choice, Visit<P>)>>) {
-        let mut actions = Vec::new();
-        self.system.bounded_actions(state, &mut actions);
-        for action in 0..actions.len() {
-            list.extend((0..).map_while(|losses| {
-                let choice = Choice { action, losses };
-                let visit = |next: &Draft<'_, P>| Some((choice, Visit::new(next, 0, 0)));
-                self.system.with_chosen(state, &actions, choice, visit)
-            }));
-        }
+    /// Every choice of a state with its successor, in the order of their positions.
+    fn choices(&self, visit: &Visit) -> Vec<(Choice, Visit)> {
+        let view = self.numbered.unpack(&visit.state);
+        let inputs = self.numbered.inputs(&view);
+        let chosen = |choice| {
+            let next = self.numbered.chosen(&view, &inputs, choice)?;
+            Some((choice, Visit::new(&next, 0, 0)))
+        };
+        let of_input = |input| (0..).map_while(move |losses| chosen(Choice { input, losses }));
+        (0..inputs.len()).flat_map(of_input).collect()
     }
 }
 
-impl<P: Protocol> Model for SafetyModel<P> {
-    type State = Visit<P>;
-    type Action = Option<(Choice, Visit<P>)>;
+impl Model for SafetyModel {
+    type State = Visit;
+    type Action = Option<Visit>;
 
-    fn init_states(&self) -> Vec<Visit<P>> {
-        let states = self.system.init_states();
-        self.generated.fetch_max(states.len(), Ordering::Relaxed);
-        let drafts = states.iter().map(Draft::of);
-        Vec::from_iter(drafts.map(|state| Visit::new(&state, self.fingerprint(&state), 1)))
+    fn init_states(&self) -> Vec<Visit> {
+        let visit = |view| Visit::new(&view, self.numbered.fingerprint(&view), 1);
+        Vec::from_iter(self.numbered.initial().map(visit))
     }
 
-    fn actions(&self, visit: &Visit<P>, list: &mut Vec<Self::Action>) {
-        let (system, state) = (&self.system, &visit.state);
+    fn actions(&self, visit: &Visit, list: &mut Vec<Option<Visit>>) {
         if self.is_retracing.load(Ordering::Relaxed) {
-            return self.retrace(state, list);
+            return list.extend(self.choices(visit).into_iter().map(|(_, next)| Some(next)));
         }
-        if visit.is_witness {
-            let count = usize::from(!system.is_stopped());
-            self.witnesses.fetch_add(count, Ordering::Relaxed);
-            return system.audit_transient(state);
+        let numbered = &self.numbered;
+        let (view, is_stopped) = (numbered.unpack(&visit.state), numbered.system.is_stopped());
+        if view.is_transient {
+            (self.witnesses).fetch_add((!is_stopped).into(), Ordering::Relaxed);
+            return;
         }
         if self.depth.load(Ordering::Relaxed) < visit.depth as usize {
-            self.depth
-                .fetch_max(visit.depth as usize, Ordering::Relaxed);
+            (self.depth).fetch_max(visit.depth as usize, Ordering::Relaxed);
         }
-        let mut actions = Vec::with_capacity(16);
-        system.actions(state, &mut actions);
+        if is_stopped {
+            return;
+        }
         let mut successors = Successors {
             model: self,
             depth: visit.depth + 1,
             list,
-            first: 0,
         };
-        let mut states = 0;
-        for action in 0..actions.len() {
-            let generated = system.generate(state, &actions, action, &mut successors);
-            successors.first += generated.choices;
-            states += generated.states;
-        }
-        self.generated.fetch_add(states, Ordering::Relaxed);
+        let (inputs, open) = (numbered.inputs(&view), self.open.load(Ordering::Relaxed));
+        let states = numbered.expand(&view, &inputs, open, &mut successors);
+        let generated = self.generated.0.fetch_add(states, Ordering::Relaxed);
+        self.recent.reserve(generated / 4);
+        numbered.cache.reserve(generated / 4);
     }
 
-    fn next_state(&self, _: &Visit<P>, action: Self::Action) -> Option<Visit<P>> {
-        action.map(|(_, next)| next)
+    fn next_state(&self, _: &Visit, action: Option<Visit>) -> Option<Visit> {
+        action
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
-        properties::of(&self.system.listed(), &self.system.watched())
+        let system = &self.numbered.system;
+        properties::of(&system.listed(), &system.watched())
     }
 }
 
-impl<P: Protocol> Judge for SafetyModel<P> {
-    fn condition(&self, slot: usize, visit: &Visit<P>) -> bool {
-        let (system, state) = (&self.system, &visit.state);
-        let is_quiet = || system.is_stopped() || system.decided_slot(state).is_none();
-        match visit.is_quiet.get_or_init(is_quiet) {
-            true => system.slots[slot].property.expectation == Expectation::Always,
-            false => system.condition(slot, state),
+impl Judge for SafetyModel {
+    fn condition(&self, slot: usize, visit: &Visit) -> bool {
+        let (numbered, system) = (&self.numbered, &self.numbered.system);
+        if visit.decides.load(Ordering::Relaxed) == UNKNOWN {
+            let open = self.open.load(Ordering::Relaxed);
+            let decides = !system.is_stopped()
+                && numbered.decided_by(&numbered.unpack(&visit.state), open) != 0;
+            visit.decides.store(decides.into(), Ordering::Relaxed);
         }
+        if visit.decides.load(Ordering::Relaxed) == 0 {
+            return system.slots[slot].property.expectation == Expectation::Always;
+        }
+        let result = system.condition(slot, &numbered.load(&numbered.unpack(&visit.state)));
+        let open = numbered.open(|slot| !system.slots[slot].decided.load(Ordering::Relaxed));
+        self.open.fetch_and(open, Ordering::Relaxed);
+        result
     }
 }
 
-impl<P: Protocol> Searched for SafetyModel<P> {
+impl Searched for SafetyModel {
     fn watched(&self) -> &dyn Watched {
-        &self.system
+        &self.numbered
     }
 
     fn counts(&self, [_, unique, _]: [usize; 3]) -> [usize; 3] {
         let load = |count: &AtomicUsize| count.load(Ordering::Relaxed);
         let unique = unique.saturating_sub(load(&self.witnesses));
-        [load(&self.generated), unique, load(&self.depth)]
+        [load(&self.generated.0), unique, load(&self.depth)]
     }
 
     fn end_search(&self) {
@@ -181,47 +185,45 @@ impl<P: Protocol> Searched for SafetyModel<P> {
     }
 
     fn example(&self, slot: usize, path: Steps<Self>, shortens: bool) -> (&'static str, Example) {
-        let choices = path.iter().filter_map(|(_, action)| {
-            let (choice, _) = action.as_ref()?.as_ref()?;
-            Some(*choice)
+        let choices = path.windows(2).map(|pair| {
+            let mut choices = self.choices(&pair[0].0).into_iter();
+            let chosen = choices.find(|(_, next)| *next == pair[1].0);
+            chosen.expect(NO_PATH).0
         });
-        let steps = self.system.path(path[0].0.state.clone(), choices);
-        let steps = steps.expect("stateright has just followed this path");
-        self.system.example(slot, steps, shortens)
+        let steps = self.numbered.path(choices).expect(NO_PATH);
+        self.numbered.system.example(slot, steps, shortens)
     }
 }
 
-impl<P: Protocol> Visit<P> {
-    fn new(state: &Draft<'_, P>, fingerprint: u64, depth: u32) -> Self {
+impl Visit {
+    #[inline]
+    fn new(state: &View<'_>, fingerprint: u64, depth: u32) -> Self {
         Visit {
-            state: state.build(),
+            state: state.pack(),
             fingerprint,
             depth,
-            is_witness: state.is_transient,
-            is_quiet: OnceLock::new(),
+            decides: AtomicU8::new(UNKNOWN),
         }
     }
 }
 
-// Derived implementations would require the same traits of the protocol itself.
-
-impl<P: Protocol> Clone for Visit<P> {
+impl Clone for Visit {
     fn clone(&self) -> Self {
         Visit {
             state: self.state.clone(),
-            is_quiet: OnceLock::new(),
+            decides: AtomicU8::new(UNKNOWN),
             ..*self
         }
     }
 }
 
-impl<P: Protocol> PartialEq for Visit<P> {
+impl PartialEq for Visit {
     fn eq(&self, other: &Self) -> bool {
         self.state == other.state
     }
 }
 
-impl<P: Protocol> Hash for Visit<P> {
+impl Hash for Visit {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         hasher.write_u64(self.fingerprint);
     }

@@ -9,6 +9,7 @@ use crate::{Cached, Envelope, Node, Protocol, Request, State, Up};
 use quorate_machine::Machine;
 use std::any::Any;
 use std::cell::Cell;
+use std::hash::Hash;
 use std::rc::Rc;
 
 thread_local! {
@@ -19,18 +20,45 @@ thread_local! {
 /// The same state as a state of `P`, the protocol that the [`AnyProtocol`] was made of.
 pub(crate) fn typed<P: Protocol>(state: &State<AnyProtocol>) -> Rc<State<P>> {
     let latest = LATEST.take().and_then(|latest| latest.downcast().ok());
-    let latest = latest.filter(|latest: &Rc<State<P>>| is_converted(state, latest));
-    let typed = latest.unwrap_or_else(|| {
-        let (nodes, network) = (state.nodes.iter(), state.network.iter());
+    let mut typed: Rc<State<P>> = latest.unwrap_or_else(|| {
         Rc::new(State {
-            nodes: nodes.map(|one| one.converted(node)).collect(),
-            network: network.map(|one| one.converted(envelope)).collect(),
+            nodes: Box::default(),
+            network: Vec::new(),
             clients: state.clients.converted(AnyValue::cloned),
             spent: state.spent,
         })
     });
+    if !is_converted(state, &typed) {
+        // This copies the state only if an outer call still reads it.
+        update(Rc::make_mut(&mut typed), state);
+    }
     LATEST.set(Some(Rc::<State<P>>::clone(&typed)));
     typed
+}
+
+/// Converts the parts in which `typed` differs. Successive states have most parts in common.
+fn update<P: Protocol>(typed: &mut State<P>, state: &State<AnyProtocol>) {
+    fn all<T, U: Hash + Send + Sync + 'static>(
+        typed: &mut Vec<Cached<U>>,
+        parts: &[Cached<T>],
+        convert: fn(&T) -> U,
+    ) {
+        typed.truncate(parts.len());
+        for (at, part) in parts.iter().enumerate() {
+            match typed.get_mut(at) {
+                Some(typed) if part.is_converted_to(typed) => {}
+                Some(typed) => *typed = part.converted(convert),
+                None => typed.push(part.converted(convert)),
+            }
+        }
+    }
+    let mut nodes = std::mem::take(&mut typed.nodes).into_vec();
+    all(&mut nodes, &state.nodes, node);
+    all(&mut typed.network, &state.network, envelope);
+    if !state.clients.is_converted_to(&typed.clients) {
+        typed.clients = state.clients.converted(AnyValue::cloned);
+    }
+    (typed.nodes, typed.spent) = (nodes.into(), state.spent);
 }
 
 fn is_converted<P: Protocol>(state: &State<AnyProtocol>, typed: &State<P>) -> bool {

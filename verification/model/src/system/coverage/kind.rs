@@ -1,7 +1,7 @@
 //! The kinds of steps and messages, and the shape of a transition.
 
 use crate::hash::fixed_hash;
-use crate::system::recent::Played;
+use crate::system::step::Played;
 use crate::{Action, Protocol};
 use quorate_machine::{Machine, NodeId};
 use serde::{Deserialize, Serialize};

@@ -7,6 +7,7 @@ pub(crate) use saved::SavedTally;
 use super::kind::{Cause, Outline};
 use super::{Category, Coverage, Shape, ShapeId, name};
 use crate::Spent;
+use crate::system::links::has_separated_copies;
 use crate::system::protocol::IN_FLIGHT;
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -17,7 +18,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 pub const TIMER_RULE: &str = "the rule for timer ";
 
 /// Sets of counters. Threads take them in turn, so up to this many workers never wait for each other.
-const STRIPES: usize = 64;
+const STRIPES: usize = 256;
 
 /// Counts the transitions of a search by their shapes.
 pub(crate) struct Tally {
@@ -33,13 +34,15 @@ struct Shapes {
 /// Aligned so that two threads never write to one cache line.
 #[derive(Default)]
 #[repr(align(128))]
-struct Stripe(Mutex<Counts>);
+struct Stripe {
+    counts: Mutex<Counts>,
+    /// States whose actions were listed. A thread holds the lock during a step, which may never end, so this has none.
+    expanded: AtomicUsize,
+}
 
 #[derive(Default)]
 struct Counts {
     shapes: Vec<OfShape>,
-    /// States whose actions were listed.
-    expanded: usize,
     /// Actions that were not offered, by bound.
     held: Vec<(&'static str, u64)>,
     /// Armed timers: the timer's hash, its kind, and how often the protocol did not let it fire.
@@ -76,29 +79,56 @@ fn add(counts: &mut Vec<(&'static str, u64)>, bound: &'static str, count: u64) {
     }
 }
 
-/// Counts the actions that the bounds withhold in one state.
-pub(crate) struct Held<'a>(MutexGuard<'a, Counts>);
+/// Steps that the bounds withhold in a state, with their number.
+#[derive(Clone, PartialEq, Hash)]
+pub(crate) enum Withheld<T> {
+    /// By the name of the bound.
+    Steps(&'static str, usize),
+    /// An armed timer with its hash. With the number 0, it is only listed in the coverage.
+    Timer(u64, T, usize),
+}
 
-impl Held<'_> {
-    pub(crate) fn by(&mut self, bound: &'static str, actions: usize) {
+/// The counters of one thread.
+pub(crate) struct Counter<'a>(MutexGuard<'a, Counts>);
+
+impl Counter<'_> {
+    /// Counts transitions to a state that has spent these faults.
+    #[inline]
+    pub(crate) fn taken(&mut self, shape: ShapeId, spent: Spent, count: usize) {
+        self.0.of(shape).taken[faults(spent)] += count as u64;
+    }
+
+    /// Counts a transition that exceeds `bound`.
+    pub(crate) fn cut(&mut self, shape: ShapeId, bound: &'static str) {
+        add(&mut self.0.of(shape).cut, bound, 1);
+    }
+
+    /// Counts a cut if an overfull network with these messages has losses that a search cannot choose.
+    #[inline]
+    pub(crate) fn omitted_losses<T: PartialEq>(&mut self, is_ordered: bool, messages: &[T]) {
+        if is_ordered && has_separated_copies(messages) {
+            self.cut(ShapeId::LOSS, IN_FLIGHT);
+        }
+    }
+
+    /// Counts actions that `bound` keeps from being offered.
+    pub(crate) fn withhold(&mut self, bound: &'static str, actions: usize) {
         if actions > 0 {
             add(&mut self.0.held, bound, actions as u64);
         }
     }
 
-    pub(crate) fn timer(&mut self, hash: u64, timer: &dyn Debug) {
-        *self.armed(hash, timer) += 1;
-    }
-
-    /// Lists `timer` in the coverage even if it never fires, and returns how often it was held back.
-    pub(crate) fn armed(&mut self, hash: u64, timer: &dyn Debug) -> &mut u64 {
-        let timers = &mut self.0.timers;
-        let known = timers.iter().position(|(other, ..)| *other == hash);
-        let index = known.unwrap_or_else(|| {
-            timers.push((hash, name(timer), 0));
-            timers.len() - 1
-        });
-        &mut timers[index].2
+    pub(crate) fn add<T: Debug>(&mut self, withheld: &Withheld<T>) {
+        match withheld {
+            Withheld::Steps(bound, count) => self.withhold(bound, *count),
+            Withheld::Timer(hash, timer, count) => {
+                let timers = &mut self.0.timers;
+                match timers.iter_mut().find(|(other, ..)| other == hash) {
+                    Some((.., sum)) => *sum += *count as u64,
+                    None => timers.push((*hash, name(timer), *count as u64)),
+                }
+            }
+        }
     }
 }
 
@@ -114,7 +144,7 @@ impl Counts {
 
 impl Stripe {
     fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -129,10 +159,15 @@ impl Tally {
         }
     }
 
-    fn own(&self) -> MutexGuard<'_, Counts> {
+    fn own(&self) -> &Stripe {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES);
-        self.stripes[STRIPE.with(|stripe| *stripe)].lock()
+        &self.stripes[STRIPE.with(|stripe| *stripe)]
+    }
+
+    /// The counters of this thread, which must not ask for them again while it has them.
+    pub(crate) fn counter(&self) -> Counter<'_> {
+        Counter(self.own().lock())
     }
 
     pub(crate) fn shape(&self, outline: &Outline<'_>) -> ShapeId {
@@ -151,43 +186,28 @@ impl Tally {
         })
     }
 
-    /// Counts a transition to a state that has spent these faults.
-    pub(crate) fn taken(&self, shape: ShapeId, spent: Spent) {
-        self.own().of(shape).taken[faults(spent)] += 1;
-    }
-
-    /// Counts a step that overfills the network, and the choices of losses that follow it.
-    pub(crate) fn overflow(&self, choices: usize, spent: Spent) {
-        let mut counts = self.own();
-        counts.of(ShapeId::LOSS).taken[faults(spent)] += choices as u64;
-        add(&mut counts.held, IN_FLIGHT, 1);
-    }
-
-    /// Counts a transition that exceeds `bound`.
-    pub(crate) fn cut(&self, shape: ShapeId, bound: &'static str) {
-        add(&mut self.own().of(shape).cut, bound, 1);
-    }
-
     /// Corrects the count of a transition that this thread has counted as taken, but that exceeds `bound`.
     pub(crate) fn cut_after_all(&self, shape: ShapeId, spent: Spent, bound: &'static str) {
-        let mut counts = self.own();
+        let mut counts = self.own().lock();
         let counts = counts.of(shape);
         let taken = &mut counts.taken[faults(spent)];
         *taken = taken.saturating_sub(1);
         add(&mut counts.cut, bound, 1);
     }
 
-    /// Counts a state whose actions are listed.
-    pub(crate) fn expand(&self) -> Held<'_> {
-        let mut counts = self.own();
-        counts.expanded += 1;
-        Held(counts)
+    /// [`Tally::counter`] for a state whose actions are listed, which this counts.
+    pub(crate) fn expand(&self) -> Counter<'_> {
+        let stripe = self.own();
+        stripe.expanded.fetch_add(1, Ordering::Relaxed);
+        Counter(stripe.lock())
     }
 
     /// The number of states whose actions were listed.
     pub(crate) fn expanded(&self) -> usize {
         let stripes = self.stripes.iter();
-        stripes.map(|stripe| stripe.lock().expanded).sum()
+        stripes
+            .map(|stripe| stripe.expanded.load(Ordering::Relaxed))
+            .sum()
     }
 
     /// Every shape with the counts of all threads.

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 /// The first path of a chunk is followed from the initial state, so a chunk has many more states than a path has steps.
 const CHUNK_STATES: usize = 512;
 
-/// The position of a [choice](crate::system::overflow::Choice) of an action and of losses, among those that its state offers.
+/// The position of a [choice](crate::search::numbered::Choice) of an action and of losses, among those that its state offers.
 pub(super) type ActionIndex = u16;
 
 /// A part of a fingerprint, which shows whether a path has led to the same state again.

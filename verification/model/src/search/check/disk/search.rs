@@ -76,7 +76,7 @@ impl Job {
         searching.found(stopped, initial_rss_bytes).map(Some)
     }
 
-    fn space(&self, symmetry: bool) -> Box<dyn Space> {
+    fn space(&self, symmetry: bool) -> Space {
         (self.build)(&Plan {
             search: Search::Bfs,
             threads: 1,
@@ -95,7 +95,7 @@ struct Searching<'a> {
     options: &'a mut Options,
     identity: Identity,
     budget: Budget,
-    space: Box<dyn Space>,
+    space: Space,
     directory: &'a mut Directory,
     visited: Visited,
     queue: Queue,
@@ -228,7 +228,7 @@ impl Searching<'_> {
         }
         let space = self.job.space(false);
         let behaviour = space.behaviour(&self.reached.probes);
-        require_complete_hash(&*space).map(|()| behaviour)
+        require_complete_hash(&space).map(|()| behaviour)
     }
 
     /// Loads the visited states from `runs`, and empties the batch and the caches.
@@ -245,7 +245,7 @@ impl Searching<'_> {
     fn rebuild_space(&mut self, recorded: &Recorded) {
         let symmetry = self.identity.uses_symmetry && self.reached.asymmetry.is_none();
         self.space = self.job.space(symmetry);
-        self.space.restore(recorded, &self.reached.discoveries);
+        self.space.restore(recorded);
     }
 
     /// Searches until the end or a limit, and leaves the batch empty. Every run makes some progress.
@@ -253,7 +253,7 @@ impl Searching<'_> {
         let mut saved = Instant::now();
         loop {
             let expanded = self.expand();
-            require_complete_hash(&*self.space)?;
+            require_complete_hash(&self.space)?;
             let (filter_bytes, batch_bytes) = (self.visited.filter_bytes(), self.batch.bytes());
             let is_too_large =
                 self.budget
@@ -313,7 +313,7 @@ impl Searching<'_> {
             ),
             is_over: false,
         });
-        let (space, directory, began) = (&*self.space, &*self.directory, Instant::now());
+        let (space, directory, began) = (&self.space, &*self.directory, Instant::now());
         let results = in_parallel(&mut self.caches, |cache| {
             let lock = || round.lock().unwrap_or_else(PoisonError::into_inner);
             let next = || lock().next(directory);
@@ -528,7 +528,7 @@ impl Searching<'_> {
 }
 
 /// The hashes with which a pool tells colliding values apart are valid only for that pool, so they cannot be stored.
-fn require_complete_hash(space: &dyn Space) -> Result<(), Error> {
+fn require_complete_hash(space: &Space) -> Result<(), Error> {
     let collision = space.collision();
     collision.map_or(Ok(()), |kind| Err(Error::IncompleteHash(kind)))
 }

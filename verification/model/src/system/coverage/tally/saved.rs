@@ -60,7 +60,7 @@ impl Tally {
     /// Adds the saved counts to a tally that has counted nothing yet.
     pub(crate) fn restore(&self, saved: &SavedTally) {
         let mut shapes = self.shapes.write().unwrap_or_else(PoisonError::into_inner);
-        let mut counts = self.own();
+        let mut counts = self.own().lock();
         for (shape, taken, cut) in &saved.shapes {
             let cut = cut.iter().map(|(bound, count)| (interned(bound), *count));
             *counts.of(ShapeId(shapes.list.len() as u32)) = OfShape {
