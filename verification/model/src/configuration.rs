@@ -1,7 +1,7 @@
 //! Configurations of any protocol in one list.
 //!
-//! There is a trait for each engine, because a protocol that implements one directly has that search compiled for its
-//! own types in an optimised build. [`boxed`] and [`liveness_checks`] use searches that are compiled once for all
+//! There is a trait for each engine, because a protocol that implements one directly has its liveness search compiled
+//! for its own types in an optimised build. [`boxed`] and [`liveness_checks`] use only code that is compiled once for all
 //! protocols.
 
 pub(crate) mod any;
@@ -295,14 +295,14 @@ impl<P: Protocol> LivenessCheck for P {
 }
 
 /// Configurations of one protocol, for the engine that explores states.
-///
-/// These build several times faster than configurations that are boxed directly, and search more slowly.
 pub fn boxed<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn Configuration>> {
     let boxed = |one| AnyConfiguration::new(one) as Box<dyn Configuration>;
     configurations.into_iter().map(boxed).collect()
 }
 
-/// Configurations of one protocol, for the engine that decides liveness; see [`boxed`].
+/// Configurations of one protocol, for the engine that decides liveness.
+///
+/// These build several times faster than configurations that are boxed directly, and search more slowly.
 pub fn liveness_checks<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn LivenessCheck>> {
     let boxed = |one| AnyConfiguration::new(one) as Box<dyn LivenessCheck>;
     configurations.into_iter().map(boxed).collect()

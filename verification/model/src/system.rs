@@ -209,18 +209,21 @@ impl<P: Protocol> System<P> {
         Some(played)
     }
 
-    /// Whether `path` begins in the initial state, and each of its steps is offered and leads to the next state.
+    /// Whether `path` begins in the initial state, and each of its steps is offered and leads to the next state. A step in
+    /// which a node has failed is believed, because a machine that is not deterministic need not fail again.
     pub(crate) fn is_path(&self, path: &[PathStep<P>]) -> bool {
+        let has_failed = |state: &State<P>| state.nodes().any(Node::has_failed);
         let is_step = |pair: &[PathStep<P>]| {
             let ((state, action), (next, _)) = (&pair[0], &pair[1]);
             let mut offered = Vec::new();
             self.bounded_actions(state, &mut offered);
             let action = action.as_ref().filter(|action| offered.contains(action));
-            action.and_then(|it| self.successor(state, it)).as_ref() == Some(next)
+            action.is_some_and(|it| {
+                has_failed(next) || self.successor(state, it).as_ref() == Some(next)
+            })
         };
-        path.first()
-            .is_some_and(|(first, _)| *first == self.initial())
-            && path.windows(2).all(is_step)
+        let is_initial = |(first, _): &PathStep<P>| has_failed(first) || *first == self.initial();
+        path.first().is_some_and(is_initial) && path.windows(2).all(is_step)
     }
 
     /// Whether this many messages exceed the bound of a network that cannot lose the excess.

@@ -1,4 +1,4 @@
-//! A configuration whose searches are compiled for its own types in every build.
+//! A configuration whose liveness search is compiled for its own types in every build.
 
 use crate::liveness::decide_typed;
 use crate::search::replay::replay_any;
@@ -8,7 +8,8 @@ use crate::{LivenessCheck, LivenessReport, Options, Protocol, Replay, ReplayMism
 use crate::{Report, Tuning};
 use std::sync::Arc;
 
-/// A protocol with a long search. Without this wrapper, an unoptimised build uses the slower engines that all protocols share.
+/// A protocol with a long liveness search. Without this wrapper, an unoptimised build uses the slower one that all protocols
+/// share. The safety search is the same with and without it.
 pub struct Typed<P>(pub P);
 
 impl<P: Protocol> Configuration for Typed<P> {

@@ -41,7 +41,12 @@ pub fn check_liveness_covered<P: Protocol>(
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<LivenessReport>, CheckError> {
-    decide_any(AnyProtocol::undamaged(Arc::new(protocol)), options, tuning)
+    // The condition is a constant, so only one of the two forms is compiled.
+    if cfg!(unoptimised) {
+        decide_any(AnyProtocol::undamaged(Arc::new(protocol)), options, tuning)
+    } else {
+        decide_typed(protocol, options, tuning)
+    }
 }
 
 /// [`check_liveness_covered`] with an engine that is compiled for `P`.

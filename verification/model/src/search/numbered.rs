@@ -1,7 +1,7 @@
 //! A [`System`] whose parts have numbers, for the safety search in memory and on disk.
 //!
 //! Millions of states are made of a few thousand distinct nodes, messages and values of the clients. Each of these
-//! [parts](parts) gets a number, and a state is a short list of numbers, as in SPIN's collapse compression. The protocol's
+//! [`parts`] gets a number, and a state is a short list of numbers, as in SPIN's collapse compression. The protocol's
 //! code is then needed only for what is new:
 //!
 //! | result | is computed once for each |
@@ -16,7 +16,7 @@
 //! A test compares both definitions on random machines, and [`Numbered::path`] replays each example through [`System`].
 //!
 //! Cores and networks have no numbers. There are nearly as many of them as states, so their tables would outgrow the memory
-//! of a search on disk, and all threads would write to them in every step. Results for cores are in a [cache](cache).
+//! of a search on disk, and all threads would write to them in every step. Results for cores are in a [`cache`].
 
 mod cache;
 mod inputs;
@@ -41,8 +41,8 @@ use self::numbers::Numbers;
 use self::parts::{Clients, Message, NodePart};
 use self::symmetry::Group;
 use self::turns::Turns;
-use crate::System;
 use crate::system::any::AnyProtocol;
+use crate::{Protocol, System};
 use stateright::Model;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -98,7 +98,6 @@ struct Rules {
 impl Numbered {
     /// `system` must count its steps, and stop at a violation.
     pub(crate) fn new(system: System<AnyProtocol>, settings: Settings) -> Self {
-        use crate::Protocol;
         let (protocol, in_flight) = (system.protocol(), system.bounds.in_flight);
         let mut numbered = Numbered {
             rules: Rules {

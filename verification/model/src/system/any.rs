@@ -2,7 +2,7 @@
 //!
 //! The engines are generic, and compiling them for one more protocol takes longer than most searches do. [`AnyProtocol`]
 //! keeps the values of a machine behind pointers, and converts a state back to the protocol's own types whenever one
-//! of the protocol's functions reads it. Only a search whose speed matters is compiled for its protocol: one of an
+//! of the protocol's functions reads it. Only a liveness search can be compiled for its protocol: that of an
 //! optimised build, or of a [`Typed`](crate::Typed) configuration.
 
 mod damage;

@@ -123,7 +123,7 @@ pub(crate) fn no_failure<P: Protocol>(state: &State<P>, protocol: &P) -> Result<
 }
 
 fn backed<P: Protocol>(state: &State<P>, protocol: &P) -> Result<(), String> {
-    // A search tracks this property for each message, so it must not note that it reads the network.
+    // Engines track this property for each message, so it must not note that it reads the network.
     for Envelope { from, to, message } in state.network.iter().map(|sent| &**sent) {
         let mut nodes = protocol.nodes().iter().zip(state.nodes());
         let sender = nodes.find(|(id, _)| *id == from);

@@ -243,7 +243,7 @@ pub(crate) fn apply<P: Protocol>(
     // A message whose delivery changes nothing stays in the network, instead of making a state that
     // differs only by its absence. Whatever that state can do, this one can do too: its network is
     // larger by one message, which may stay undelivered for ever, and which the network may lose
-    // when it is full. Only `backed` reads the network, and wants every message there.
+    // when it is full. A property that needs an empty network must use `is_consumed`.
     let is_consumed = || match action {
         Action::Deliver(_) if protocol.keeps_delivered() => false,
         Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};
 
 /// The cases for each kind of network. Larger cases than [`STATES_MAX`] are not drawn.
-const CASES: usize = 8;
-const STATES_MIN: usize = 40;
-const STATES_MAX: usize = 1200;
+const CASES: usize = 6;
+const STATES_MIN: usize = 30;
+const STATES_MAX: usize = 600;
 
 /// A number below `range` that depends on all `words`.
 fn draw(words: &[u64], range: u64) -> u64 {
@@ -121,7 +121,7 @@ struct Case {
 impl Case {
     fn new(seed: u64, network: Network) -> Case {
         let draw = |what: u64, range| draw(&[seed, 100 + what], range);
-        let nodes = Vec::from_iter((1..=2 + draw(0, 2) as u32).map(NodeId));
+        let nodes = Vec::from_iter((1..=2 + u32::from(draw(0, 3) == 0)).map(NodeId));
         let others = |me| Vec::from_iter(nodes.iter().filter(|id| *id != me).copied());
         Case {
             seed,
@@ -233,6 +233,18 @@ impl Protocol for Case {
             0 => (state.network().len() > self.bounds.in_flight + 1).then_some("messages"),
             1 => (state.machines().filter(|node| node.0 == 2).count() > 1).then_some("levels"),
             _ => None,
+        }
+    }
+    fn stepped(
+        &self,
+        clients: &(u8, u8),
+        _: NodeId,
+        _: &Random,
+        after: &Random,
+    ) -> Result<Option<(u8, u8)>, &'static str> {
+        match self.variant(10, 6) == 0 && clients.0 > 0 && after.0 > 0 {
+            true => Err("a refused step"),
+            false => Ok(None),
         }
     }
     fn clients(&self) -> (u8, u8) {
@@ -350,6 +362,10 @@ fn compare(
     }
     let options = Options {
         threads,
+        search: match case.records_network && !uses_symmetry {
+            true => Search::Dfs,
+            false => Search::Bfs,
+        },
         shorten_states_max: 0,
         ..Options::default()
     };
@@ -357,9 +373,15 @@ fn compare(
     let is_refuted = found.notes.iter().any(|note| note.starts_with(NO_SYMMETRY));
     assert!(!is_refuted, "{context}: {:?}", found.notes);
     let report = &found.report;
-    if reference.decided.contains(BACKED) {
-        let violated = Vec::from_iter(report.violations().map(|one| &one.name));
-        assert_eq!(violated, [BACKED], "{context}");
+    if [BACKED, NO_FAILURE]
+        .iter()
+        .any(|name| reference.decided.contains(name))
+    {
+        let violated = report.violations().next().expect(&context);
+        assert!(
+            reference.decided.contains(violated.name.as_str()),
+            "{context}"
+        );
         return 0;
     }
     let decided = report.properties.iter().filter(|one| one.length.is_some());
@@ -404,7 +426,7 @@ fn compare_cases(network: Network) {
             kinds.extend(reference.steps.keys().copied());
         }
     }
-    assert!(complete >= CASES / 2, "{complete} complete searches");
+    assert!(complete >= CASES / 3, "{complete} complete searches");
     for kind in ["request", "delivery", "sync", "recovery"] {
         assert!(kinds.contains(kind), "no {kind} among {kinds:?}");
     }

@@ -11,7 +11,7 @@ pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "a command and two leaders",
-    // Raft has the largest searches. Wrapping a model in `Typed` compiles a faster search, specialised for Raft.
+    // Raft has the largest searches. Wrapping a model in `Typed` compiles a faster liveness search, specialised for Raft.
     configurations: |scope| {
         let models = crate::scope(scope).into_iter();
         Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn Configuration>))

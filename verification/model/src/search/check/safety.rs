@@ -62,7 +62,12 @@ impl Frontier for Successors<'_> {
         let fingerprint = self.model.numbered.fingerprint(next);
         if next.is_transient || self.model.is_new(fingerprint) {
             self.list.resize_with(earlier + choice.losses, || None);
-            (self.list).push(Some(Visit::new(next, fingerprint, self.depth)));
+            let mut visit = Visit::new(next, fingerprint, self.depth);
+            // The facts of this core are in the processor's cache now, and will not be when the state leaves the queue.
+            if self.model.numbered.is_known_quiet(next) {
+                *visit.decides.get_mut() = false.into();
+            }
+            self.list.push(Some(visit));
         }
     }
 }

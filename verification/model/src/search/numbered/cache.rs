@@ -3,7 +3,8 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// The numbers of slots as the cache grows: from one megabyte to sixteen.
+/// The numbers of slots as the cache grows: 1, 4 and 16 megabytes. Other threads may still read a smaller
+/// table, so all are kept.
 const SIZES: [usize; 3] = [1 << 17, 1 << 19, 1 << 21];
 /// The bits of a slot that hold its value plus one. The slot's position implies these bits of its key.
 const VALUE: u64 = 0xffff;

@@ -58,7 +58,7 @@ impl Inputs<'_> {
 impl Numbered {
     pub(crate) fn inputs(&self, view: &View<'_>) -> Inputs<'_> {
         let (mut list, messages) = (Vec::with_capacity(16), &view.messages);
-        if view.nodes.iter().any(|node| node.value.has_failed()) {
+        if view.has_failed_node() {
             return Inputs { list, offers: None };
         }
         if messages.len() > self.rules.in_flight {

@@ -25,6 +25,8 @@ const BACKED_SLOT: Slots = 1;
 /// The flags of [`Fact::Quiet`] and [`Fact::Harmless`]: what has read the network, and must be evaluated for each state.
 const PROPERTY_READS_NETWORK: u32 = 1;
 const BOUND_READS_NETWORK: u32 = 2;
+/// A permutation is an example of a property that is open only because a search on disk has not ended its round.
+const IMAGE_DECIDES: u32 = 4;
 
 /// The position of a state relative to the bounds.
 pub(super) struct Position {
@@ -65,6 +67,12 @@ impl Numbered {
     #[inline]
     pub(crate) fn decided_by(&self, view: &View<'_>, open: Slots) -> Slots {
         self.judge(view, open, Fact::Quiet).decided
+    }
+
+    /// Whether the cache shows that a state decides no property. If not, [`Numbered::decided_by`] must be asked.
+    #[inline]
+    pub(crate) fn is_known_quiet(&self, view: &View<'_>) -> bool {
+        !view.may_be_unbacked && self.cache.get(Fact::Quiet.of(self.core_orbit(view))) == Some(0)
     }
 
     /// Whether a state beyond the bounds violates an invariant.
@@ -152,7 +160,7 @@ impl Numbered {
             }
         }
         let (decided, flags) = self.evaluate_orbit(view, slots, matches!(fact, Fact::Harmless));
-        if decided == 0 && known.is_none() {
+        if decided == 0 && known.is_none() && flags & IMAGE_DECIDES == 0 {
             self.cache.insert(key, flags);
         }
         Judgement {
@@ -176,7 +184,15 @@ impl Numbered {
                 return Some("a bound tells the nodes apart".to_owned());
             }
             let others = self.evaluate(image, slots & !decided, is_cut, &mut flags);
-            let slot = self.system.slots.get(others.trailing_zeros() as usize)?;
+            if others == 0 {
+                return None;
+            }
+            flags |= IMAGE_DECIDES;
+            let open = self.open(|at| !self.system.slots[at].decided.load(Ordering::Relaxed));
+            let slot = self
+                .system
+                .slots
+                .get((others & open).trailing_zeros() as usize)?;
             Some(tells_apart(slot.property.name))
         });
         (decided, flags)

@@ -3,7 +3,7 @@
 use super::inputs::Input;
 use super::judge::Position;
 use super::losses::Losses;
-use super::numbers::Entry;
+use super::numbers::{Entry, Id};
 use super::parts::Message;
 use super::{Inputs, Numbered, Slots, View};
 use crate::system::any::AnyProtocol;
@@ -11,6 +11,7 @@ use crate::system::coverage::{Counter, ShapeId};
 use crate::system::protocol::IN_FLIGHT;
 use crate::system::record::PathStep;
 use crate::system::step;
+use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 /// One of the inputs of a state, and one of the sets of messages that can be lost after it.
@@ -106,7 +107,9 @@ impl Numbered {
             let mut next = self.chosen(&view, &inputs, choice)?;
             let action = self.action(inputs.list[choice.input]);
             path.push((self.load(&view), Some(action)));
+            // Nothing happens after a node has failed, so the path ends there.
             let lost = std::mem::take(&mut next.lost);
+            let lost = if next.has_failed_node() { 0 } else { lost };
             for at in (0..u32::BITS).filter(|at| lost >> at & 1 == 1) {
                 let loss = self.action(Input::Lose(next.messages[at as usize].id));
                 path.push((self.load(&next), Some(loss)));
@@ -124,16 +127,18 @@ impl Numbered {
     fn scratch<'a>(&self, view: &View<'a>) -> View<'a> {
         View {
             nodes: view.nodes.clone(),
-            messages: Vec::with_capacity(view.messages.len() + self.rules.nodes),
+            messages: Vec::with_capacity(view.messages.len() + 2 * self.rules.nodes),
             ..*view
         }
     }
 
     /// The messages of `view` that survive a step which changes no disk.
-    fn live<'a>(&self, view: &View<'a>) -> Vec<&'a Entry<Message>> {
-        let mut live = view.messages.clone();
-        live.retain(|sent| self.is_live(sent, view));
-        live
+    fn live<'a, 'b>(&self, view: &'b View<'a>) -> Cow<'b, [&'a Entry<Message>]> {
+        let is_live = |sent: &&Entry<Message>| self.is_live(sent, view);
+        match view.messages.iter().all(is_live) {
+            true => Cow::Borrowed(&view.messages),
+            false => view.messages.iter().copied().filter(is_live).collect(),
+        }
     }
 
     #[inline]
@@ -219,7 +224,7 @@ impl<'a> View<'a> {
 
     /// Removes the oldest message with this number, if there is one.
     #[inline]
-    fn remove(&mut self, id: super::numbers::Id) {
+    fn remove(&mut self, id: Id) {
         if let Some(position) = self.messages.iter().position(|sent| sent.id == id) {
             self.messages.remove(position);
         }

@@ -5,7 +5,6 @@ use super::numbers::{Id, Numbers};
 use super::{Numbered, State, View};
 use crate::Spent;
 use crate::hash::mix;
-use crate::reads::track_network;
 use crate::system::coverage::ShapeId;
 use crate::system::record::describe;
 use crate::system::step::{self, Closed};
@@ -33,7 +32,7 @@ pub(super) struct Turn {
     pub(super) sends_unbacked: bool,
 }
 
-/// The input, and the numbers of its node and the clients. An input that reads other nodes has the hash of the core instead.
+/// The input, and the numbers of its node and the clients.
 #[derive(Clone, Copy, PartialEq)]
 struct Key(u64, Input);
 
@@ -106,13 +105,7 @@ impl Numbered {
     #[inline]
     fn key(&self, view: &View<'_>, input: Input) -> Option<(usize, Key)> {
         let index = match input {
-            Input::Offer(id) => {
-                let offer = self.offers.get(id);
-                if !offer.action.is_local() {
-                    return Some((offer.node, Key(view.core(), input)));
-                }
-                offer.node
-            }
+            Input::Offer(id) => self.offers.get(id).node,
             Input::Deliver(id) | Input::Duplicate(id) => self.messages.get(id).facts.to?,
             Input::Lose(_) => return None,
         };
@@ -120,26 +113,23 @@ impl Numbered {
         Some((index, Key(parts, input)))
     }
 
-    /// Plays a turn, also under every permutation, and adds all these turns to the table unless they have read the network.
+    /// Plays a turn, also under every permutation, and adds all these turns to the table unless they can read other nodes.
     #[cold]
     fn new_turn(&self, view: &View<'_>, index: usize, key: Key) -> Option<Cow<'_, Turn>> {
-        let (turns, reads_network) = track_network(|| {
-            let mut turns = vec![self.play(view, &self.load(view), index, key)?];
-            if self.group.is_reduced() && self.mirror(view, &mut turns).is_none() {
-                let step = describe(self.system.protocol(), &self.action(key.1));
-                self.refute(|| format!("other nodes do not react in the same way to `{step}`"));
-                turns.truncate(1);
-            }
-            Some(turns)
-        });
-        let mut turns = turns?;
+        let action = self.action(key.1);
+        let mut turns = vec![self.play(view, &self.load(view), index, key)?];
+        if self.group.is_reduced() && self.mirror(view, &mut turns).is_none() {
+            let step = describe(self.system.protocol(), &action);
+            self.refute(|| format!("other nodes do not react in the same way to `{step}`"));
+            turns.truncate(1);
+        }
         let (node, mut sent) = (self.nodes.get(turns[0].node), turns[0].sent.iter());
         let sends_unbacked = sent.any(|id| !self.is_backed(self.messages.get(*id), node));
         for turn in &mut turns {
             turn.sends_unbacked = sends_unbacked;
         }
         let own = turns.swap_remove(0);
-        if reads_network {
+        if !action.is_local() {
             return Some(Cow::Owned(own));
         }
         for image in turns {

@@ -43,6 +43,11 @@ impl<'a> View<'a> {
         self.messages.len() - self.lost.count_ones() as usize
     }
 
+    #[inline]
+    pub(super) fn has_failed_node(&self) -> bool {
+        self.nodes.iter().any(|node| node.value.has_failed())
+    }
+
     /// The same state without the messages that it has lost.
     pub(crate) fn settled(mut self) -> Self {
         (self.messages, self.lost) = (self.network().collect(), 0);

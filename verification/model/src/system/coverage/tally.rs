@@ -213,8 +213,10 @@ impl Tally {
     /// Every shape with the counts of all threads.
     pub(super) fn totals(&self) -> Vec<(Shape, OfShape)> {
         let shapes = self.shapes.read().unwrap_or_else(PoisonError::into_inner);
-        let shapes = shapes.list.iter().cloned();
-        let mut totals: Vec<_> = shapes.map(|shape| (shape, OfShape::default())).collect();
+        let list = shapes.list.iter().cloned();
+        let mut totals: Vec<_> = list.map(|shape| (shape, OfShape::default())).collect();
+        // A thread can add a shape while it has its counters.
+        drop(shapes);
         for stripe in &self.stripes {
             for ((_, total), counts) in totals.iter_mut().zip(&stripe.lock().shapes) {
                 for (total, taken) in total.taken.iter_mut().zip(counts.taken) {

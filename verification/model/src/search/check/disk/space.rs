@@ -151,12 +151,14 @@ impl Space {
     /// Adds a discovery for each of `slots`.
     fn discover(&self, slots: Slots, path: &[ActionIndex], expansion: &mut Expansion) {
         let all = self.0.system.slots.iter().enumerate();
-        let discoveries = all.filter(|(at, _)| slots >> at & 1 == 1);
-        (expansion.discoveries).extend(discoveries.map(|(slot, one)| Discovery {
-            slot,
-            is_invariant: one.property.expectation == Expectation::Always,
-            path: path.to_vec(),
-        }));
+        for (slot, one) in all.filter(|(at, _)| slots >> at & 1 == 1) {
+            one.decided.store(true, Ordering::Relaxed);
+            expansion.discoveries.push(Discovery {
+                slot,
+                is_invariant: one.property.expectation == Expectation::Always,
+                path: path.to_vec(),
+            });
+        }
     }
 
     pub(super) fn watched(&self) -> &dyn Watched {
