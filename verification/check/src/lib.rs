@@ -61,6 +61,7 @@ mod compat;
 mod conclusion;
 mod covered;
 mod entry;
+mod features;
 mod html;
 mod in_test;
 mod junit;
@@ -99,6 +100,8 @@ pub use compat::Described;
 pub use conclusion::{Summary, conclusion};
 pub use covered::covered;
 pub use entry::Entry;
+#[doc(hidden)]
+pub use features::{Feature, missing_overlaps, overlaps};
 pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;
 pub use markdown::Markdown;

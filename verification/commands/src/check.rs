@@ -140,7 +140,7 @@ pub struct CheckArgs {
     step_budget: Option<u64>,
 
     /// Also list the kinds of request, message and timer that no search has combined with a crash, a duplication or a lost
-    /// disk. With a file, fail unless it has exactly these lines for the checked protocols.
+    /// disk, and the pairs of features that have not overlapped. With a file, fail unless it has exactly these lines for the checked protocols.
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true, conflicts_with_all = ["configuration", "shard", "list", "replay"])]
     gaps: Option<Option<PathBuf>>,
 

@@ -68,6 +68,7 @@ pub struct Model<P: Safety> {
     bounds: Bounds,
     damaged_records: u8,
     repairs: Repairs,
+    further_properties: fn() -> Vec<Property<Self>>,
     own: P,
 }
 
@@ -102,6 +103,7 @@ impl<P: Safety> Model<P> {
             bounds: own.bounds(),
             damaged_records: 0,
             repairs: Repairs::default(),
+            further_properties: Vec::new,
             nodes,
             limits,
             own,
@@ -117,6 +119,14 @@ impl<P: Safety> Model<P> {
         self.bounds
             .own
             .extend((limit > 0).then_some((DAMAGED_RECORDS, limit.into())));
+        self
+    }
+
+    /// Checks the properties that `make` returns, in addition to those that follow from the limits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_properties(mut self, make: fn() -> Vec<Property<Self>>) -> Self {
+        self.further_properties = make;
         self
     }
 
@@ -302,7 +312,9 @@ impl<P: Safety> Protocol for Model<P> {
             _ => own.set_bound(name, limit),
         };
         if is_set {
-            *self = Model::new(&self.name, own).damaging_records(damaged, self.repairs);
+            *self = Model::new(&self.name, own)
+                .damaging_records(damaged, self.repairs)
+                .with_properties(self.further_properties);
         }
         is_set
     }
@@ -315,6 +327,7 @@ impl<P: Safety> Protocol for Model<P> {
         let mut all = properties::safety(self, &self.limits);
         all.extend(properties::reachable(&self.limits));
         self.own.properties(&mut all);
+        all.extend((self.further_properties)());
         let is_sometimes = |one: &mut Property<Self>| one.expectation() == Expectation::Sometimes;
         let mut last = Vec::from_iter(all.extract_if(.., is_sometimes));
         all.append(&mut last);

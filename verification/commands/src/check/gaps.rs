@@ -1,13 +1,15 @@
-//! `check --gaps`: the combinations of a feature and a fault that no search has reached.
+//! `check --gaps`: the combinations that no search has reached.
 //!
-//! A feature is a kind of request, message or timer. A combination is reached if such a step occurs in a run that has had
-//! the fault. A simulation that reaches one counts for less than a search, which tries every order of the two.
+//! A kind of request, message or timer is combined with a fault if such a step occurs in a run that has had the fault. A
+//! simulation that reaches a combination counts for less than a search, which tries every order of the two.
+//!
+//! Two features that a model names are combined if a search has found a state in which both are in progress.
 
 use std::collections::{BTreeSet, HashSet};
 use std::io::Write;
 use std::path::Path;
 
-use quorate_check::{Checks, Run};
+use quorate_check::{Checks, Run, missing_overlaps};
 use quorate_model::{Category, DAMAGE_REQUESTS};
 use quorate_simulator::{Cause, Keep, Plan, RunReport};
 
@@ -150,7 +152,8 @@ impl Reached {
 /// The gaps of one protocol, as lines such as `raft, after a crash, only simulated: request Open, timer Lease`.
 fn gaps(checks: &Checks, runs: &[Run]) -> Vec<String> {
     let protocol = checks.name();
-    let searched = Reached::by_searches(runs.iter().filter(|run| run.protocol == protocol));
+    let runs = || runs.iter().filter(|run| run.protocol == protocol);
+    let searched = Reached::by_searches(runs());
     let simulated = Reached::by_simulations(checks);
     let features = searched.features.union(&simulated.features);
     // Damage and repair are requests to the checker, but they are a fault and no feature.
@@ -175,6 +178,13 @@ fn gaps(checks: &Checks, runs: &[Run]) -> Vec<String> {
                 _ => lines.push(format!("{protocol}, {fault}, {label}: {}", open.join(", "))),
             }
         }
+    }
+    for pairs in missing_overlaps(runs()).chunk_by(|a, b| a.0 == b.0) {
+        let others = Vec::from_iter(pairs.iter().map(|(_, other)| *other));
+        let (feature, others) = (pairs[0].0, others.join(", "));
+        lines.push(format!(
+            "{protocol}, during {feature}, not searched: {others}"
+        ));
     }
     lines
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Parser;
+use quorate_check::{Feature, overlaps};
 use quorate_model::{Explained, KnownBadDesign, Scenario, Scope};
 use tempfile::tempdir;
 
@@ -407,6 +408,56 @@ fn gaps_are_compared_with_a_file() {
     .unwrap();
     assert_eq!(outcome("crashes=0"), Outcome::Holds);
     assert_eq!(outcome("crashes=1"), Outcome::Refuted);
+}
+
+type EchoFeature = Feature<Scenario<Echo>>;
+
+const RUNNING: EchoFeature = Feature::new("running", |state, _| state.machines().count() > 0);
+const ANSWERED: EchoFeature =
+    Feature::new("an answer", |state, _| state.clients().told().count() > 0);
+
+/// Checks a configuration with a crash for each list of features, and compares the gaps with `listed`.
+fn check_overlaps(configurations: &[&[EchoFeature]], listed: &str) -> Outcome {
+    let folder = tempdir().unwrap();
+    let file = folder.path().join("gaps.txt");
+    let faults = "echo, after a duplication, not reached: everything\necho, after a lost disk, not reached: everything\n";
+    fs::write(&file, format!("{faults}{listed}")).unwrap();
+    let protocols = |_| {
+        let mut checks = Checks::new("echo");
+        for (number, features) in configurations.iter().enumerate() {
+            let mut scenario = echo(&number.to_string());
+            for property in overlaps(features) {
+                let model = echo("");
+                scenario = scenario.sometimes(property.name(), move |state| {
+                    property.is_true(state, &model)
+                });
+            }
+            checks = checks.safety(scenario);
+        }
+        vec![checks]
+    };
+    let gaps = format!("--gaps={}", text(&file));
+    let line = Line::parse_from(["check", &gaps, "--bound", "crashes=1"]);
+    line.check.run(&protocols).unwrap()
+}
+
+#[test]
+fn features_that_no_search_combines_are_a_gap() {
+    let apart: [&[EchoFeature]; 2] = [&[RUNNING, ANSWERED], &[ANSWERED, Feature::CRASH]];
+    let gap = "echo, during a crash, not searched: running";
+    assert_eq!(check_overlaps(&apart, gap), Outcome::Holds);
+    assert_eq!(check_overlaps(&apart, ""), Outcome::Refuted);
+    assert_eq!(check_overlaps(&apart[..1], ""), Outcome::Holds);
+}
+
+#[test]
+fn features_that_only_follow_each_other_do_not_overlap() {
+    // The only node runs before and after its crash.
+    let outcome = check_overlaps(
+        &[&[RUNNING, Feature::CRASH]],
+        "echo, during a crash, not searched: running",
+    );
+    assert_eq!(outcome, Outcome::Refuted);
 }
 
 #[test]
