@@ -77,6 +77,7 @@ pub mod abstraction;
 mod display;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
+mod features;
 mod leases;
 mod limits;
 pub mod liveness;

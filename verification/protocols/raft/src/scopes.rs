@@ -2,6 +2,7 @@
 
 mod combinations;
 mod damage;
+mod overlaps;
 
 use super::{Limits, Op, RaftModel};
 use quorate_machine::NodeId;
@@ -13,8 +14,9 @@ use std::sync::Arc;
 /// configuration that uses this size needs a client in `scripts`, so that the session exists.
 const PART_BYTES: usize = 30;
 
-/// Returns the safety configurations of `scope`. Each configuration targets one feature, with bounds that are wide enough to
-/// expose that feature's bugs. One configuration with wide bounds for all features would have too many states.
+/// Returns the safety configurations of `scope`. Most configurations target one feature, with bounds that are wide enough to
+/// expose that feature's bugs. One configuration with wide bounds for all features would have too many states, so the scope
+/// `ci` combines a few at a time.
 ///
 /// All configurations reorder and lose messages. A configuration has crashes, duplicates or retries if its name
 /// mentions them.
@@ -28,6 +30,7 @@ pub fn scope(scope: Scope) -> Vec<RaftModel> {
     models
         .map(|(name, limits)| RaftModel::new(name, limits))
         .chain(damage::scope(scope))
+        .chain(overlaps::scope(scope))
         .collect()
 }
 
