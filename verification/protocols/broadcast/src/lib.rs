@@ -14,6 +14,7 @@
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
+mod features;
 mod limits;
 pub mod liveness;
 #[cfg(feature = "entry")]
@@ -48,6 +49,8 @@ pub struct BroadcastModel {
     configs: Vec<Config>,
     limits: Limits,
     bounds: Bounds,
+    /// The features of which every two must overlap in some state.
+    overlapping: &'static [features::Feature],
     liveness: Liveness<BroadcastModel>,
 }
 
@@ -64,6 +67,7 @@ impl BroadcastModel {
             name: name.into(),
             configs: configs.collect(),
             bounds: bounds(&limits),
+            overlapping: &[],
             nodes,
             limits,
             liveness: Liveness::default(),
@@ -264,6 +268,7 @@ impl Protocol for BroadcastModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety();
         all.extend(properties::reachable(&self.limits));
+        all.extend(quorate_check::overlaps(self.overlapping));
         all
     }
 

@@ -1,6 +1,7 @@
 //! The bounds within which causal broadcast is checked.
 
 use super::{BroadcastModel, Limits};
+use crate::features::{BATCH, CONSUMPTION, CRASH, Feature, HELD_BACK, REPAIR, TWO_UNSYNCED};
 use quorate_model::Scope;
 
 /// Returns the models whose safety is checked in `scope`. Each model targets one feature of the protocol, with bounds
@@ -17,6 +18,7 @@ pub fn scope(scope: Scope) -> Vec<BroadcastModel> {
     let models = configurations.into_iter();
     models
         .map(|(name, limits)| BroadcastModel::new(name, limits))
+        .chain(overlaps(scope))
         .collect()
 }
 
@@ -127,6 +129,64 @@ fn ci() -> Vec<(&'static str, Limits)> {
                 duplications: 1,
                 in_flight: 1,
                 ..Limits::default()
+            },
+        ),
+    ]
+}
+
+/// Returns the configurations in which every two features are in progress at the same time.
+fn overlaps(scope: Scope) -> Vec<BroadcastModel> {
+    if scope != Scope::Ci {
+        return Vec::new();
+    }
+    let model = |name: &str, overlapping: &'static [Feature], limits| BroadcastModel {
+        overlapping,
+        ..BroadcastModel::new(
+            format!("overlap of {name}"),
+            Limits {
+                in_flight: 1,
+                ..limits
+            },
+        )
+    };
+    let reply = Limits {
+        broadcasts: vec![2, 1, 0],
+        consumers: vec![2],
+        waiting: 6,
+        ..Limits::default()
+    };
+    let batched = Limits {
+        together: 2,
+        batch: 2,
+        crashes: 1,
+        crashing: vec![1],
+        ..reply.clone()
+    };
+    vec![
+        model(
+            "a batch, a reply, a consumer and a crash",
+            &[BATCH, HELD_BACK, REPAIR, CONSUMPTION, CRASH],
+            batched.clone(),
+        ),
+        model(
+            "unsynced writes, a reply and a consumer",
+            &[TWO_UNSYNCED, HELD_BACK, CONSUMPTION],
+            Limits {
+                unsynced: 2,
+                ..reply
+            },
+        ),
+        model(
+            "unsynced writes, a batch, repair and a crash",
+            &[TWO_UNSYNCED, BATCH, REPAIR, CRASH],
+            Limits {
+                broadcasts: vec![3, 0],
+                consumers: Vec::new(),
+                window: 3,
+                repairers: vec![1],
+                crashing: vec![1, 2],
+                unsynced: 2,
+                ..batched
             },
         ),
     ]

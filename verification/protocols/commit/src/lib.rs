@@ -21,6 +21,7 @@ mod clients;
 mod display;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
+mod features;
 mod limits;
 pub mod liveness;
 #[cfg(feature = "entry")]
@@ -65,6 +66,8 @@ pub struct CommitModel {
     planned: Vec<(NodeId, Vec<NodeId>)>,
     limits: Limits,
     bounds: Bounds,
+    /// The features of which every two must overlap in some state.
+    overlapping: &'static [features::Feature],
     liveness: Liveness<Self>,
 }
 
@@ -82,6 +85,7 @@ impl CommitModel {
             planned: planned(&limits).collect(),
             nodes,
             bounds: bounds(&limits),
+            overlapping: &[],
             limits,
             liveness: Liveness::default(),
         }
@@ -409,6 +413,7 @@ impl Protocol for CommitModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety(&self.limits);
         all.extend(properties::reachable(&self.limits));
+        all.extend(quorate_check::overlaps(self.overlapping));
         all
     }
 

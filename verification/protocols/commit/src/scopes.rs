@@ -1,6 +1,9 @@
 //! The bounds within which two-phase commit is checked.
 
 use super::{Begun, CommitModel, Limits};
+use crate::features::{
+    CONSENSUS, CRASH, Feature, QUERY, REFUSAL, SECOND_TRANSACTION, TWO_UNSYNCED,
+};
 use quorate_commit::Mode;
 use quorate_model::Scope;
 
@@ -14,6 +17,7 @@ pub fn scope(scope: Scope) -> Vec<CommitModel> {
     let models = configurations.into_iter();
     models
         .map(|(name, limits)| CommitModel::new(name, limits))
+        .chain(overlaps(scope))
         .collect()
 }
 
@@ -209,6 +213,62 @@ fn ci() -> Vec<(&'static str, Limits)> {
                 in_flight: 1,
                 unsynced: 1,
                 ..pair()
+            },
+        ),
+    ]
+}
+
+/// Returns the configurations in which every two features are in progress at the same time.
+fn overlaps(scope: Scope) -> Vec<CommitModel> {
+    if scope != Scope::Ci {
+        return Vec::new();
+    }
+    let model = |name: &str, overlapping: &'static [Feature], limits| CommitModel {
+        overlapping,
+        ..CommitModel::new(
+            format!("overlap of {name}"),
+            Limits {
+                in_flight: 1,
+                ..limits
+            },
+        )
+    };
+    let refused = Limits {
+        nodes: 2,
+        transactions: pair().transactions,
+        refusals: 1,
+        remembered: 0,
+        ..agreed()
+    };
+    vec![
+        model(
+            "two transactions, a query and a crash",
+            &[SECOND_TRANSACTION, QUERY, CRASH, TWO_UNSYNCED],
+            Limits {
+                transactions: vec![(1, vec![2]), (1, vec![2])],
+                questions: 1,
+                crashes: 1,
+                remembered: 0,
+                impatience: false,
+                ..pair()
+            },
+        ),
+        model(
+            "consensus, a vote against, a query and a crash",
+            &[CONSENSUS, REFUSAL, QUERY, CRASH, TWO_UNSYNCED],
+            Limits {
+                questions: 1,
+                unsynced: 2,
+                ..refused.clone()
+            },
+        ),
+        model(
+            "consensus, a vote against and two transactions",
+            &[CONSENSUS, REFUSAL, SECOND_TRANSACTION],
+            Limits {
+                transactions: sharing().transactions,
+                crashes: 0,
+                ..refused
             },
         ),
     ]

@@ -18,6 +18,7 @@ mod clients;
 mod display;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
+mod features;
 mod limits;
 pub mod liveness;
 #[cfg(feature = "entry")]
@@ -62,6 +63,8 @@ pub struct PaxosModel {
     proposals: BTreeSet<(Key, u8)>,
     limits: Limits,
     bounds: Bounds,
+    /// The features of which every two must overlap in some state.
+    overlapping: &'static [features::Feature],
 }
 
 impl PaxosModel {
@@ -78,6 +81,7 @@ impl PaxosModel {
                 .filter_map(Op::proposal)
                 .collect(),
             bounds: bounds(&limits),
+            overlapping: &[],
             nodes,
             limits,
         }
@@ -315,6 +319,7 @@ impl Protocol for PaxosModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety();
         all.extend(properties::reachable(&self.limits));
+        all.extend(quorate_check::overlaps(self.overlapping));
         all
     }
 

@@ -1,6 +1,7 @@
 //! The bounds within which Paxos is checked.
 
 use super::{Limits, Op, PaxosModel};
+use crate::features::{CRASH, Feature, READ, RELEASE, RIVALS, SECOND_ROUND, TWO_UNSYNCED};
 use quorate_model::Scope;
 
 /// Returns the model configurations to check for `scope`: quick, CI or deep. Each configuration targets one feature,
@@ -18,6 +19,7 @@ pub fn scope(scope: Scope) -> Vec<PaxosModel> {
     let models = configurations.into_iter();
     models
         .map(|(name, limits)| PaxosModel::new(name, limits))
+        .chain(overlaps(scope))
         .collect()
 }
 
@@ -215,6 +217,53 @@ fn ci() -> Configurations {
                 duplications: 1,
                 lost_disks: 1,
                 in_flight: 1,
+                ..base()
+            },
+        ),
+    ]
+}
+
+/// Returns the configurations in which every two features are in progress at the same time.
+fn overlaps(scope: Scope) -> Vec<PaxosModel> {
+    if scope != Scope::Ci {
+        return Vec::new();
+    }
+    let model = |name: &str, overlapping: &'static [Feature], limits| PaxosModel {
+        overlapping,
+        ..PaxosModel::new(
+            format!("overlap of {name}"),
+            Limits {
+                in_flight: 1,
+                ..limits
+            },
+        )
+    };
+    let reader = vec![vec![Op::Read(1)]];
+    let released = Limits {
+        releases: 1,
+        crashes: 1,
+        unsynced: 2,
+        ..base()
+    };
+    vec![
+        model(
+            "a read, a release and a crash",
+            &[READ, RELEASE, SECOND_ROUND, CRASH, TWO_UNSYNCED],
+            Limits {
+                scripts: [proposers(1), reader.clone()].concat(),
+                ..released.clone()
+            },
+        ),
+        model(
+            "rivals, a release and a crash",
+            &[RIVALS, RELEASE, SECOND_ROUND, CRASH, TWO_UNSYNCED],
+            released,
+        ),
+        model(
+            "rivals and a read",
+            &[RIVALS, READ],
+            Limits {
+                scripts: [proposers(2), reader].concat(),
                 ..base()
             },
         ),
