@@ -243,11 +243,6 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 ..base()
             },
         ),
-    ]
-}
-
-fn ci() -> Vec<(&'static str, Limits)> {
-    vec![
         (
             "a read under a lease, and two leaders",
             Limits {
@@ -257,6 +252,20 @@ fn ci() -> Vec<(&'static str, Limits)> {
                 ..base()
             },
         ),
+        (
+            "a command, two leaders, a lost disk and one message in flight",
+            Limits {
+                lost_disks: 1,
+                entries: 2,
+                in_flight: 1,
+                ..base()
+            },
+        ),
+    ]
+}
+
+fn ci() -> Vec<(&'static str, Limits)> {
+    vec![
         (
             "a lost disk",
             Limits {
