@@ -13,6 +13,9 @@ const CASES: usize = 6;
 const STATES_MIN: usize = 30;
 const STATES_MAX: usize = 600;
 
+/// From this seed on, nodes often claim to have saved a level that they have not saved.
+const FIRST_LIAR: u64 = 1 << 32;
+
 /// A number below `range` that depends on all `words`.
 fn draw(words: &[u64], range: u64) -> u64 {
     let mix = |hash: u64, word: &u64| {
@@ -67,7 +70,8 @@ impl Machine for Random {
         if is_saved {
             fx.persist(self.0);
         }
-        let message = (self.0, is_saved || draw(3, 40) == 0);
+        let lies = draw(3, if *seed < FIRST_LIAR { 40 } else { 2 }) == 0;
+        let message = (self.0, is_saved || lies);
         match (draw(4, 6), from) {
             (0 | 1, Some(from)) => fx.send(from, message),
             (0..=2, None) | (2, _) => others.iter().for_each(|to| fx.send(*to, message)),
@@ -143,6 +147,10 @@ impl Case {
     /// A choice of this case among `range` variants of its protocol.
     fn variant(&self, what: u64, range: u64) -> u64 {
         draw(&[self.seed, 200 + what], range)
+    }
+
+    fn refuses_steps(&self) -> bool {
+        self.variant(10, 6) == 0
     }
 
     fn recording(&self, records_network: bool) -> Case {
@@ -242,7 +250,7 @@ impl Protocol for Case {
         _: &Random,
         after: &Random,
     ) -> Result<Option<(u8, u8)>, &'static str> {
-        match self.variant(10, 6) == 0 && clients.0 > 0 && after.0 > 0 {
+        match self.refuses_steps() && clients.0 > 0 && after.0 > 0 {
             true => Err("a refused step"),
             false => Ok(None),
         }
@@ -460,4 +468,22 @@ fn ordered_links() {
 #[test]
 fn ordered_links_without_losses() {
     compare_cases(Network::OrderedWithoutLosses);
+}
+
+#[test]
+fn unbacked_messages_and_refused_steps_have_counterexamples() {
+    for (violated, first) in [(BACKED, FIRST_LIAR), (NO_FAILURE, 0)] {
+        let cases = (first..).map(|seed| Case::new(seed, Network::Unordered));
+        // With one message in flight, most violating steps also overfill the network.
+        let cases = cases.filter(|case| case.bounds.in_flight == 1 && case.nodes.len() == 3);
+        let cases = cases.filter(|case| case.refuses_steps() == (violated == NO_FAILURE));
+        let cases = cases.filter_map(|case| Some((Reference::of(&case)?, case)));
+        let cases = cases.filter(|(reference, _)| reference.decided.contains(violated));
+        for (reference, case) in cases.take(CASES) {
+            for records_network in [false, true] {
+                let case = case.recording(records_network);
+                compare(&case, &reference, &Seen::new(), false, 1);
+            }
+        }
+    }
 }
