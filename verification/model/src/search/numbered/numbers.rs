@@ -2,7 +2,7 @@
 
 use crate::hash::mix;
 use crate::system::pool::AsIs;
-use std::collections::HashMap;
+use std::collections::{HashMap, hash_map};
 use std::hash::BuildHasherDefault;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -112,9 +112,9 @@ impl<T> Numbers<T> {
         let value = make();
         loop {
             let mut shard = self.shard(free);
-            if !shard.contains_key(&free) {
+            if let hash_map::Entry::Vacant(place) = shard.entry(free) {
                 let entry = self.push(value);
-                shard.insert(free, entry.id);
+                place.insert(entry.id);
                 return entry;
             }
             // Another thread has added a value meanwhile, most likely this one.
