@@ -284,11 +284,13 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                         sleep(PAUSE).await;
                         continue;
                     }
-                    Err(SubmitError::Busy) if change.lacks_new(&voters) => {
-                        return Err(ChangeError::GivenUp);
+                    // The change was given up, or another call has changed the members. Only the members that result
+                    // show whether the new ones have been added.
+                    Err(SubmitError::Busy) => {
+                        has_begun = true;
+                        continue;
                     }
-                    // The members have changed meanwhile.
-                    Err(SubmitError::Busy | SubmitError::Unknown) | Ok(()) => continue,
+                    Err(SubmitError::Unknown) | Ok(()) => continue,
                     Err(error) => return Err(error.into()),
                 }
             }

@@ -187,3 +187,34 @@ async fn a_new_member_that_the_followers_cannot_add_can_be_removed_and_its_numbe
     cluster.change(&[4], &[]).await;
     cluster.assert_members().await;
 }
+
+#[simulated(flavor = "current_thread")]
+async fn a_change_that_was_given_up_fails_unless_another_call_has_completed_it() {
+    for is_completed in [false, true] {
+        let mut cluster = Cluster::found(1).await;
+        let leader = cluster.nodes[&1][0].clone();
+        cluster.start(2, true, 3).await;
+        let joiner = eventually("a request to join", async || leader.node().joiners().pop()).await;
+        let options = cluster.nodes[&2][0].node().options().clone();
+        cluster.stop(2).await;
+        let mut change = MembersChange::default();
+        change.add.push(joiner);
+        // The first caller proposes the change, and then gets no CPU time until long after the leader has given it up.
+        let mut first = Box::pin(leader.as_leader().change_members(&change));
+        assert!(timeout(DEADLINE / 6, &mut first).await.is_err());
+        sleep(3 * DEADLINE).await;
+        if !is_completed {
+            assert_eq!(first.await, Err(ChangeError::GivenUp));
+            continue;
+        }
+        let mut network = Network::new();
+        network.joins = true;
+        let node = Node::open_in(options, network).await.unwrap();
+        let start = |group| Replica::start(&node, GroupId(group), Tuning::default(), Sum::ZERO);
+        let replicas = [1, 2, 3].map(|group| start(group).unwrap());
+        (replicas[1..].iter()).for_each(|it| it.follow_members_of(&replicas[0]));
+        node.connect();
+        let voters = leader.as_leader().change_members(&change).await.unwrap();
+        assert_eq!(first.await, Ok(voters));
+    }
+}
