@@ -149,7 +149,7 @@ impl Alarm {
                 let path = self.dir.join(INCOMPLETE);
                 let mark =
                     move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());
-                if let Ok(Err(error)) = task::spawn_blocking(mark).await {
+                if let Some(Err(error)) = task::spawn_blocking(mark).finish().await {
                     tracing::error!(%error, "cannot mark the data directory as incomplete: do not start the member with it");
                 }
             }

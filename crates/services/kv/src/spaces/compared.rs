@@ -43,6 +43,6 @@ impl Compared for ComparedSpaces {
             let sums = snapshot.checksums::<crc32fast::Hasher>(&cut, BUCKETS)?;
             Some((sums, began.elapsed()))
         };
-        task::spawn_blocking(compute).await.ok()?
+        task::spawn_blocking(compute).finish().await?
     }
 }

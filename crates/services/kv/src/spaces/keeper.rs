@@ -209,13 +209,13 @@ impl Keeper {
                 false => quorate_process::disk::replace(&path, &latest.to_bytes()).map(|()| latest),
             }
         };
-        match task::spawn_blocking(write).await {
-            Ok(Ok(latest)) => {
+        match task::spawn_blocking(write).finish().await {
+            Some(Ok(latest)) => {
                 self.kept.send_replace(latest);
                 told.has_warned = false;
                 true
             }
-            Ok(Err(error)) if !std::mem::replace(&mut told.has_warned, true) => {
+            Some(Err(error)) if !std::mem::replace(&mut told.has_warned, true) => {
                 let path = self.path.display();
                 tracing::warn!(%error, "changed key spaces are not served until {path} can be written");
                 false

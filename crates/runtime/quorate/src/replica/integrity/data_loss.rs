@@ -193,8 +193,8 @@ impl CommitFile {
         let path = self.path.clone();
         let write = move || HintFile::open(&path)?.write(numbers);
         // The record log reports a full or failing disk. The write is tried again at the next interval.
-        match task::spawn_blocking(write).await {
-            Ok(Ok(())) => Ok(committed),
+        match task::spawn_blocking(write).finish().await {
+            Some(Ok(())) => Ok(committed),
             _ => Ok(recorded),
         }
     }

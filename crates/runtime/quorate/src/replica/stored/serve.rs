@@ -203,7 +203,10 @@ impl<S: Store> Source<S> {
         self.image = None;
         self.receivers.clear();
         let dir = self.dir.clone();
-        if let Ok(Err(error)) = task::spawn_blocking(move || image::remove(&dir)).await {
+        if let Some(Err(error)) = task::spawn_blocking(move || image::remove(&dir))
+            .finish()
+            .await
+        {
             tracing::warn!(dir = %self.dir.display(), %error, "cannot delete an image");
         }
     }
