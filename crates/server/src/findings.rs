@@ -28,7 +28,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Also adds the findings to the member's status.
+    /// Also adds the findings to the member's status, and lets them decide whether it is fit to lead.
     pub(crate) fn new(
         node: Node,
         services: Vec<(String, Vec<Probe>)>,
@@ -41,6 +41,9 @@ impl Findings {
             is_stopping: AtomicBool::new(false),
         });
         findings.data.report_findings(Arc::downgrade(&findings));
+        let listed = Arc::downgrade(&findings);
+        let list = move || listed.upgrade().map(|it| it.list()).unwrap_or_default();
+        findings.node.derive_fitness_from(Box::new(list));
         findings
     }
 

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::response::IntoResponse;
-use quorate::{Finding, Replica, RoleName, Severity, StateMachine};
+use quorate::{Finding, Replica, Severity, StateMachine};
 use quorate_access::{Policy, Rule};
-use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
@@ -70,12 +69,7 @@ impl Service {
         };
         service
             .findings(move || probed.findings())
-            .stops_with(async move {
-                tokio::select! {
-                    () = watched.stopped() => {}
-                    never = resign_in_minority(&watched) => match never {},
-                }
-            })
+            .stops_with(async move { watched.stopped().await })
     }
 
     /// Serves a gRPC service that tonic has generated on the client port, and reports its health.
@@ -189,20 +183,5 @@ impl Service {
     pub fn stops_with(mut self, stopped: impl Future<Output = ()> + Send + 'static) -> Self {
         self.stopped = Some(Box::pin(stopped));
         self
-    }
-}
-
-/// Hands the leadership over while this member's copy differs from the majority. As the leader it would refuse all
-/// requests, and send its state to members that need a snapshot.
-async fn resign_in_minority<S>(replica: &Replica<S>) -> Infallible
-where
-    S: StateMachine<Command: quorate::Wire, Query: quorate::Wire>,
-{
-    loop {
-        sleep(Duration::from_secs(1)).await;
-        if replica.is_in_minority() && replica.status().role == RoleName::Leader {
-            // The next round tries again. With a protocol that cannot hand over, the operator must stop this member.
-            let _ = replica.as_leader().hand_over(None).await;
-        }
     }
 }

@@ -430,3 +430,19 @@ async fn certificates_that_expire_are_findings_while_the_connections_stay_open()
     until("the new certificates are used", || status().0 == Some(0)).await;
     assert!(!status().1.contains("expire"));
 }
+
+#[simulated]
+async fn a_leader_whose_certificate_expires_hands_over_to_one_that_new_clients_reach() {
+    const LIFETIME: Duration = Duration::from_secs(40);
+    let ((mut cluster, ca), now) = (secured(), SystemTime::now());
+    ca.issue_valid("n1", &["n1", "127.0.0.1"], now - LIFETIME, now + LIFETIME);
+    (1..=3).for_each(|id| cluster.start_member(id));
+    let succeeds = |words: &str| {
+        let line = format!("{words} --tls-ca {}", ca.cert().display());
+        let words = Vec::from_iter(line.split(' '));
+        run(&cluster.endpoints().join(","), &words).0 == Some(0)
+    };
+    until("member 1 leads", || succeeds("cluster hand-over --to 1")).await;
+    tokio::time::sleep(LIFETIME).await;
+    until("a new client writes", || succeeds("kv put a 1")).await;
+}

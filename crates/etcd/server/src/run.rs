@@ -267,6 +267,12 @@ async fn open(
     if !has_learned {
         node.connect_with(routes);
     }
+    if let Some(tls) = config.client_tls.clone() {
+        let id = node.id();
+        node.add_findings(Box::new(move || {
+            quorate::Finding::of_certificates(id, &tls)
+        }));
+    }
     node.start_probes();
     Ok((server, queues, identity))
 }

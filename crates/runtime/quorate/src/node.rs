@@ -21,6 +21,7 @@ mod detector;
 mod error;
 pub(crate) mod failure;
 mod findings;
+mod fitness;
 mod identity;
 mod lifecycle;
 mod members;
@@ -47,6 +48,7 @@ pub use data_loss::DataLoss;
 pub use detector::PeerState;
 pub use error::{GroupError, NodeError};
 pub use findings::{Finding, Severity};
+pub(crate) use fitness::Fitness;
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
 pub(crate) use probes::OVERDUE;
@@ -161,6 +163,7 @@ struct Inner {
     opened: std::time::Instant,
     memory: Arc<Memory>,
     probes: Arc<probes::Probes>,
+    assessment: fitness::Assessment,
     /// `None` until [`Node::detect_failures`].
     verdicts: Mutex<Option<Arc<Mutex<detector::Verdicts>>>>,
     /// See [`Node::data_loss`].
@@ -340,6 +343,7 @@ impl Node {
             failure,
             memory: Arc::default(),
             probes: Arc::default(),
+            assessment: fitness::Assessment::default(),
             verdicts: Mutex::default(),
             data_loss: watch::Sender::new(None),
             finding_sources: Mutex::default(),

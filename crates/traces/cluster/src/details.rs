@@ -120,7 +120,7 @@ impl Shared {
         previous.is_some_and(|(_, position)| *position > self.inventory.first_position)
     }
 
-    fn write_error(&self) -> Option<String> {
+    pub(crate) fn write_error(&self) -> Option<String> {
         let all = [&self.syncs.failures, &self.traces.failures];
         let error = all.iter().find_map(|it| it.lasting(Instant::now()))?;
         (!self.collector.load().is_disk_full).then_some(error)

@@ -6,7 +6,7 @@
 use crate::Shared;
 use crate::cadence::BEAT;
 use crate::impairment::Impairment;
-use quorate::{MembersChange, NodeId, RoleName};
+use quorate::{Finding, MembersChange, NodeId, RoleName, Severity};
 use quorate_ownership::{Command, Health, Member, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,32 +82,25 @@ fn health(shared: &Shared, node: NodeId, member: &Member, left_out: Option<Impai
     }
 }
 
-/// Passes the leadership on while this node's disk is slow, because every change of the table waits for the leader's syncs.
-pub(crate) async fn step_down_if_slow(shared: Arc<Shared>) {
-    for round in 0usize.. {
-        shared.cadence.next(BEAT).await;
-        if !shared.leads() || shared.syncs.slow().is_none() {
-            continue;
-        }
-        let is_fast = |node: &NodeId| {
-            let details = shared.monitor.details(*node);
-            *node != shared.id
-                && shared.monitor.is_fit(*node)
-                && details.is_none_or(|it| it.slow_sync_ms.is_none())
-        };
-        let fast = Vec::from_iter(shared.replica.voters().into_iter().filter(is_fast));
-        // The candidates take turns, because one that lags behind cannot take over.
-        if let Some(successor) = fast.get(round % fast.len().max(1))
-            && shared
-                .replica
-                .as_leader()
-                .hand_over(Some(*successor))
-                .await
-                .is_ok()
-        {
-            tracing::warn!("the disk is slow, so this node has stepped down as the leader");
-        }
+/// Makes this node unfit to lead while its disk is slow, full or failing, because every change of the table waits for the
+/// leader's syncs. The Raft node then hands over, as that of a member does.
+pub(crate) fn report_fitness(shared: &Arc<Shared>) {
+    let own = Arc::downgrade(shared);
+    let list = move || Vec::from_iter(own.upgrade().and_then(|it| disk_finding(&it)));
+    shared.replica.node().derive_fitness_from(Box::new(list));
+}
+
+fn disk_finding(shared: &Shared) -> Option<Finding> {
+    let unready = |kind, text: String| Finding::new(kind, Severity::Unready, text);
+    if shared.collector.load().is_disk_full {
+        return Some(unready("disk_full", "its disk is full".to_owned()));
     }
+    let slow = |time: Duration| Impairment::SlowDisk {
+        sync_ms: time.as_millis() as u64,
+    };
+    let failing = shared.write_error().map(|_| Impairment::FailingDisk);
+    let impairment = failing.or_else(|| shared.syncs.slow().map(slow))?;
+    Some(unready(impairment.name(), impairment.to_string()))
 }
 
 /// Deletes members from the table that are no longer needed, and keeps the Raft group in line with the table.

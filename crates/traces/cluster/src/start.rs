@@ -165,9 +165,7 @@ impl Cluster {
         shared
             .tasks
             .spawn_endless("cluster members", leader::change_members(own()));
-        shared
-            .tasks
-            .spawn_endless("slow leader", leader::step_down_if_slow(own()));
+        leader::report_fitness(&own());
         shared.tasks.spawn_endless("backfill", backfill::run(own()));
         shared
             .tasks

@@ -67,3 +67,18 @@ fn a_full_disk_allows_a_snapshot_and_is_freed_by_deleting_every_other_key() {
         kill(&mut member);
     });
 }
+
+#[uses_simulation]
+#[test]
+fn a_leader_that_is_short_of_space_hands_over() {
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|it| start_on_host(it, 3));
+        let leader = Client(1, "").leader().await;
+        let follower = Client(leader % 3 + 1, "");
+        host(leader).limit_disk(Some(40 << 20));
+        let has_moved = async || ![0, leader].contains(&follower.leader().await);
+        eventually("another member leads", has_moved).await;
+        follower.put("key", "1").await;
+        members.iter_mut().for_each(kill);
+    });
+}

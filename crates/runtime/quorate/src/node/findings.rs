@@ -103,6 +103,17 @@ impl Node {
     /// The first call starts the [probes](Node::start_probes), and a fault is reported at most ten seconds after that.
     pub fn findings(&self) -> Vec<Finding> {
         self.start_probes();
+        let mut findings = self.own_findings();
+        for (peer, silence) in self.peer_silences() {
+            if silence >= OVERDUE {
+                findings.push(self.broken_link(peer, silence, Severity::Degraded));
+            }
+        }
+        findings
+    }
+
+    /// All findings but those about links.
+    pub(super) fn own_findings(&self) -> Vec<Finding> {
         let mut findings = self.local_findings();
         findings.extend(self.damage_findings());
         findings.extend(self.0.finding_sources.lock().iter().flat_map(|list| list()));
@@ -112,11 +123,6 @@ impl Node {
             // The port for clients may use the same files.
             of_peers.retain(|finding| !findings.contains(finding));
             findings.append(&mut of_peers);
-        }
-        for (peer, silence) in self.peer_silences() {
-            if silence >= OVERDUE {
-                findings.push(self.broken_link(peer, silence, Severity::Degraded));
-            }
         }
         findings
     }
@@ -146,7 +152,9 @@ impl Node {
     #[doc(hidden)]
     pub fn disk_stall(&self) -> Option<Finding> {
         let finding = self.disk_finding();
-        finding.filter(|finding| finding.severity >= Severity::Unready)
+        let stall = finding.filter(|finding| finding.severity >= Severity::Unready);
+        // Only a faster write ends the finding, and a service that refuses its clients makes none.
+        stall.inspect(|_| self.start_probes())
     }
 
     /// Waits for [`Node::disk_stall`], without keeping the node open.

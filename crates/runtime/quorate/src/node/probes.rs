@@ -2,7 +2,7 @@
 //!
 //! A probe travels on the stream that carries the groups' messages. The probe and its answer are both longer than an Ethernet
 //! packet, because heartbeats alone still pass over a link that drops large packets. The answer also reports whether its
-//! sender can acknowledge writes, and which peers it reaches.
+//! sender can acknowledge writes, how [fit](super::fitness) it is to lead, and which peers it reaches.
 //!
 //! A member whose log has been idle for two seconds syncs a small file, and that write counts like any other. The probes do
 //! not detect a path that drops only jumbo frames.
@@ -12,7 +12,7 @@
 //! that would leave no majority. Leadership is never handed to a member with a stalled disk or a broken link to the leader.
 
 use super::findings::Severity;
-use super::{Inner, Node};
+use super::{Fitness, Inner, Node};
 use crate::{Bytes, GroupId, Malformed, NodeId};
 use parking_lot::Mutex;
 use prost::Message;
@@ -67,6 +67,9 @@ struct Answer {
     /// The peers from which the sender has a fresh answer.
     #[prost(uint32, repeated, tag = "2")]
     reaches: Vec<u32>,
+    /// Releases before 0.8 do not send this.
+    #[prost(enumeration = "Fitness", optional, tag = "3")]
+    fitness: Option<i32>,
 }
 
 /// The results of a node's probes.
@@ -82,6 +85,7 @@ struct Link {
     /// The time of the latest probe, and the number of the connection that carried it.
     probed: Option<(Instant, u64)>,
     is_unready: bool,
+    fitness: Option<Fitness>,
     /// The members that the peer reaches, each with the time since which all its answers have listed it.
     reaches: BTreeMap<NodeId, Instant>,
 }
@@ -92,6 +96,7 @@ impl Link {
             answered_at: now,
             probed: None,
             is_unready: false,
+            fitness: None,
             reaches: BTreeMap::new(),
         }
     }
@@ -100,6 +105,7 @@ impl Link {
         let since = |id| (id, self.reaches.get(&id).copied().unwrap_or(now));
         self.reaches = answer.reaches.into_iter().map(NodeId).map(since).collect();
         (self.answered_at, self.is_unready) = (now, answer.is_unready);
+        self.fitness = answer.fitness.and_then(|it| it.try_into().ok());
     }
 
     fn is_fresh(&self) -> bool {
@@ -143,6 +149,7 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
         node.start_probes();
         let mut findings = node.local_findings().into_iter();
         let is_unready = findings.any(|it| it.severity >= Severity::Unready);
+        let fitness = Some(node.fitness().0.into());
         let links = node.0.probes.links.lock();
         let fresh = links.iter().filter(|(_, link)| link.is_fresh());
         let reaches = fresh.map(|(id, _)| id.0).collect();
@@ -152,6 +159,7 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
             Some(Answer {
                 is_unready,
                 reaches,
+                fitness,
             }),
         );
     }
@@ -190,10 +198,20 @@ impl Node {
     }
 
     /// Whether the probes show that `peer` cannot acknowledge writes of this node. False if there are no probes.
-    pub(crate) fn is_unfit(&self, peer: NodeId) -> bool {
+    pub(crate) fn cannot_acknowledge(&self, peer: NodeId) -> bool {
         let links = self.0.probes.links.lock();
         let link = links.get(&peer);
         link.is_some_and(|it| it.is_unready || it.answered_at.elapsed() >= OVERDUE)
+    }
+
+    /// The fitness that `peer` has reported. `None` if there are no probes, or if its release does not report any.
+    pub(crate) fn peer_fitness(&self, peer: NodeId) -> Option<Fitness> {
+        let links = self.0.probes.links.lock();
+        let link = links.get(&peer)?;
+        match link.is_fresh() {
+            true => link.fitness,
+            false => Some(link.fitness?.min(Fitness::Doubtful)),
+        }
     }
 
     /// Whether `witness` reports that it has reached `peer` for a while. A peer that has just started does not count,

@@ -214,7 +214,7 @@ where
             replica.negotiate_versions();
         }
         if let Some(raft) = raft {
-            balance::register(node, replica.0.relay.clone(), raft);
+            balance::register(&replica, raft);
         }
         origin.follow(&replica);
         Ok(replica)
@@ -266,9 +266,10 @@ where
             "queries",
             anywhere::answer_queries(relay.clone(), engine.clone(), waiting),
         );
-        let finishing = (node.downgrade(), relay.clone());
+        let finishing = (node.downgrade(), relay.clone(), checksums.clone());
         node.finish_first(group, move || {
             let (node, relay) = (finishing.0(), finishing.1.clone());
+            let checksums = finishing.2.clone();
             Box::pin(async move {
                 // A hand-over abandons the pending requests, and not all their callers can follow to the next leader. Half
                 // of the time is kept for it, because the group would otherwise need an election.
@@ -276,7 +277,7 @@ where
                 let _ = timeout(FINISH_TIMEOUT / 2, waiting.finish()).await;
                 if let Some(node) = node {
                     // An error means that this member does not lead, or that no other one can take over.
-                    let _ = relay.hand_over_to_fit(&node, None).await;
+                    let _ = relay.hand_over_to_fit(&node, &checksums, None).await;
                 }
                 waiting.finish().await;
             })

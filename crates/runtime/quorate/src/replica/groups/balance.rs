@@ -1,21 +1,25 @@
-//! Spreading the leaders of many groups over the members.
+//! The hand-overs that a node makes by itself: when it is unfit to lead, and to spread the leaders of many groups.
 //!
 //! Each group prefers one of its voters, by its number. That voter is the first to stand after a start. A member that was
 //! down has lost its groups to the others, and [`Node::balance_leaders`] hands them back.
+//!
+//! One task decides both, and gives a group only to a [fit](Fitness) member. So neither can undo the other.
 
+use crate::checksums::Checksums;
+use crate::node::Fitness;
 use crate::replica::requests::relay::Relay;
-use crate::{GroupId, Node, NodeId, RoleName, StateMachine, Wire};
+use crate::{GroupId, Node, NodeId, Replica, RoleName, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::Handle;
+use quorate_process::task::Boxed;
 use quorate_raft::{Raft, Role};
-use quorate_transport::PeerStats;
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
-use std::pin::Pin;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -31,43 +35,111 @@ const LAG_MAX: usize = 1024;
 /// The pause after a failed hand-over, during which the group's commands have waited for an election timeout.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
+/// The same for a leader that resigns. Its clients are not served meanwhile.
+const RESIGN_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
 /// The voter that should lead `group`. Consecutive groups prefer consecutive voters, and group 1 the lowest.
 pub(in crate::replica) fn preferred(group: GroupId, voters: &[NodeId]) -> Option<NodeId> {
     let slot = group.0.wrapping_sub(1).checked_rem(voters.len() as u64)?;
     Some(voters[slot as usize])
 }
 
-/// A replica that can hand over, whatever its state machine.
-trait Leading: Send + Sync {
-    /// The preferred voter, if this member leads in its place.
-    fn successor(&self) -> Option<NodeId>;
-
-    /// Hands over if `to` is up to date. Returns false if an attempt has failed.
-    fn hand_over(&self, to: NodeId) -> Pin<Box<dyn Future<Output = bool> + Send + '_>>;
+/// The facts about a node and its peers from which the hand-overs of one look follow.
+struct Situation {
+    is_unfit: bool,
+    is_balancing: bool,
+    /// The peers that have been connected for [`STEADY_FOR`] and can acknowledge writes, with the fitness that they report.
+    steady: BTreeMap<NodeId, Option<Fitness>>,
 }
 
-impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for (Relay<S>, Handle<Raft<S>>) {
-    fn successor(&self) -> Option<NodeId> {
-        let (shared, status) = (self.0.shared(), self.0.shared().status());
-        let members = (status.role == RoleName::Leader).then(|| shared.members())?;
-        let known = members.borrow();
-        let preferred = preferred(self.0.group(), &known.members.voters);
-        preferred
-            .filter(|to| *to != status.id && known.is_settled() && !shared.store_lags.is_slow(*to))
+/// A hand-over that is due.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Move {
+    /// The possible successors.
+    to: Vec<NodeId>,
+    is_resignation: bool,
+}
+
+impl Situation {
+    /// Decides for a group that this member leads. `others` are its voters without those whose copies differ or whose stores lag.
+    fn decide(&self, preferred: Option<NodeId>, others: &[NodeId], differs: bool) -> Option<Move> {
+        let with = |fitness| {
+            let has = |id: &NodeId| self.steady.get(id) == Some(&fitness);
+            Vec::from_iter(others.iter().copied().filter(has))
+        };
+        let (fit, unknown) = (with(Some(Fitness::Fit)), with(None));
+        let is_resignation = self.is_unfit || differs;
+        let to = if !is_resignation {
+            let is_due = |id: &NodeId| fit.contains(id) || unknown.contains(id);
+            Vec::from_iter(preferred.filter(|id| self.is_balancing && is_due(id)))
+        } else if !fit.is_empty() {
+            fit
+        } else if !unknown.is_empty() && !self.is_balancing {
+            // A member of an earlier release may be fit. If it balanced leaders, it would hand the group back.
+            unknown
+        } else if differs {
+            // This leader gives wrong answers or none, and sends its state to members that need a snapshot.
+            [
+                unknown,
+                with(Some(Fitness::Doubtful)),
+                with(Some(Fitness::Unfit)),
+            ]
+            .concat()
+        } else {
+            Vec::new()
+        };
+        (!to.is_empty()).then_some(Move { to, is_resignation })
+    }
+}
+
+/// A replica that can hand over, whatever its state machine.
+trait Leading: Send + Sync {
+    /// The hand-over that is due, if this member leads.
+    fn due(&self, situation: &Situation) -> Option<Move>;
+
+    /// Hands over to one of `to`, and returns whether that has succeeded. Returns `None` if none of them is up to date.
+    fn hand_over(&self, to: Vec<NodeId>) -> Boxed<'_, Option<bool>>;
+}
+
+struct Led<S: StateMachine<Command: Wire, Query: Wire>> {
+    relay: Relay<S>,
+    raft: Handle<Raft<S>>,
+    checksums: Checksums,
+}
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for Led<S> {
+    fn due(&self, situation: &Situation) -> Option<Move> {
+        let (shared, differs) = (self.relay.shared(), self.checksums.is_in_minority());
+        let has_reason = situation.is_unfit || situation.is_balancing || differs;
+        if !has_reason || shared.status().role != RoleName::Leader {
+            return None;
+        }
+        let known = shared.members().borrow().clone();
+        let mut voters = known.members.voters.clone();
+        let preferred = preferred(self.relay.group(), &voters).filter(|_| known.is_settled());
+        let minority = self.checksums.comparison().minority;
+        voters.retain(|id| !minority.contains(id) && !shared.store_lags.is_slow(*id));
+        situation.decide(preferred, &voters, differs)
     }
 
-    fn hand_over(&self, to: NodeId) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
-        let is_ready = self.1.look(move |raft| {
+    fn hand_over(&self, mut to: Vec<NodeId>) -> Boxed<'_, Option<bool>> {
+        let group = self.relay.group();
+        let successor = self.raft.look(move |raft| {
             let Role::Leader(leader) = raft.role() else {
-                return false;
+                return None;
             };
-            let mut progress = leader.progress().iter();
-            progress
-                .any(|of| of.member == to && of.active && of.matched.plus(LAG_MAX) >= raft.commit())
+            to.retain(|to| {
+                leader.progress().iter().any(|of| {
+                    of.member == *to && of.active && of.matched.plus(LAG_MAX) >= raft.commit()
+                })
+            });
+            // The groups of a member that resigns are spread over its successors.
+            preferred(group, &to)
         });
-        Box::pin(
-            async move { is_ready.await != Ok(true) || self.0.hand_over(Some(to)).await.is_ok() },
-        )
+        Box::pin(async move {
+            let successor = successor.await.ok()??;
+            Some(self.relay.hand_over(Some(successor)).await.is_ok())
+        })
     }
 }
 
@@ -75,80 +147,164 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for (Relay<S>, Handle<
 #[derive(Default)]
 pub(in crate::replica) struct Balance {
     groups: Arc<Mutex<BTreeMap<GroupId, Arc<dyn Leading>>>>,
+    is_balancing: AtomicBool,
     started: OnceLock<()>,
 }
 
-pub(in crate::replica) fn register<S>(node: &Node, relay: Relay<S>, raft: Handle<Raft<S>>)
+pub(in crate::replica) fn register<S>(replica: &Replica<S>, raft: Handle<Raft<S>>)
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    let (group, groups) = (relay.group(), node.replicas().balance.groups.clone());
-    groups.lock().insert(group, Arc::new((relay, raft)));
+    let (node, relay) = (replica.node(), replica.0.relay.clone());
+    let (group, balance) = (relay.group(), &node.replicas().balance);
+    let led = Led {
+        relay,
+        raft,
+        checksums: replica.0.checksums.clone(),
+    };
+    let groups = balance.groups.clone();
+    groups.lock().insert(group, Arc::new(led));
     node.on_removal(group, move || drop(groups.lock().remove(&group)));
+    balance.started.get_or_init(|| {
+        node.tasks()
+            .spawn("leader balance", keep_balanced(node.downgrade()));
+    });
 }
 
 impl Node {
     /// From now on, hands each Raft group that this member leads to the voter that the group prefers, once that voter has
-    /// been connected for three seconds and is up to date. Call it on every member, within a tokio runtime.
+    /// been connected for three seconds, is up to date and is [fit](crate::replica::AsLeader::hand_over). Call it on every member.
     ///
     /// Groups with consecutive numbers prefer different voters, so their leaders are spread evenly again after a member
     /// has returned or joined. This also takes back a [hand-over](crate::replica::AsLeader::hand_over) to another voter.
     pub fn balance_leaders(&self) {
         let balance = &self.replicas().balance;
-        balance.started.get_or_init(|| {
-            let groups = Arc::downgrade(&balance.groups);
-            self.start_probes();
-            self.tasks()
-                .spawn("leader balance", keep_balanced(groups, self.downgrade()));
-        });
+        balance.is_balancing.store(true, Ordering::Relaxed);
+        self.start_probes();
     }
 }
 
-fn fit_peers(node: &Node) -> BTreeMap<NodeId, PeerStats> {
-    let mut peers = node.transport().stats();
-    peers.retain(|id, link| link.connected && !node.is_unfit(*id));
-    peers
+/// A group, its hand-over, and its replica.
+type Due = (GroupId, Move, Arc<dyn Leading>);
+
+/// The state that [`keep_balanced`] keeps between its looks.
+#[derive(Default)]
+struct Looks {
+    /// For each connected peer, the number of its connection and the time at which that was first seen.
+    connected: BTreeMap<NodeId, (u64, Instant)>,
+    /// The groups whose latest hand-over has failed, with the time of that.
+    failed: BTreeMap<GroupId, Instant>,
 }
 
-async fn keep_balanced(
-    groups: Weak<Mutex<BTreeMap<GroupId, Arc<dyn Leading>>>>,
-    node: impl Fn() -> Option<Node>,
-) {
-    // For each connected peer, the number of its connection and the time at which that was first seen.
-    let mut connected: BTreeMap<NodeId, (u64, Instant)> = BTreeMap::new();
-    let mut failed: BTreeMap<GroupId, Instant> = BTreeMap::new();
-    loop {
-        sleep(LOOK_EVERY).await;
-        let Some(groups) = groups.upgrade() else {
-            return;
-        };
-        let Some(peers) = node().as_ref().map(fit_peers) else {
-            return;
-        };
-        connected = BTreeMap::from_iter(peers.into_iter().map(|(peer, link)| {
-            let same = connected.get(&peer).filter(|it| it.0 == link.reconnects);
+impl Looks {
+    fn steady_peers(&mut self, node: &Node) -> BTreeMap<NodeId, Option<Fitness>> {
+        let mut peers = node.transport().stats();
+        peers.retain(|id, link| link.connected && !node.cannot_acknowledge(*id));
+        self.connected = BTreeMap::from_iter(peers.into_iter().map(|(peer, link)| {
+            let same = (self.connected.get(&peer)).filter(|it| it.0 == link.reconnects);
             (
                 peer,
                 same.copied().unwrap_or((link.reconnects, Instant::now())),
             )
         }));
-        failed.retain(|_, at| at.elapsed() < RETRY_AFTER);
-        let is_steady = |to: &NodeId| {
-            connected
-                .get(to)
-                .is_some_and(|it| it.1.elapsed() >= STEADY_FOR)
+        let steady = (self.connected.iter()).filter(|(_, it)| it.1.elapsed() >= STEADY_FOR);
+        BTreeMap::from_iter(steady.map(|(peer, _)| (*peer, node.peer_fitness(*peer))))
+    }
+
+    /// The hand-overs that are due, and the reason for which this member would resign.
+    fn due(&mut self, node: &Node) -> (Vec<Due>, String) {
+        let (balance, (fitness, finding)) = (&node.replicas().balance, node.fitness());
+        if fitness != Fitness::Fit {
+            // The peers answer before this member is unfit. They start their own probes, and so learn to avoid it.
+            node.start_probes();
+        }
+        let situation = Situation {
+            is_unfit: fitness == Fitness::Unfit,
+            is_balancing: balance.is_balancing.load(Ordering::Relaxed),
+            steady: self.steady_peers(node),
         };
-        let mut due: Vec<_> = (groups.lock().iter())
-            .filter(|(group, _)| !failed.contains_key(group))
-            .filter_map(|(group, it)| Some((*group, it.successor().filter(is_steady)?, it.clone())))
-            .collect();
+        self.failed.retain(|_, at| at.elapsed() < RETRY_AFTER);
+        let may_try = |group: &GroupId, due: &Move| {
+            let failed = self.failed.get(group);
+            failed.is_none_or(|at| due.is_resignation && at.elapsed() >= RESIGN_AGAIN_AFTER)
+        };
+        let groups = balance.groups.lock();
+        let due = groups.iter().filter_map(|(group, it)| {
+            let due = it.due(&situation).filter(|due| may_try(group, due))?;
+            Some((*group, due, it.clone()))
+        });
+        let differs = || "its copy differs from the majority".to_owned();
+        (due.collect(), finding.map_or_else(differs, |it| it.message))
+    }
+}
+
+async fn keep_balanced(node: impl Fn() -> Option<Node>) {
+    let mut looks = Looks::default();
+    loop {
+        sleep(LOOK_EVERY).await;
+        // A node that shuts down hands its groups over after their pending requests.
+        let running = node().filter(|node| !node.is_shutting_down());
+        let Some((mut due, why)) = running.map(|node| looks.due(&node)) else {
+            return;
+        };
         // In a fixed order, groups whose successor lags could keep all others waiting.
         due.shuffle(&mut rand::rng());
         let attempts = due.into_iter().take(HAND_OVERS_MAX);
-        let attempts =
-            attempts.map(|(group, to, it)| async move { (group, it.hand_over(to).await) });
-        for (group, is_fine) in JoinSet::from_iter(attempts).join_all().await {
-            failed.extend((!is_fine).then(|| (group, Instant::now())));
+        let attempts = attempts.map(|(group, due, it)| async move {
+            // A group whose driver hangs must not hold up the others.
+            let outcome = timeout(RESIGN_AGAIN_AFTER, it.hand_over(due.to)).await;
+            (group, due.is_resignation, outcome.unwrap_or(Some(false)))
+        });
+        let mut resigned = 0;
+        for (group, is_resignation, outcome) in JoinSet::from_iter(attempts).join_all().await {
+            match outcome {
+                Some(true) => resigned += usize::from(is_resignation),
+                Some(false) => drop(looks.failed.insert(group, Instant::now())),
+                None => {}
+            }
+        }
+        if let Some(node) = node().filter(|_| resigned > 0) {
+            tracing::warn!(node = %node.id(), groups = resigned, why, "this member is unfit to lead, and has handed over");
+            node.note_resignation();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Fitness::{Doubtful, Fit, Unfit};
+
+    /// The successors of member 1, if member 2 is preferred.
+    fn successors(reasons: &str, second: Option<Fitness>, third: Option<Fitness>) -> Vec<u32> {
+        let situation = Situation {
+            is_unfit: reasons.contains("unfit"),
+            is_balancing: reasons.contains("balancing"),
+            steady: [(NodeId(2), second), (NodeId(3), third)].into(),
+        };
+        let voters = [1, 2, 3].map(NodeId);
+        let due = situation.decide(Some(NodeId(2)), &voters, reasons.contains("differs"));
+        Vec::from_iter(due.into_iter().flat_map(|it| it.to).map(|id| id.0))
+    }
+
+    #[test]
+    fn a_group_moves_only_to_a_member_that_will_not_pass_it_on() {
+        for (reasons, second, third, expected) in [
+            ("", Some(Fit), Some(Fit), &[][..]),
+            ("unfit", Some(Fit), Some(Fit), &[2, 3]),
+            ("unfit", Some(Doubtful), Some(Fit), &[3]),
+            ("unfit", Some(Doubtful), Some(Unfit), &[]),
+            ("unfit", None, Some(Fit), &[3]),
+            ("unfit", None, Some(Unfit), &[2]),
+            ("unfit, balancing", None, Some(Unfit), &[]),
+            ("differs", Some(Unfit), Some(Fit), &[3]),
+            ("differs", Some(Unfit), Some(Unfit), &[2, 3]),
+            ("balancing", Some(Fit), Some(Fit), &[2]),
+            ("balancing", None, Some(Fit), &[2]),
+            ("balancing", Some(Doubtful), Some(Fit), &[]),
+        ] {
+            let found = successors(reasons, second, third);
+            assert_eq!(found, expected, "{reasons}: {second:?}, {third:?}");
         }
     }
 }

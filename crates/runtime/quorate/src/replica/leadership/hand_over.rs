@@ -1,5 +1,7 @@
 //! Leadership transfer: on request, and before a member stops.
 
+use crate::checksums::Checksums;
+use crate::node::Fitness;
 use crate::replica::{AsLeader, HandOverError, Relay, Replica, SubmitError, Unsupported};
 use crate::{Node, NodeId, RoleName, StateMachine, Wire};
 use quorate_raft::Command;
@@ -10,8 +12,12 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     /// more, after some milliseconds. Requests are not lost: [`Replica::apply`] and [`Replica::query`] continue at the new
     /// leader.
     ///
-    /// A member whose disk or link has failed the [probes](Node::start_probes) is neither chosen nor accepted. One whose
-    /// [store](crate::stored) lags is chosen only if there is no other.
+    /// A member whose disk or link has failed the [probes](Node::start_probes) is neither chosen nor accepted. One that is
+    /// unfit, or whose [store](crate::stored) lags, is chosen only if there is no other.
+    ///
+    /// A member is *unfit* while it is short of disk space or memory, its certificate has expired, its state differs from the
+    /// majority, or another of its node's [findings](Node::findings) makes it unready. An unfit leader hands over by itself
+    /// as soon as another member is fit, even if it was named as `to`.
     ///
     /// A node that is [shut down](crate::Node::shutdown) does so first.
     ///
@@ -27,7 +33,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
     pub(crate) async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
-        self.0.relay.hand_over_to_fit(self.node(), to).await?;
+        let (relay, checksums) = (&self.0.relay, &self.0.checksums);
+        relay.hand_over_to_fit(self.node(), checksums, to).await?;
         match self.status().role {
             // A replica that has stopped keeps its last role.
             RoleName::Leader => Err(SubmitError::Stopped),
@@ -45,27 +52,39 @@ where
     pub(in crate::replica) async fn hand_over_to_fit(
         &self,
         node: &Node,
+        checksums: &Checksums,
         to: Option<NodeId>,
     ) -> Result<(), SubmitError> {
         let voters = self.shared().members().borrow().members.voters.clone();
-        let (unfit, mut fit): (Vec<_>, _) = voters.into_iter().partition(|id| node.is_unfit(*id));
+        let (failed, mut able): (Vec<_>, _) =
+            (voters.into_iter()).partition(|id| node.cannot_acknowledge(*id));
         let peers = node.transport().stats();
-        let is_connected = |id: &NodeId| peers.get(id).is_some_and(|peer| peer.connected);
-        let is_slow = |id: &NodeId| self.shared().store_lags.is_slow(*id);
-        // A member with a slow store is still better than an election.
-        let skips_slow =
-            fit.iter().any(is_slow) && fit.iter().any(|id| is_connected(id) && !is_slow(id));
-        fit.retain(|id| !(skips_slow && is_slow(id)));
-        let mut to = to.or_else(|| node.replicas().resting.successor(self.group(), &fit));
-        if (skips_slow || !unfit.is_empty()) && self.shared().status().role == RoleName::Leader {
+        able.retain(|id| peers.get(id).is_some_and(|peer| peer.connected));
+        // Even the last of these ranks is better than an election.
+        let minority = checksums.comparison().minority;
+        let rank = |id: &NodeId| {
+            let fitness = node.peer_fitness(*id);
+            (
+                !minority.contains(id),
+                fitness != Some(Fitness::Unfit),
+                !self.shared().store_lags.is_slow(*id),
+                fitness != Some(Fitness::Doubtful),
+            )
+        };
+        let ranked = Vec::from_iter(able.iter().map(|id| (rank(id), *id)));
+        let top = ranked.iter().map(|(rank, _)| *rank).max();
+        let best = ranked.into_iter().filter(|(rank, _)| Some(*rank) == top);
+        let best = Vec::from_iter(best.map(|(_, id)| id));
+        let mut to = to.or_else(|| node.replicas().resting.successor(self.group(), &best));
+        let skips_some = best.len() < able.len() || !failed.is_empty();
+        if skips_some && self.shared().status().role == RoleName::Leader {
             let acknowledged = self.engine().look(|machine| (machine.acknowledged)()).await;
             let acknowledged = acknowledged.map_err(|_| SubmitError::Stopped)?;
-            fit.retain(is_connected);
             to = to.or_else(|| {
-                fit.into_iter()
+                best.into_iter()
                     .max_by_key(|id| (acknowledged.get(id), Reverse(*id)))
             });
-            if to.is_none_or(|to| unfit.contains(&to)) {
+            if to.is_none_or(|to| failed.contains(&to)) {
                 return Err(SubmitError::Busy);
             }
         }

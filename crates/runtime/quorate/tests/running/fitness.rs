@@ -1,0 +1,89 @@
+//! Embedded replicas hand over when their member is unfit, without any call of the program.
+
+use crate::{GROUP, NODES, Sum};
+use quorate::testing::Cluster;
+use quorate::{NodeId, Replica, RoleName, Tuning};
+use quorate_lockstep::Host;
+use quorate_test_macros::simulated;
+use std::time::Duration;
+use tokio::time::sleep;
+
+type Members = Cluster<Replica<Sum>>;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Member 1 leads, and multiplies each command by `first_factor`.
+async fn start(first_factor: u64) -> Members {
+    let cluster = Cluster::start(3, move |node, _| {
+        let factor = if node.id() == NODES[0] {
+            first_factor
+        } else {
+            1
+        };
+        let genesis = Sum::with_local_factor(factor);
+        Ok(Replica::start(node, GROUP, Tuning::default(), genesis)?)
+    });
+    let cluster: Members = cluster.await.unwrap();
+    assert_eq!(cluster.leader().await.unwrap(), NODES[0]);
+    cluster
+}
+
+fn set_short(cluster: &Members, id: NodeId, is_short: bool) {
+    let dir = cluster.node(id).options().data.parent().unwrap();
+    Host::named(&dir.to_string_lossy()).limit_disk(is_short.then_some(40 << 20));
+}
+
+async fn until_leads(cluster: &Members, id: NodeId) {
+    let leads = async || cluster[id].status().role == RoleName::Leader;
+    cluster.wait_until("it leads", leads).await.unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_short_leader_hands_over_to_the_only_member_with_room() {
+    let cluster = start(1).await;
+    let [first, second, third] = NODES;
+    let term = cluster[first].status().term;
+    set_short(&cluster, first, true);
+    set_short(&cluster, second, true);
+    until_leads(&cluster, third).await;
+    sleep(30 * SECOND).await;
+    assert_eq!(cluster[third].status().term.0, term.0 + 1);
+}
+
+#[simulated(flavor = "current_thread")]
+async fn balancing_waits_ever_longer_for_a_voter_that_is_short_now_and_then() {
+    let (cluster, preferred) = (start(1).await, NODES[0]);
+    NODES
+        .iter()
+        .for_each(|id| cluster.node(*id).balance_leaders());
+    let term = cluster[preferred].status().term;
+    for is_short in [true, false].repeat(5) {
+        set_short(&cluster, preferred, is_short);
+        sleep(20 * SECOND).await;
+    }
+    // The group has returned once, and the second probation has outlasted each later pause.
+    assert_eq!(cluster[preferred].status().term.0, term.0 + 3);
+    until_leads(&cluster, preferred).await;
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_leader_whose_state_differs_hands_over_and_is_not_chosen_again() {
+    let (cluster, differing) = (start(2).await, NODES[0]);
+    NODES
+        .iter()
+        .for_each(|id| cluster.node(*id).balance_leaders());
+    cluster[differing].apply(1).await.unwrap();
+    let has_resigned = async || cluster[differing].status().role != RoleName::Leader;
+    cluster
+        .wait_until("it resigns", has_resigned)
+        .await
+        .unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let term = cluster[leader].status().term;
+    sleep(30 * SECOND).await;
+    // Among equals, Raft would choose the lowest id.
+    cluster[leader].as_leader().hand_over(None).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    assert_ne!(leader, differing);
+    assert_eq!(cluster[leader].status().term.0, term.0 + 1);
+}
