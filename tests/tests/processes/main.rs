@@ -33,6 +33,7 @@ mod disks;
 mod failure_detection;
 mod features;
 mod feed;
+mod fitness;
 mod following;
 mod founding;
 mod health;

@@ -30,7 +30,6 @@ const NOT_STARTED: [&str; 14] = [
     "store upkeep",
     // Only other programs use these parts of the library.
     "group keeper",
-    "leader balance",
     "member following",
     "output limit",
     "shared heartbeats",
@@ -39,6 +38,7 @@ const NOT_STARTED: [&str; 14] = [
     // These follow an event.
     "late group",
     "notice of removal",
+    "store-compaction",
     "suspension",
 ];
 

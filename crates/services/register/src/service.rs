@@ -49,6 +49,9 @@ impl Service for RegisterService {
     ) -> Result<Response<proto::ProposeResponse>, Status> {
         self.check_founded()?;
         let proto::ProposeRequest { key, value } = request.into_inner();
+        if let Some(stall) = self.registers.node().disk_stall() {
+            return Err(elsewhere(stall.message, ""));
+        }
         let room = self.registers.node().check_room();
         room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
         let held = self.registers.propose(key, value).await;

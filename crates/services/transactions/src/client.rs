@@ -9,6 +9,7 @@
 use crate::callers::{Outcome, TransactionStatus};
 use crate::proto::contradictions_client::ContradictionsClient;
 use crate::proto::transactions_client::TransactionsClient;
+use crate::service::LACKS_ROOM;
 use crate::work;
 use crate::{MESSAGE_BYTES_MAX, Share, TransactionId, proto};
 use bytes::Bytes;
@@ -114,7 +115,8 @@ impl Client {
         })))
     }
 
-    /// A new id for a transaction coordinated by `coordinator`, or by any reachable member if that is `None`.
+    /// A new id for a transaction coordinated by `coordinator`, or by any reachable member if that is `None`. A member that
+    /// is short of disk space or memory is then chosen only if no other one answers.
     ///
     /// # Errors
     ///
@@ -125,9 +127,24 @@ impl Client {
         let ask = |mut stub: Stub| async move {
             cluster.learn(stub.new_id(cluster.request(proto::NewIdRequest {})).await)
         };
+        let last_resort = &Mutex::new(None);
+        let ask_with_room = |stub| async move {
+            let response = ask(stub).await?;
+            if !response.metadata().contains_key(LACKS_ROOM) {
+                return Ok(response);
+            }
+            *last_resort.lock() = Some(response.into_inner());
+            Err(Status::unavailable("the member lacks room"))
+        };
         let answer = match coordinator {
             Some(member) => self.call(member, deadline, ask).await?,
-            None => self.call_any(deadline, ask).await?,
+            None => {
+                let round = || async move {
+                    let answer = self.call_in_turn(deadline, ask_with_room).await;
+                    answer.or_else(|error| last_resort.lock().take().ok_or(error))
+                };
+                deadline.retry(PAUSE, round, Result::is_ok).await?
+            }
         };
         let id = answer.id;
         id.map(Into::into)
@@ -452,8 +469,8 @@ impl Client {
             .await?)
     }
 
-    /// Asks all members in turn until one answers.
-    async fn call_any<T, F>(
+    /// Asks each member once, until one answers.
+    async fn call_in_turn<T, F>(
         &self,
         deadline: Deadline,
         ask: impl Fn(Stub) -> F + Copy,
@@ -461,30 +478,27 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let round = || async move {
-            let mut tried = Vec::new();
-            // Discovery appends to the endpoints, so the round continues with the new ones.
-            loop {
-                let Some(endpoint) = self.endpoints().get(tried.len()).cloned() else {
-                    match self.discover(deadline).await {
-                        true => continue,
-                        false => return Err(ClientError::Unavailable { tried }),
-                    }
-                };
-                let max_wait = deadline.limit(self.0.options.attempt_timeout);
-                match Self::attempt(&endpoint, max_wait, ask).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(answer) => tried.push(Tried {
-                        endpoint: endpoint.address.clone(),
-                        answer,
-                    }),
+        let mut tried = Vec::new();
+        // Discovery appends to the endpoints, so the round continues with the new ones.
+        loop {
+            let Some(endpoint) = self.endpoints().get(tried.len()).cloned() else {
+                match self.discover(deadline).await {
+                    true => continue,
+                    false => return Err(ClientError::Unavailable { tried }),
                 }
-                if deadline.has_passed() {
-                    return Err(ClientError::Unavailable { tried });
-                }
+            };
+            let max_wait = deadline.limit(self.0.options.attempt_timeout);
+            match Self::attempt(&endpoint, max_wait, ask).await {
+                Ok(answer) => return Ok(answer),
+                Err(answer) => tried.push(Tried {
+                    endpoint: endpoint.address.clone(),
+                    answer,
+                }),
             }
-        };
-        deadline.retry(PAUSE, round, Result::is_ok).await
+            if deadline.has_passed() {
+                return Err(ClientError::Unavailable { tried });
+            }
+        }
     }
 
     /// Finds the endpoint of `member`.

@@ -5,7 +5,8 @@ use crate::proto::transactions_server::{Transactions as Rpc, TransactionsServer}
 use crate::store::{LIST_ITEMS_MAX, LOCK_TIMEOUT};
 use crate::work::{self, Invalid};
 use crate::{
-    InDoubt, MESSAGE_BYTES_MAX, RetiredStore, Store, StoreError, TransactionId, Transactions, proto,
+    InDoubt, MESSAGE_BYTES_MAX, RetiredStore, Share, Store, StoreError, TransactionId,
+    Transactions, proto,
 };
 use quorate::Node;
 use quorate_client::cluster_id;
@@ -14,6 +15,7 @@ use quorate_commit::{Decision, Mode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 
 /// How long a caller is kept waiting for an outcome. A transaction that can be decided has been by then.
@@ -21,6 +23,9 @@ const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Transactions in doubt that a status names.
 const IN_DOUBT_SHOWN: usize = 100;
+
+/// The metadata that marks a new id from a member that would refuse a transaction which stores something.
+pub(crate) const LACKS_ROOM: &str = "quorate-lacks-room";
 
 /// One member's service. Cheap to clone.
 #[derive(Clone)]
@@ -99,6 +104,19 @@ impl TransactionsService {
         cluster_id::check(request, self.node.cluster_id())
     }
 
+    /// Refuses to begin a transaction that needs space while there is little. Deleting helps to free it.
+    fn check_room(&self, id: TransactionId, shares: &[Share]) -> Result<(), Status> {
+        let Err(full) = self.node.check_room() else {
+            return Ok(());
+        };
+        // A repeated request must get its outcome, because a refusal promises that there was no effect.
+        let is_new = self.transactions()?.transaction_status(id) == TransactionStatus::NotKnown;
+        match is_new && shares.iter().any(|share| work::stores(&share.operations)) {
+            true => Err(NO_ROOM.status(Code::ResourceExhausted, full)),
+            false => Ok(()),
+        }
+    }
+
     /// The status of a transaction at this member, as its coordinator or as a participant.
     fn transaction_status(&self, id: TransactionId) -> Result<TransactionStatus, Status> {
         let status = self.transactions()?.transaction_status(id);
@@ -161,7 +179,12 @@ impl Rpc for TransactionsService {
         }
         let id = Some(self.transactions()?.new_id().into());
         let cluster = self.node.cluster_id();
-        Ok(cluster_id::response(proto::NewIdResponse { id }, cluster))
+        let mut response = cluster_id::response(proto::NewIdResponse { id }, cluster);
+        if self.node.check_room().is_err() {
+            let mark = MetadataValue::from_static("1");
+            response.metadata_mut().insert(LACKS_ROOM, mark);
+        }
+        Ok(response)
     }
 
     async fn run(
@@ -181,8 +204,7 @@ impl Rpc for TransactionsService {
         if let Some(stranger) = stranger {
             return Err(invalid(Invalid::NotAMember(stranger.member)));
         }
-        let room = self.node.check_room();
-        room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
+        self.check_room(id, &shares)?;
         let run = timeout(OUTCOME_TIMEOUT, self.transactions()?.run(id, shares, mode)).await;
         let outcome = run.unwrap_or(Err(RunError::Unknown)).map_err(refusal)?;
         let (outcome, reason) = to_proto(outcome);

@@ -26,19 +26,21 @@
 mod damage;
 pub(crate) mod retired;
 mod scrub;
+mod space;
 mod state;
 
 use crate::participant::{Done, Participant, ParticipantError, Voter};
-use crate::{TransactionId, Work, proto};
+use crate::{TransactionId, Work, proto, work};
 use bytes::Bytes;
 use fjall::{Database, Keyspace, PersistMode};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use quorate::storage::lsm::{self, keyspace_options};
 use quorate::storage::{AppendError, HintFile, ReadError, RecordLog};
-use quorate::{GroupId, Malformed, Node};
+use quorate::{DiskFull, GroupId, Malformed, Node, NodeId};
 use quorate_commit::{Decision, TxnId};
 use scrub::{Files, Scrub};
+use space::Space;
 use state::{Changes, Prepared, Record, Refused, State};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -218,6 +220,8 @@ impl Store {
         };
         let embedded = EmbeddedStore {
             _scrub: Scrub::start(files.clone(), node.tasks()).map_err(fjall::Error::from)?,
+            space: Space::new(node.log().room(None), node.tasks().clone()),
+            member: node.id(),
             files,
             store: store.clone(),
             db,
@@ -434,6 +438,8 @@ fn check_checkpoint(path: &Path, group: GroupId, found: u64) -> Result<HintFile<
 /// The embedded store as a [`Participant`].
 pub struct EmbeddedStore {
     _scrub: Scrub,
+    space: Space,
+    member: NodeId,
     files: Files,
     store: Store,
     db: Database,
@@ -484,6 +490,15 @@ impl EmbeddedStore {
         self.collected.records.push(bytes);
     }
 
+    fn refusal_for_space(&self, work: &Work) -> Option<DiskFull> {
+        let shortage = self.log.shortage()?;
+        work::stores(&work.operations).then_some(DiskFull {
+            member: self.member,
+            free_bytes: shortage.free_bytes,
+            needed_bytes: shortage.needed_bytes,
+        })
+    }
+
     /// Prepares, or waits, or refuses.
     fn attempt(&mut self, parked: Parked) {
         let resolved = self.store.state().resolve(&parked.work);
@@ -514,6 +529,7 @@ impl EmbeddedStore {
     /// Gives up the locks of a transaction, with its changes or without.
     fn settle(&mut self, txn: TxnId, decision: Decision) {
         self.collect(Record::Decided(txn, decision));
+        self.space.has_changed |= decision == Decision::Commit;
         self.store.0.unlocked.notify_waiters();
         self.unpark();
     }
@@ -629,6 +645,7 @@ impl EmbeddedStore {
         // An earlier number is still a lower bound, so a full disk is no reason to stop.
         let _ = self.last_checkpoint.write([checkpoint.batch]);
         self.log.release(self.group, checkpoint.batch);
+        self.measure_room();
         Ok(())
     }
 }
@@ -644,6 +661,10 @@ impl Participant for EmbeddedStore {
 
     fn prepare(&mut self, txn: TxnId, work: Bytes, vote: Voter) {
         match Work::decode(work) {
+            // The coordinator has checked only its own disk.
+            Ok(work) if let Some(full) = self.refusal_for_space(&work) => {
+                vote.no(&full.to_string())
+            }
             Ok(work) => self.attempt(Parked {
                 txn,
                 work,
@@ -674,13 +695,16 @@ impl Participant for EmbeddedStore {
         self.append();
         self.begin_checkpoint();
         self.end_checkpoint().map_err(StoreError::Files)?;
+        self.reclaim_space(now).map_err(StoreError::Files)?;
         if self.hurry_at.is_some_and(|at| at <= now) {
             self.log.hurry();
             self.hurry_at = None;
         }
         let next = self.parked.front().map(|oldest| oldest.until);
         let next = next.into_iter().chain(self.hurry_at).min();
-        let next = next.map_or(self.look_at, |at| at.min(self.look_at));
+        let next = next
+            .into_iter()
+            .fold(self.look_at.min(self.space.step_at), Instant::min);
         Ok(Some(next.saturating_duration_since(now)))
     }
 }

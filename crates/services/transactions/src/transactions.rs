@@ -234,9 +234,10 @@ impl Transactions {
         &self.0.members
     }
 
-    /// Whether this member coordinates nothing: callers have to ask another one.
+    /// Whether this member begins no transaction, so that callers have to ask another one. With a stalled disk it could not
+    /// record a decision, and the participants would keep their keys locked.
     pub(crate) fn is_away(&self) -> bool {
-        self.0.handle.is_none() || self.0.members.is_away()
+        self.0.handle.is_none() || self.0.members.is_away() || self.0.node.disk_stall().is_some()
     }
 
     /// A new id for a transaction that this member will coordinate.
@@ -296,7 +297,7 @@ impl Transactions {
             // The transaction may have run before the records were lost, and its id does not show that.
             return Err(RunError::Forgotten);
         };
-        if self.0.members.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
+        if self.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
         }
         let spans = spans::follow(&self.0.traced, id.request(), mode, self.0.node.id());

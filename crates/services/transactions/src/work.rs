@@ -58,6 +58,12 @@ impl Operation {
     }
 }
 
+/// Whether `operations` may need more space than they free.
+pub(crate) fn stores(operations: &[Operation]) -> bool {
+    let mut actions = operations.iter().map(|it| &it.action);
+    actions.any(|action| matches!(action, Action::Put(_) | Action::Add(_)))
+}
+
 impl Action {
     /// The operation that applies this action to `key`.
     pub fn on(self, key: impl Into<Bytes>) -> Operation {

@@ -246,7 +246,7 @@ async fn a_full_disk_refuses_available_writes_but_not_reads_or_deletes() {
     define(&client, "cart/", Kind::Ap, Settings::default()).await;
     put(&cluster, 1, "cart/a", "1").await;
     cluster.host(1).limit_disk(Some(0));
-    let client = client_at(&cluster, 1, DEADLINE).at(Level::Eventual);
+    let client = client_at(&cluster, 1, Duration::from_secs(3)).at(Level::Eventual);
     let refusal = eventually("the write is refused", || async {
         client.put("cart/b", "2").await.err()
     });

@@ -73,6 +73,14 @@ impl LevelsService {
         room.map_err(|full| NO_ROOM.status(Code::FailedPrecondition, full))
     }
 
+    /// Turns a refusal into one that sends the client to the other members, if one of them would accept the write.
+    pub(super) fn unless_peer_is_fit(&self, no_room: Status) -> Status {
+        match self.kv.replica.node().has_fit_peer() {
+            true => NO_ROOM.attach(quorate_client::elsewhere(no_room.message(), "")),
+            false => no_room,
+        }
+    }
+
     /// The catalog with all changes that were completed before this call.
     async fn confirmed_catalog(&self) -> Result<Catalog, Status> {
         self.kv.read(Query::Get { key: Bytes::new() }, true).await?;
