@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 /// Runs the real programs in the simulation, with the workloads, procedures and faults that each seed draws.
 ///
-/// Exits with 1 if a run has failed, with 2 if QUORATE_IGNORE_SYNC names no sync of any run, and with 3 if more than a quarter
+/// Exits with 1 if a run has failed, with 2 if QUORATE_IGNORE_SYNC names no sync of any run, and with 3 if more than a tenth
 /// of the runs are inconclusive. A seed is valid for one build and one choice of kinds of faults.
 #[derive(Debug, Parser)]
 #[command(name = "quorate-search")]

@@ -20,7 +20,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(900);
 const REPEAT_EVERY: u64 = 10;
 
 /// The search fails if more than one run in so many is inconclusive.
-const INCONCLUSIVE_ONE_IN: usize = 4;
+const INCONCLUSIVE_ONE_IN: usize = 10;
 
 const IGNORE_SYNC: &str = "QUORATE_IGNORE_SYNC";
 
@@ -331,7 +331,8 @@ mod tests {
     #[test]
     fn a_run_that_lacks_a_check_is_neither_passed_nor_failed() {
         let unchecked = format!("{INCONCLUSIVE}the program cannot archive");
-        let mut runs = vec![run(&unchecked), run(""), run("")];
+        let mut runs = vec![run(&unchecked)];
+        runs.resize_with(9, || run(""));
         assert_eq!(runs[0].inconclusive(), Some("the program cannot archive"));
         assert_eq!(exit_status(&runs, None), 3);
         runs.push(run(""));

@@ -30,10 +30,11 @@ const NEW_CLUSTER: &str = "new cluster";
 const SWITCH: &str = "switch the protocol";
 const LOST_MAJORITY: &str = "lost majority";
 const FULL_VOLUMES: &str = "full volumes";
+const SHORT_VOLUME: &str = "short volume";
 const DIFFERING_COPY: &str = "differing copy";
 
 #[rustfmt::skip]
-const PROCEDURES: [(&str, Procedure, Needs, Condition); 22] = [
+const PROCEDURES: [(&str, Procedure, Needs, Condition); 23] = [
     ("rolling restart", Members::restart_all, Needs::Majority, |_| true),
     ("snapshot", Members::cause_snapshot, Needs::All, |_| true),
     ("backup", Members::save_backup, Needs::Majority, |_| true),
@@ -50,6 +51,7 @@ const PROCEDURES: [(&str, Procedure, Needs, Condition); 22] = [
     (NEW_CLUSTER, Members::restore_into_new_cluster, Needs::All, |_| true),
     (SWITCH, Members::switch_protocol, Needs::All, |_| true),
     (LOST_MAJORITY, Members::restore_into_new_cluster, Needs::All, |_| true),
+    (SHORT_VOLUME, Members::shorten_leaders_volume, Needs::All, is_raft),
     (HAND_OVER, Members::hand_over, Needs::Majority, is_raft),
     (RESIZE, Members::add_and_remove, Needs::Majority, is_raft),
     (REPLACE, Members::replace, Needs::Majority, is_raft),
@@ -108,7 +110,9 @@ pub(super) fn allowed_without_minority(members: &Members) -> Vec<&'static str> {
 
 fn names(members: &Members, unmet: Needs) -> Vec<&'static str> {
     // Only the simulation can limit the size of a volume.
-    let is_possible = |name: &str| name != FULL_VOLUMES || members.world.site().is_none();
+    let is_possible = |name: &str| {
+        ![FULL_VOLUMES, SHORT_VOLUME].contains(&name) || members.world.site().is_none()
+    };
     let allowed = PROCEDURES.iter().filter(|(name, _, needs, allows)| {
         *needs != unmet && allows(members.settings) && is_possible(name)
     });

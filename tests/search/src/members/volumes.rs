@@ -1,15 +1,44 @@
-//! Volumes of a fixed size, which clients fill. Only their deletions make room again.
+//! Volumes that lack space: all of them, because clients have filled them, or one beside healthy ones.
 
-use super::Members;
+use super::workload::Data;
+use super::{Members, id};
 use crate::deployment::Check;
 use crate::world::Node;
 use fastrand::Rng;
 use rustix::process::Signal;
+use std::time::Duration;
 
 /// The free space of each volume before it is filled.
 const FREE_BYTES: u64 = 24 << 20;
 
+/// The space that another program leaves. It is too little even for the smallest volume, but lasts for the writes of a round.
+const SHORT_BYTES: u64 = 6 << 20;
+
+/// The time within which a member measures its free space.
+const MEASURED_WITHIN: Duration = Duration::from_secs(2);
+
 impl Members {
+    /// Another program takes the room on the leader's volume. The other members have room, so writes must be accepted.
+    pub(super) fn shorten_leaders_volume(&self, _rng: &mut Rng) {
+        let world = self.world;
+        let leader = world.wait_for("the status names a leader", || {
+            let leader = self.summary()?["leader"].as_u64();
+            Ok(leader.ok_or("there is no leader")? as Node - 1)
+        });
+        world.note(&format!("the volume of member {} is short", id(leader)));
+        world.host(leader).limit_disk(Some(SHORT_BYTES));
+        std::thread::sleep(MEASURED_WITHIN);
+        let write = || {
+            // The manual asks for free space during a repair.
+            if world.casualty() == Some(leader) {
+                world.host(leader).limit_disk(None);
+            }
+            self.workload.add(Data::Keys, leader)
+        };
+        world.patiently(Check::Recovery, "writes work beside a short volume", write);
+        world.host(leader).limit_disk(None);
+    }
+
     pub(super) fn fill_volumes(&self, _rng: &mut Rng) {
         // A member adapts the length of its files to its volume when it starts.
         for node in self.world.nodes() {
