@@ -238,6 +238,25 @@ impl RecordLog {
         }
     }
 
+    /// The shortage that there would be with a further room of `bytes`. Unlike a [`Room`], this affects only the caller.
+    #[doc(hidden)]
+    pub fn shortage_with(&self, bytes: u64) -> Option<Shortage> {
+        let space = &self.shared().space;
+        if let Some(mut shortage) = space.shortage() {
+            shortage.needed_bytes = shortage.needed_bytes.saturating_add(bytes);
+            return Some(shortage);
+        }
+        let free_bytes = space.rooms.free_bytes.load(Relaxed);
+        let headroom_bytes = space.rooms.headroom_bytes.load(Relaxed);
+        let is_short = space.rooms.is_measured.load(Relaxed) && bytes > headroom_bytes;
+        is_short.then_some(Shortage {
+            free_bytes,
+            needed_bytes: free_bytes
+                .saturating_sub(headroom_bytes)
+                .saturating_add(bytes),
+        })
+    }
+
     /// Claims the space for a copy of `bytes` on the log's disk. This may succeed during a shortage.
     ///
     /// # Errors

@@ -220,7 +220,7 @@ impl Store {
         };
         let embedded = EmbeddedStore {
             _scrub: Scrub::start(files.clone(), node.tasks()).map_err(fjall::Error::from)?,
-            space: Space::new(node.log().room(None), node.tasks().clone()),
+            space: Space::new(node.tasks().clone()),
             member: node.id(),
             files,
             store: store.clone(),
@@ -491,7 +491,7 @@ impl EmbeddedStore {
     }
 
     fn refusal_for_space(&self, work: &Work) -> Option<DiskFull> {
-        let shortage = self.log.shortage()?;
+        let shortage = self.shortage()?;
         work::stores(&work.operations).then_some(DiskFull {
             member: self.member,
             free_bytes: shortage.free_bytes,
@@ -528,8 +528,10 @@ impl EmbeddedStore {
 
     /// Gives up the locks of a transaction, with its changes or without.
     fn settle(&mut self, txn: TxnId, decision: Decision) {
+        let bytes_before = self.store.state().recent_bytes;
         self.collect(Record::Decided(txn, decision));
-        self.space.has_changed |= decision == Decision::Commit;
+        let bytes_after = self.store.state().recent_bytes;
+        self.space.has_changed |= bytes_after > bytes_before;
         self.store.0.unlocked.notify_waiters();
         self.unpark();
     }
@@ -587,7 +589,7 @@ impl EmbeddedStore {
         self.look_at = now + LOOK_EVERY;
         // The changes are written to the journal, and later to a table.
         let needed_bytes = 2 * self.store.state().recent_bytes as u64;
-        let bytes_max = match self.log.shortage() {
+        let bytes_max = match self.shortage() {
             Some(shortage) if shortage.free_bytes > needed_bytes + HELD_BACK_BYTES_MAX_IF_SHORT => {
                 HELD_BACK_BYTES_MAX_IF_SHORT
             }
