@@ -60,7 +60,7 @@ fn share(member: u32, operations: impl IntoIterator<Item = Operation>) -> Share 
 }
 
 #[simulated]
-async fn a_short_leader_hands_over_once_another_member_is_fit_and_not_before() {
+async fn a_short_leader_hands_over_once_a_majority_is_fit_and_not_before() {
     let cluster = led_by(1).await;
     let term = cluster.leader().await.term;
     (1..=3).for_each(|id| set_short(&cluster, id, true));
@@ -69,26 +69,32 @@ async fn a_short_leader_hands_over_once_another_member_is_fit_and_not_before() {
     assert!(code == 3 && said.contains("is nearly full"), "{said}");
     assert_eq!(cluster.leader().await.term, term);
 
-    // Among equals, Raft would choose member 2.
+    // Under member 3, the writes would fill the other two completely.
     set_short(&cluster, 3, false);
+    sleep(4 * NOTICE_TIME).await;
+    assert_eq!(cluster.leader().await.term, term);
+    assert!(!succeeds(&cluster, "kv put a 1"));
+
+    set_short(&cluster, 2, false);
     until("writes work", || succeeds(&cluster, "kv put a 1")).await;
     sleep(2 * NOTICE_TIME).await;
     let leader = cluster.leader().await;
-    assert_eq!((leader.id, leader.term), (3, term + 1));
+    assert_ne!(leader.id, 1);
+    assert_eq!(leader.term, term + 1);
 }
 
 #[simulated]
 async fn members_that_are_short_in_turns_do_not_pass_the_leadership_around() {
     let cluster = led_by(1).await;
     let term = cluster.leader().await.term;
-    set_short(&cluster, 3, true);
     for turn in 0..8 {
         set_short(&cluster, 1, turn % 2 == 0);
         set_short(&cluster, 2, turn % 2 == 1);
         sleep(NOTICE_TIME).await;
     }
     let leader = cluster.leader().await;
-    assert_eq!((leader.id, leader.term), (2, term + 1));
+    assert_ne!(leader.id, 1);
+    assert_eq!(leader.term, term + 1);
 }
 
 #[simulated]

@@ -17,6 +17,9 @@ const SHORT_BYTES: u64 = 6 << 20;
 /// The time within which a member measures its free space.
 const MEASURED_WITHIN: Duration = Duration::from_secs(2);
 
+/// A part of the warning of a leader that waits for other members, which may take ten minutes.
+const PROBATION: &str = "its hand-over waits for the probation";
+
 impl Members {
     /// Another program takes the room on the leader's volume. The other members have room, so writes must be accepted.
     pub(super) fn shorten_leaders_volume(&self, _rng: &mut Rng) {
@@ -26,11 +29,17 @@ impl Members {
             Ok(leader.ok_or("there is no leader")? as Node - 1)
         });
         world.note(&format!("the volume of member {} is short", id(leader)));
+        let waits = || {
+            let logs = world.nodes().into_iter().map(|node| world.whole_log(node));
+            logs.map(|log| log.matches(PROBATION).count())
+                .sum::<usize>()
+        };
+        let earlier_waits = waits();
         world.host(leader).limit_disk(Some(SHORT_BYTES));
         std::thread::sleep(MEASURED_WITHIN);
         let write = || {
-            // The manual asks for free space during a repair.
-            if world.casualty() == Some(leader) {
+            // The manual asks for free space during a repair. Without a fit majority, the leader is right to refuse writes.
+            if world.casualty().is_some() || world.nodes().len() < 3 || waits() > earlier_waits {
                 world.host(leader).limit_disk(None);
             }
             self.workload.add(Data::Keys, leader)

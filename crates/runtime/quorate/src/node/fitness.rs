@@ -42,6 +42,16 @@ impl Finding {
             _ => self.severity >= Severity::Unready && self.peer.is_none(),
         }
     }
+
+    /// Whether the member lacks room. Its refusals as the leader then keep the writes from filling it completely.
+    pub(crate) fn is_shortage(&self) -> bool {
+        matches!(self.kind, "disk_short" | "memory_short")
+    }
+
+    /// Whether a leader with this finding refuses clients, and does not merely serve them slowly.
+    pub(crate) fn refuses_clients(&self) -> bool {
+        self.is_shortage() || matches!(self.kind, "certificate_expired" | "disk_stalled")
+    }
 }
 
 /// The state from which a node derives its own [`Fitness`].
@@ -105,17 +115,25 @@ impl Node {
         peers.any(|peer| self.peer_fitness(peer) == Some(Fitness::Fit))
     }
 
-    /// This member's fitness, and the finding that impairs it now.
+    /// This member's fitness, and the finding that impairs it now. That is a shortage only if there is no other.
     pub(crate) fn fitness(&self) -> (Fitness, Option<Finding>) {
         let Assessment {
             of_program,
             history,
         } = &self.0.assessment;
         let further = of_program.get().into_iter().flat_map(|list| list());
-        let mut findings = self.own_findings().into_iter().chain(further);
-        let finding = findings.find(Finding::makes_unfit);
+        let findings = self.own_findings().into_iter().chain(further);
+        let finding = findings
+            .filter(Finding::makes_unfit)
+            .min_by_key(Finding::is_shortage);
         let fitness = history.lock().assess(finding.is_some(), Instant::now());
         (fitness, finding)
+    }
+
+    /// Whether this member has resigned within [`FORGET_AFTER`].
+    pub(crate) fn has_resigned(&self) -> bool {
+        let history = &self.0.assessment.history;
+        history.lock().probation(Instant::now()).is_some()
     }
 
     /// Records that this member has handed a group over because it is unfit.

@@ -39,14 +39,19 @@ async fn until_leads(cluster: &Members, id: NodeId) {
 }
 
 #[simulated(flavor = "current_thread")]
-async fn a_short_leader_hands_over_to_the_only_member_with_room() {
+async fn a_short_leader_hands_over_only_if_a_majority_has_room() {
     let cluster = start(1).await;
     let [first, second, third] = NODES;
     let term = cluster[first].status().term;
     set_short(&cluster, first, true);
     set_short(&cluster, second, true);
-    until_leads(&cluster, third).await;
     sleep(30 * SECOND).await;
+    assert_eq!(cluster.leader().await.unwrap(), first);
+    assert_eq!(cluster[first].status().term.0, term.0);
+
+    set_short(&cluster, second, false);
+    sleep(60 * SECOND).await;
+    assert_ne!(cluster.leader().await.unwrap(), first);
     assert_eq!(cluster[third].status().term.0, term.0 + 1);
 }
 

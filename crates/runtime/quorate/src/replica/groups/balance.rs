@@ -8,7 +8,7 @@
 use crate::checksums::Checksums;
 use crate::node::Fitness;
 use crate::replica::requests::relay::Relay;
-use crate::{GroupId, Node, NodeId, Replica, RoleName, StateMachine, Wire};
+use crate::{Finding, GroupId, Node, NodeId, Replica, RoleName, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::Handle;
 use quorate_process::task::Boxed;
@@ -45,8 +45,13 @@ pub(in crate::replica) fn preferred(group: GroupId, voters: &[NodeId]) -> Option
 }
 
 /// The facts about a node and its peers from which the hand-overs of one look follow.
+#[derive(Clone)]
 struct Situation {
     is_unfit: bool,
+    /// Whether this member's only trouble is a lack of disk space or memory.
+    is_short: bool,
+    /// Whether this member's trouble justifies a successor whose fitness is unknown.
+    may_try_unknown: bool,
     is_balancing: bool,
     /// The peers that have been connected for [`STEADY_FOR`] and can acknowledge writes, with the fitness that they report.
     steady: BTreeMap<NodeId, Option<Fitness>>,
@@ -61,8 +66,14 @@ struct Move {
 }
 
 impl Situation {
-    /// Decides for a group that this member leads. `others` are its voters without those whose copies differ or whose stores lag.
-    fn decide(&self, preferred: Option<NodeId>, others: &[NodeId], differs: bool) -> Option<Move> {
+    /// Decides for a group that this member leads. `others` are those of its `voters` that may take over.
+    fn decide(
+        &self,
+        preferred: Option<NodeId>,
+        voters: &[NodeId],
+        others: &[NodeId],
+        differs: bool,
+    ) -> Option<Move> {
         let with = |fitness| {
             let has = |id: &NodeId| self.steady.get(id) == Some(&fitness);
             Vec::from_iter(others.iter().copied().filter(has))
@@ -72,9 +83,12 @@ impl Situation {
         let to = if !is_resignation {
             let is_due = |id: &NodeId| fit.contains(id) || unknown.contains(id);
             Vec::from_iter(preferred.filter(|id| self.is_balancing && is_due(id)))
+        } else if self.is_short && !differs && !self.has_fit_majority(voters) {
+            // A successor would accept writes until a majority is full, and then not even a deletion could commit.
+            Vec::new()
         } else if !fit.is_empty() {
             fit
-        } else if !unknown.is_empty() && !self.is_balancing {
+        } else if !unknown.is_empty() && !self.is_balancing && (self.may_try_unknown || differs) {
             // A member of an earlier release may be fit. If it balanced leaders, it would hand the group back.
             unknown
         } else if differs {
@@ -90,15 +104,34 @@ impl Situation {
         };
         (!to.is_empty()).then_some(Move { to, is_resignation })
     }
+
+    fn has_fit_majority(&self, voters: &[NodeId]) -> bool {
+        let is_fit = |id: &NodeId| self.steady.get(id) == Some(&Some(Fitness::Fit));
+        voters.iter().copied().filter(is_fit).count() > voters.len() / 2
+    }
+
+    /// The situation once the doubtful peers have become fit.
+    fn after_probations(&self) -> Situation {
+        let mut later = self.clone();
+        for fitness in later.steady.values_mut() {
+            if *fitness == Some(Fitness::Doubtful) {
+                *fitness = Some(Fitness::Fit);
+            }
+        }
+        later
+    }
 }
 
 /// A replica that can hand over, whatever its state machine.
 trait Leading: Send + Sync {
+    fn leads(&self) -> bool;
+
     /// The hand-over that is due, if this member leads.
     fn due(&self, situation: &Situation) -> Option<Move>;
 
     /// Hands over to one of `to`, and returns whether that has succeeded. Returns `None` if none of them is up to date.
-    fn hand_over(&self, to: Vec<NodeId>) -> Boxed<'_, Option<bool>>;
+    /// The choice moves on by one member with each of the recent `failures`.
+    fn hand_over(&self, to: Vec<NodeId>, failures: u64) -> Boxed<'_, Option<bool>>;
 }
 
 struct Led<S: StateMachine<Command: Wire, Query: Wire>> {
@@ -108,22 +141,33 @@ struct Led<S: StateMachine<Command: Wire, Query: Wire>> {
 }
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for Led<S> {
+    fn leads(&self) -> bool {
+        self.relay.shared().status().role == RoleName::Leader
+    }
+
     fn due(&self, situation: &Situation) -> Option<Move> {
         let (shared, differs) = (self.relay.shared(), self.checksums.is_in_minority());
         let has_reason = situation.is_unfit || situation.is_balancing || differs;
-        if !has_reason || shared.status().role != RoleName::Leader {
+        if !has_reason || !self.leads() {
             return None;
         }
         let known = shared.members().borrow().clone();
-        let mut voters = known.members.voters.clone();
+        let voters = known.members.voters.clone();
         let preferred = preferred(self.relay.group(), &voters).filter(|_| known.is_settled());
         let minority = self.checksums.comparison().minority;
-        voters.retain(|id| !minority.contains(id) && !shared.store_lags.is_slow(*id));
-        situation.decide(preferred, &voters, differs)
+        let mut agreeing = voters.clone();
+        agreeing.retain(|id| !minority.contains(id));
+        let mut quick = agreeing.clone();
+        quick.retain(|id| !shared.store_lags.is_slow(*id));
+        match situation.decide(preferred, &voters, &quick, differs) {
+            // A successor whose store lags is better than a leader whose copy differs.
+            None if differs => situation.decide(preferred, &voters, &agreeing, differs),
+            due => due,
+        }
     }
 
-    fn hand_over(&self, mut to: Vec<NodeId>) -> Boxed<'_, Option<bool>> {
-        let group = self.relay.group();
+    fn hand_over(&self, mut to: Vec<NodeId>, failures: u64) -> Boxed<'_, Option<bool>> {
+        let turn = GroupId(self.relay.group().0.wrapping_add(failures));
         let successor = self.raft.look(move |raft| {
             let Role::Leader(leader) = raft.role() else {
                 return None;
@@ -134,7 +178,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for Led<S> {
                 })
             });
             // The groups of a member that resigns are spread over its successors.
-            preferred(group, &to)
+            preferred(turn, &to)
         });
         Box::pin(async move {
             let successor = successor.await.ok()??;
@@ -187,13 +231,23 @@ impl Node {
 /// A group, its hand-over, and its replica.
 type Due = (GroupId, Move, Arc<dyn Leading>);
 
+/// The latest failed hand-over of a group.
+struct Failure {
+    at: Instant,
+    /// The failures that have followed each other within [`RETRY_AFTER`].
+    count: u64,
+    /// Whether this was a resignation that has timed out, and may still succeed.
+    is_overdue: bool,
+}
+
 /// The state that [`keep_balanced`] keeps between its looks.
 #[derive(Default)]
 struct Looks {
     /// For each connected peer, the number of its connection and the time at which that was first seen.
     connected: BTreeMap<NodeId, (u64, Instant)>,
-    /// The groups whose latest hand-over has failed, with the time of that.
-    failed: BTreeMap<GroupId, Instant>,
+    failed: BTreeMap<GroupId, Failure>,
+    /// Whether the wait for a probation has been logged since this member became unfit.
+    has_logged_wait: bool,
 }
 
 impl Looks {
@@ -218,15 +272,20 @@ impl Looks {
             // The peers answer before this member is unfit. They start their own probes, and so learn to avoid it.
             node.start_probes();
         }
+        let refuses_clients = finding.as_ref().is_some_and(Finding::refuses_clients);
         let situation = Situation {
             is_unfit: fitness == Fitness::Unfit,
+            is_short: finding.as_ref().is_some_and(Finding::is_shortage),
+            // After a resignation, the group may have come back from just such a member.
+            may_try_unknown: refuses_clients && !node.has_resigned(),
             is_balancing: balance.is_balancing.load(Ordering::Relaxed),
             steady: self.steady_peers(node),
         };
-        self.failed.retain(|_, at| at.elapsed() < RETRY_AFTER);
+        self.log_wait(node, &situation);
+        self.failed.retain(|_, it| it.at.elapsed() < RETRY_AFTER);
         let may_try = |group: &GroupId, due: &Move| {
             let failed = self.failed.get(group);
-            failed.is_none_or(|at| due.is_resignation && at.elapsed() >= RESIGN_AGAIN_AFTER)
+            failed.is_none_or(|it| due.is_resignation && it.at.elapsed() >= RESIGN_AGAIN_AFTER)
         };
         let groups = balance.groups.lock();
         let due = groups.iter().filter_map(|(group, it)| {
@@ -236,35 +295,91 @@ impl Looks {
         let differs = || "its copy differs from the majority".to_owned();
         (due.collect(), finding.map_or_else(differs, |it| it.message))
     }
+
+    /// Logs once that this member would resign if its peers were not on probation.
+    fn log_wait(&mut self, node: &Node, situation: &Situation) {
+        self.has_logged_wait &= situation.is_unfit;
+        if self.has_logged_wait || !situation.is_unfit {
+            return;
+        }
+        let later = situation.after_probations();
+        let groups = node.replicas().balance.groups.lock();
+        self.has_logged_wait = groups
+            .values()
+            .any(|it| it.due(situation).is_none() && it.due(&later).is_some());
+        drop(groups);
+        if self.has_logged_wait {
+            tracing::warn!(node = %node.id(), "this member is unfit to lead, but its hand-over waits for the probation of another member, at most ten minutes");
+        }
+    }
+
+    fn failures(&self, group: GroupId) -> u64 {
+        self.failed.get(&group).map_or(0, |it| it.count)
+    }
+
+    fn note_failure(&mut self, group: GroupId, is_overdue: bool) {
+        let failure = Failure {
+            at: Instant::now(),
+            count: self.failures(group) + 1,
+            is_overdue,
+        };
+        self.failed.insert(group, failure);
+    }
+
+    /// Counts the resignations that have succeeded after their timeout, each of them once.
+    fn take_late_resignations(&mut self, node: &Node) -> usize {
+        let groups = node.replicas().balance.groups.lock();
+        let before = self.failed.len();
+        self.failed.retain(|group, failure| {
+            !failure.is_overdue || groups.get(group).is_none_or(|it| it.leads())
+        });
+        before - self.failed.len()
+    }
 }
 
 async fn keep_balanced(node: impl Fn() -> Option<Node>) {
     let mut looks = Looks::default();
+    let mut why = String::new();
     loop {
         sleep(LOOK_EVERY).await;
         // A node that shuts down hands its groups over after their pending requests.
         let running = node().filter(|node| !node.is_shutting_down());
-        let Some((mut due, why)) = running.map(|node| looks.due(&node)) else {
+        let Some((mut due, reason)) = running.map(|node| looks.due(&node)) else {
             return;
         };
+        if due.iter().any(|(_, due, _)| due.is_resignation) {
+            why = reason;
+        }
         // In a fixed order, groups whose successor lags could keep all others waiting.
         due.shuffle(&mut rand::rng());
-        let attempts = due.into_iter().take(HAND_OVERS_MAX);
-        let attempts = attempts.map(|(group, due, it)| async move {
-            // A group whose driver hangs must not hold up the others.
-            let outcome = timeout(RESIGN_AGAIN_AFTER, it.hand_over(due.to)).await;
-            (group, due.is_resignation, outcome.unwrap_or(Some(false)))
-        });
+        let mut attempts = Vec::new();
+        for (group, due, it) in due.into_iter().take(HAND_OVERS_MAX) {
+            let Move { to, is_resignation } = due;
+            let failures = looks.failures(group);
+            attempts.push(async move {
+                // A group whose driver hangs must not hold up the others.
+                let outcome = timeout(RESIGN_AGAIN_AFTER, it.hand_over(to, failures)).await;
+                (group, is_resignation, outcome)
+            });
+        }
         let mut resigned = 0;
         for (group, is_resignation, outcome) in JoinSet::from_iter(attempts).join_all().await {
             match outcome {
-                Some(true) => resigned += usize::from(is_resignation),
-                Some(false) => drop(looks.failed.insert(group, Instant::now())),
-                None => {}
+                Ok(Some(true)) => {
+                    looks.failed.remove(&group);
+                    resigned += usize::from(is_resignation);
+                }
+                Ok(Some(false)) => looks.note_failure(group, false),
+                Ok(None) => {}
+                Err(_) => looks.note_failure(group, is_resignation),
             }
         }
-        if let Some(node) = node().filter(|_| resigned > 0) {
-            tracing::warn!(node = %node.id(), groups = resigned, why, "this member is unfit to lead, and has handed over");
+        let Some(node) = node() else {
+            return;
+        };
+        resigned += looks.take_late_resignations(&node);
+        if resigned > 0 {
+            tracing::warn!(node = %node.id(), groups = resigned, why = why.as_str(), "this member is unfit to lead, and has handed over");
             node.note_resignation();
         }
     }
@@ -279,29 +394,42 @@ mod tests {
     fn successors(reasons: &str, second: Option<Fitness>, third: Option<Fitness>) -> Vec<u32> {
         let situation = Situation {
             is_unfit: reasons.contains("unfit"),
+            is_short: reasons.contains("short"),
+            may_try_unknown: !reasons.contains("again"),
             is_balancing: reasons.contains("balancing"),
             steady: [(NodeId(2), second), (NodeId(3), third)].into(),
         };
         let voters = [1, 2, 3].map(NodeId);
-        let due = situation.decide(Some(NodeId(2)), &voters, reasons.contains("differs"));
+        let due = situation.decide(
+            Some(NodeId(2)),
+            &voters,
+            &voters,
+            reasons.contains("differs"),
+        );
         Vec::from_iter(due.into_iter().flat_map(|it| it.to).map(|id| id.0))
     }
 
     #[test]
     fn a_group_moves_only_to_a_member_that_will_not_pass_it_on() {
         for (reasons, second, third, expected) in [
-            ("", Some(Fit), Some(Fit), &[][..]),
-            ("unfit", Some(Fit), Some(Fit), &[2, 3]),
-            ("unfit", Some(Doubtful), Some(Fit), &[3]),
-            ("unfit", Some(Doubtful), Some(Unfit), &[]),
-            ("unfit", None, Some(Fit), &[3]),
-            ("unfit", None, Some(Unfit), &[2]),
-            ("unfit, balancing", None, Some(Unfit), &[]),
-            ("differs", Some(Unfit), Some(Fit), &[3]),
-            ("differs", Some(Unfit), Some(Unfit), &[2, 3]),
-            ("balancing", Some(Fit), Some(Fit), &[2]),
-            ("balancing", None, Some(Fit), &[2]),
-            ("balancing", Some(Doubtful), Some(Fit), &[]),
+            ("", Some(Fit), Some(Fit), vec![]),
+            ("unfit", Some(Fit), Some(Fit), vec![2, 3]),
+            ("unfit", Some(Doubtful), Some(Fit), vec![3]),
+            ("unfit", Some(Doubtful), Some(Unfit), vec![]),
+            ("unfit", None, Some(Fit), vec![3]),
+            ("unfit", None, Some(Unfit), vec![2]),
+            ("unfit again", None, Some(Unfit), vec![]),
+            ("unfit, short", Some(Fit), Some(Fit), vec![2, 3]),
+            ("unfit, short", Some(Unfit), Some(Fit), vec![]),
+            ("unfit, short", None, Some(Fit), vec![]),
+            ("unfit, short, differs", Some(Unfit), Some(Fit), vec![3]),
+            ("differs again", None, Some(Unfit), vec![2]),
+            ("unfit, balancing", None, Some(Unfit), vec![]),
+            ("differs", Some(Unfit), Some(Fit), vec![3]),
+            ("differs", Some(Unfit), Some(Unfit), vec![2, 3]),
+            ("balancing", Some(Fit), Some(Fit), vec![2]),
+            ("balancing", None, Some(Fit), vec![2]),
+            ("balancing", Some(Doubtful), Some(Fit), vec![]),
         ] {
             let found = successors(reasons, second, third);
             assert_eq!(found, expected, "{reasons}: {second:?}, {third:?}");
