@@ -188,12 +188,18 @@ pub(crate) fn remedy(error: &FoundingError) -> &'static str {
             "Start the member with its new data directory. If there is none yet: quorate member restore"
         }
         FoundingError::Outdated { .. } => {
-            "Start the member with its latest data directory. If that is lost: move this one away, then quorate member \
-             restore. If the directories of all members were put back together, create the file accept-older-copy in each"
+            "Start the member with its latest data directory. If that is lost and the other members work: set this one aside, \
+             then quorate member restore. If the directories of all members are refused or were put back, keep them, and create \
+             the file accept-older-copy in each"
+        }
+        FoundingError::Duplicate { .. } => {
+            "To rehearse a recovery: list only the addresses of the copies in each configuration, and create the file \
+             accept-older-copy in each copy"
         }
         FoundingError::SecondCluster { .. } => {
-            "Move this directory away, and start the member with the one that it had. If that is lost: add another member \
-             to its configuration, then quorate member restore"
+            "If this cluster is meant to replace the earlier one, create the file accept-older-copy in its directory, and start \
+             it again. Otherwise move this directory away, and start the member with the one that it had. If that is lost: add \
+             another member to its configuration, then quorate member restore"
         }
         FoundingError::NotAdded { .. } => {
             "To let it join: start it with --join, and then quorate member add"

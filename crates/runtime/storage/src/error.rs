@@ -69,8 +69,9 @@ fn holder(pid: Option<u32>) -> String {
 const LACKS_ENTRIES: &str = "lacks entries that its member has acknowledged";
 const LACKS_ENTRIES_ADVICE: &str = "; move the directory away and recover the member's data from the other members: \
                                     quorate member restore";
-const OLDER_COPY_ADVICE: &str = ": start it with that, or move this one away and recover the member's data from the \
-                                 other members: quorate member restore";
+const OLDER_COPY_ADVICE: &str = ": start it with that. If that is lost and the other members work, set this one aside and \
+                                 recover the member's data from them: quorate member restore. If the directories of all \
+                                 members are refused or were put back, keep them, and create the file accept-older-copy in each";
 
 impl OpenError {
     /// Whether the directory was refused because it is known to lack entries that its member has acknowledged.

@@ -1,5 +1,6 @@
 //! Discovery: members exchange their identities before they exchange packets.
 
+use crate::call_back::check_answer;
 use crate::config::Place;
 use crate::founding::{Introduced, Met};
 use crate::frame::Hello;
@@ -131,7 +132,7 @@ impl Caller {
         peer: NodeId,
     ) -> Met {
         let mut first = None;
-        for place in places {
+        for place in places.iter().filter(|it| !it.address.is_empty()) {
             let mut client = match self.0.take_if(|(kept, _)| kept == place) {
                 Some((_, client)) => client,
                 None => match Way::new(place, shared.tls.as_ref()) {
@@ -146,12 +147,14 @@ impl Caller {
             if !matches!(met, Met::Unreachable(_)) {
                 self.0 = Some((place.clone(), client));
             }
-            if let Met::Member(_) = met {
+            if let Met::Member(_) | Met::KnowsOriginal = met {
                 return met;
             }
             first.get_or_insert(met);
         }
-        first.unwrap_or_else(|| Met::Unreachable("it has no address".to_owned()))
+        first.unwrap_or_else(|| {
+            Met::Unreachable("the configuration has no address for it".to_owned())
+        })
     }
 }
 
@@ -167,6 +170,7 @@ async fn exchange_identities(
             return match status.code() {
                 _ if let Some(reason) = quorate_tls::reason(&status) => Met::Unreachable(reason),
                 Code::Unimplemented => Met::Earlier,
+                Code::AlreadyExists => Met::KnowsOriginal,
                 Code::Unavailable => Met::Unreachable("it cannot be reached".to_owned()),
                 _ => Met::Unreachable(format!("it refuses: {}", status.message())),
             };
@@ -174,7 +178,7 @@ async fn exchange_identities(
         Err(_) => return Met::Unreachable("it does not answer".to_owned()),
     };
     match introduced(shared, answer) {
-        Ok(theirs) if theirs.identity.member == peer => Met::Member(theirs),
+        Ok(theirs) if theirs.identity.member == peer => check_answer(shared, members, theirs).await,
         Ok(theirs) => Met::Unreachable(format!(
             "member {} answers at its address",
             theirs.identity.member.0

@@ -15,7 +15,7 @@
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
 //! or waits for it. The exception is a founder whose configuration lists only itself: it waits for nobody. If its cluster had
-//! grown, it stops when one of the later members introduces itself.
+//! grown, it stops when one of the later members introduces itself, unless it has been restarted or restored by then.
 
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
 use quorate_machine::NodeId;
@@ -84,6 +84,17 @@ pub enum FoundingError {
         /// The member of the earlier cluster.
         peer: NodeId,
     },
+    /// The data directory is a copy of the one with which the member still runs elsewhere. A later start is checked anew.
+    #[error(
+        "member {} runs already, and this data directory is a copy of its own: member {} reaches the original. To move the \
+         member, stop it before you copy its directory",
+        member.0, peer.0
+    )]
+    Duplicate {
+        member: NodeId,
+        /// The member that reaches the original.
+        peer: NodeId,
+    },
 }
 
 fn known(peer: NodeId, recorded: Option<Incarnation>) -> String {
@@ -120,6 +131,8 @@ pub(crate) enum Met {
     Unreachable(String),
     /// A member of release 0.1, which does not introduce itself.
     Earlier,
+    /// A member that reaches another process with this member's data directory.
+    KnowsOriginal,
     Member(Introduced),
 }
 
@@ -172,6 +185,10 @@ impl View<'_> {
             return next;
         }
         let member = self.own.member;
+        let refuser = self.met.iter().find(|(_, it)| **it == Met::KnowsOriginal);
+        if let Some((&peer, _)) = refuser.filter(|_| self.own.start().is_provisional()) {
+            return Next::Refuse(FoundingError::Duplicate { member, peer });
+        }
         match &self.own.stage {
             Stage::Fresh if self.joins => self.apply(),
             Stage::Fresh | Stage::Existing => self.bind(),
@@ -381,6 +398,7 @@ impl View<'_> {
                 "it runs release 0.1, or its address in the configuration is not that for peers"
                     .to_owned(),
             ),
+            Some(Met::KnowsOriginal) => Err("it refuses this copy of the directory".to_owned()),
             Some(Met::Unreachable(reason)) => Err(reason.clone()),
             None => Err("it has not answered yet".to_owned()),
         }

@@ -166,6 +166,15 @@ pub(crate) enum Refusal {
     #[error("{peer} has an older copy of its data directory")]
     Outdated { peer: NodeId },
     #[error(
+        "{peer} has a copy of a data directory with which {me} still finds that member running"
+    )]
+    Duplicate { peer: NodeId, me: NodeId },
+    #[error(
+        "{peer} and {me} run on different copies of their cluster, of which the file accept-older-copy has started one. \
+         The configurations of a copied cluster must have only the addresses of the copies"
+    )]
+    Separate { peer: NodeId, me: NodeId },
+    #[error(
         "{peer} belongs to the cluster with id {theirs:016x}, {me} to another one of that name, {ours:016x}"
     )]
     ClusterId {

@@ -64,7 +64,8 @@ pub struct RosterEntry {
     pub origin: Origin,
     /// Whether the member has left the cluster. Its number may be reused.
     pub left: bool,
-    /// The address that the member has announced.
+    /// The address that the member has announced. In a copy that an operator has accepted, `peer` and `client` are empty
+    /// until the member announces them again.
     pub address: Option<Address>,
     /// The id that protocols use for the member, if it differs from its number because an earlier member had that
     /// number.
@@ -146,7 +147,7 @@ impl Roster {
     /// This roster with every later change and start that `other` has.
     pub fn merged(&self, other: &Roster) -> Roster {
         let mut merged = self.clone();
-        let version = |entry: &RosterEntry| (entry.changes, entry.start.number);
+        let version = |it: &RosterEntry| (it.changes, it.start.number, !it.has_forgotten_address());
         for (member, entry) in &other.seats {
             let known = merged.seats.get(member);
             if known.is_none_or(|known| version(entry) > version(known)) {

@@ -32,6 +32,9 @@ const JOINER_AGE_MAX: Duration = Duration::from_secs(10);
 /// How many such nodes are remembered.
 const JOINERS_MAX: usize = 16;
 
+/// A copy or a stranger calls every second, and is logged only at this interval.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
 /// Writes an identity to the disk, and returns once it is durable. It may block.
 pub type Keep = Box<dyn Fn(&Identity) -> io::Result<()> + Send + Sync>;
 
@@ -106,8 +109,10 @@ pub(crate) struct Members {
     address: Address,
     /// Until it has.
     joins: AtomicBool,
-    /// Whether the data directory was new when this process opened it.
-    pub(crate) is_new: bool,
+    /// Whether the data directory was new when this process opened it, and has not received a backup since.
+    pub(crate) is_new: AtomicBool,
+    /// The time of the latest warning about a caller.
+    warned: Mutex<Option<Instant>>,
     /// Whether the member has written records since it last raised its start.
     has_written: AtomicBool,
     links: Arc<Links>,
@@ -141,7 +146,8 @@ impl Members {
             keep: membership.keep,
             address: membership.address,
             joins: membership.joins.into(),
-            is_new: membership.identity.stage == Stage::Fresh,
+            is_new: (membership.identity.stage == Stage::Fresh).into(),
+            warned: Mutex::default(),
             has_written: AtomicBool::new(false),
             links,
             protocols: Mutex::new(Protocols::empty()),
@@ -334,6 +340,16 @@ impl Members {
             protocols: self.protocols.lock().clone().into(),
             version: *crate::PROTOCOL_VERSIONS.end(),
             wanted: None,
+            only_asks: false,
+        }
+    }
+
+    /// Logs why the caller `theirs` is not believed.
+    pub(crate) fn warn_of(&self, theirs: &Introduced, reason: impl fmt::Display) {
+        let (mut warned, now) = (self.warned.lock(), Instant::now());
+        if warned.is_none_or(|at| now >= at + WARN_EVERY) {
+            *warned = Some(now);
+            tracing::warn!(address = theirs.address.peer, "{reason}");
         }
     }
 
@@ -438,11 +454,12 @@ impl Members {
                     return;
                 }
                 Next::Refuse(error) => {
-                    if let FoundingError::Outdated { .. } | FoundingError::SecondCluster { .. } =
-                        error
+                    if let FoundingError::Outdated { peer, .. }
+                    | FoundingError::SecondCluster { peer, .. } = error
                     {
+                        let retired = own.retired(self.met.lock().get(&peer));
                         // If the mark cannot be written, the peers that know better refuse the member again.
-                        let _ = (self.keep)(&own.retired());
+                        let _ = (self.keep)(&retired);
                     }
                     self.refuse(error);
                 }

@@ -31,9 +31,6 @@ impl Directions {
         };
         places.extend(self.suggested_for(Some(peer), roster).cloned());
         places.dedup();
-        if places.is_empty() {
-            places.push(Place::default());
-        }
         places
     }
 

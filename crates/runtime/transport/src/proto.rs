@@ -95,6 +95,9 @@ pub struct Introduction {
     /// In Readmit and Recall. A sender that sets it understands gaps; releases up to 0.4 neither set nor read it.
     #[prost(message, optional, tag = "8")]
     pub wanted: ::core::option::Option<Wanted>,
+    /// In Meet: the receiver only answers, and does not call the sender back. Releases up to 0.7 neither set nor read it.
+    #[prost(bool, tag = "9")]
+    pub only_asks: bool,
 }
 /// The records that a member asks for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

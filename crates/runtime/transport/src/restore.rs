@@ -232,6 +232,7 @@ impl Witness {
                 protocols: Protocols::empty().into(),
                 version: *crate::PROTOCOL_VERSIONS.end(),
                 wanted: None,
+                only_asks: false,
             },
             protocols: Protocols::empty(),
         })

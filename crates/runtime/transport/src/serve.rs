@@ -1,5 +1,6 @@
 //! The accepting side of a connection.
 
+use crate::call_back::{check_caller, check_hello};
 use crate::config::Place;
 use crate::discovery::introduced;
 use crate::founding::{Introduced, Met};
@@ -14,6 +15,7 @@ use crate::transport::Shared;
 use quorate_process::task;
 use quorate_tls::CertificateDer;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -29,6 +31,9 @@ const FOUNDING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Parts of an answer that may wait for a returning member.
 const PARTS_MAX: usize = 4;
+
+const STRANGER: &str = "of another cluster with this name expects this member at its address. If this cluster has replaced that \
+    one, stop that member. Otherwise this member has started without its volume: stop it, and start it with the directory that it had";
 
 pub(crate) fn service(shared: Arc<Shared>) -> ObservedServer<PeerServer<Acceptor>> {
     let limits = shared.config.limits;
@@ -49,7 +54,7 @@ impl Acceptor {
         let certificates = certificates.as_ref().map(|all| &all[..]);
         let peer = theirs.identity.member;
         let places = match self.0.check_known(peer) {
-            Ok(()) => self.0.places(peer),
+            Ok(()) => self.0.named_places(peer),
             Err(_) => vec![Place::announced(&theirs.address)],
         };
         let named = self.0.check_certificate(peer, &places, certificates);
@@ -112,10 +117,7 @@ impl Peer for Acceptor {
         request: Request<Streaming<proto::Frame>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let shared = self.0.clone();
-        if shared
-            .refuses_exchanges
-            .load(std::sync::atomic::Ordering::SeqCst)
-        {
+        if shared.refuses_exchanges.load(Ordering::SeqCst) {
             return Err(Status::unavailable("the member is repairing its records"));
         }
         let address = request.remote_addr();
@@ -132,13 +134,14 @@ impl Peer for Acceptor {
         soon_founded(&shared, &hello).await;
         shared.check_known(peer).map_err(refused)?;
         let certificates = certificates.as_ref().map(|all| &all[..]);
-        let named = shared.check_certificate(peer, &shared.places(peer), certificates);
+        let named = shared.check_certificate(peer, &shared.named_places(peer), certificates);
         named.map_err(refused)?;
         if peer > shared.config.me {
             let me = shared.config.me;
             return Err(refused(Refusal::Direction { peer, me }));
         }
         shared.admit(&hello).map_err(refused)?;
+        check_hello(&shared, &hello).await.map_err(refused)?;
         let Some(link) = shared.link(peer) else {
             return Err(Status::internal("an admitted peer has a link"));
         };
@@ -174,9 +177,25 @@ impl Peer for Acceptor {
         };
         let version = crate::versions::newest_of(request.get_ref());
         let certificates = request.peer_certs();
+        let only_asks = request.get_ref().only_asks;
         let theirs = self.caller(request)?;
         let peer = theirs.identity.member;
+        let is_believed = match only_asks {
+            true => Ok(false),
+            false => check_caller(shared, members, &theirs).await,
+        };
+        let is_believed = is_believed.inspect_err(|refusal| members.warn_of(&theirs, refusal));
+        if !is_believed.map_err(refused)? {
+            return Ok(Response::new(members.introduction(peer)));
+        }
         match shared.check_known(peer) {
+            // A stranger can stop only a cluster that has just been founded. One that was restarted or restored is in use.
+            _ if members.identity().is_alone_in_place_of(&theirs.identity) => {
+                match members.is_new.load(Ordering::SeqCst) {
+                    true => members.learn(peer, Met::Member(theirs)),
+                    false => members.warn_of(&theirs, format_args!("member {} {STRANGER}", peer.0)),
+                }
+            }
             Ok(()) => members.learn(peer, Met::Member(theirs)),
             // This member has missed the caller's addition, and may be unable to reach any other member that knows of it.
             Err(_) if members.is_unknown_member(&theirs.identity) => {
@@ -184,13 +203,6 @@ impl Peer for Acceptor {
                 members.learn(peer, Met::Member(theirs));
                 // The caller repeats its introduction until the new roster is durable.
                 return Err(Status::unavailable("the member is updating its roster"));
-            }
-            // With TLS, any client may have a certificate of the CA, so a stranger can stop only a cluster that has just been founded.
-            Err(_)
-                if (shared.tls.is_none() || members.is_new)
-                    && members.identity().is_alone_in_place_of(&theirs.identity) =>
-            {
-                members.learn(peer, Met::Member(theirs));
             }
             // A node outside of the cluster learns from the answer that it is none of its members.
             Err(_) if members.is_founded() => members.hear(theirs, version),
@@ -268,7 +280,11 @@ impl Peer for Acceptor {
 }
 
 fn refused(refusal: Refusal) -> Status {
-    Status::failed_precondition(refusal.to_string())
+    match refusal {
+        // The caller stops at this code.
+        Refusal::Duplicate { .. } => Status::already_exists(refusal.to_string()),
+        _ => Status::failed_precondition(refusal.to_string()),
+    }
 }
 
 /// The peer's first frame.

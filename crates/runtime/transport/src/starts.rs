@@ -26,7 +26,7 @@ use crate::identity::{Address, Identity, Roster, RosterEntry, Stage};
 const MARK_BITS: u32 = 16;
 
 /// The raise for a copy that the operator accepts. A member that is never idle needs eight months to get that far.
-const ACCEPTED_STEP: u32 = 1 << 22;
+pub(crate) const ACCEPTED_STEP: u32 = 1 << 22;
 
 /// The age of a member's data directory, in a founded cluster. An older copy of the directory has forgotten what
 /// the member has promised since, and has an earlier start.
@@ -39,7 +39,7 @@ pub struct Start {
 }
 
 impl Start {
-    fn is_provisional(self) -> bool {
+    pub(crate) fn is_provisional(self) -> bool {
         self.number > 0 && self.nonce.trailing_zeros() >= MARK_BITS
     }
 
@@ -80,9 +80,13 @@ impl Identity {
     }
 
     /// The identity of an older copy that the operator declares to be the member's latest directory, even if it was refused.
+    /// It has no addresses of other members, because those may belong to the originals of a copied cluster.
     #[doc(hidden)]
     #[must_use]
-    pub fn accepted_as_latest(self) -> Self {
+    pub fn accepted_as_latest(mut self) -> Self {
+        if let Stage::Founded(roster) = &mut self.stage {
+            roster.forget_addresses(self.member);
+        }
         let (incarnation, random) = (self.incarnation, rand::random::<u64>());
         self.with_own_entry(|entry| {
             entry.start = entry.start.plus(ACCEPTED_STEP, random << MARK_BITS);
@@ -91,8 +95,19 @@ impl Identity {
     }
 
     /// The identity of a refused directory, which must not start again: the next time it might meet only peers that accept it.
-    pub(crate) fn retired(self) -> Self {
-        self.with_own_entry(|entry| entry.incarnation = None)
+    /// It records the start that `refuser` knows, so that it overtakes that one if the operator accepts it.
+    pub(crate) fn retired(self, refuser: Option<&Met>) -> Self {
+        let known = match refuser {
+            Some(Met::Member(peer)) => peer.identity.stage.roster(),
+            _ => None,
+        };
+        let known = known.and_then(|roster| roster.seats.get(&self.member));
+        self.with_own_entry(|entry| {
+            if let Some(known) = known.filter(|it| it.incarnation == entry.incarnation) {
+                entry.start = entry.start.max(known.start);
+            }
+            entry.incarnation = None;
+        })
     }
 
     /// The member's latest start.

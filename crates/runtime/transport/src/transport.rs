@@ -425,6 +425,15 @@ impl Transport {
         link.dial_error.lock().clone()
     }
 
+    /// Reports that the cluster receives a backup. A new cluster of one is then meant to replace an earlier one, and no longer
+    /// stops if a member of that one calls it.
+    #[doc(hidden)]
+    pub fn note_restore(&self) {
+        if let Some(members) = &self.0.members {
+            members.is_new.store(false, Ordering::SeqCst);
+        }
+    }
+
     /// Reports that the member has written records. It then raises its [`Start`](crate::Start), so that its peers refuse a
     /// copy of its directory without these records. That costs every member a write of its identity.
     #[doc(hidden)]
@@ -506,6 +515,16 @@ impl Shared {
 
     /// The places at which `peer` may be reached, the most likely one first. There is at least one.
     pub(crate) fn places(&self, peer: NodeId) -> Vec<Place> {
+        let mut places = self.named_places(peer);
+        places.retain(|place| !place.address.is_empty());
+        if places.is_empty() {
+            places.push(Place::default());
+        }
+        places
+    }
+
+    /// The places whose names the certificate of `peer` may have. An accepted copy has forgotten the addresses of some.
+    pub(crate) fn named_places(&self, peer: NodeId) -> Vec<Place> {
         let roster = self.members.as_ref().and_then(|members| members.roster());
         let is_listed = self.config.peers.contains_key(&peer);
         let listed = is_listed.then(|| Place::listed(&self.config, self.tls.as_ref(), peer));

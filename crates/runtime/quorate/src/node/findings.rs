@@ -118,6 +118,7 @@ impl Node {
         findings.extend(self.damage_findings());
         findings.extend(self.0.finding_sources.lock().iter().flat_map(|list| list()));
         findings.extend(self.record_findings());
+        findings.extend(self.lone_founder_finding());
         if let Some(tls) = &self.0.tls {
             let mut of_peers = Finding::of_certificates(self.id(), tls);
             // The port for clients may use the same files.

@@ -27,7 +27,7 @@ const FORMAT_WITH_PROTOCOLS: &[u8; 8] = b"qmember2";
 const CHECKSUM_BYTES: usize = 4;
 
 /// An operator creates this file to start a member with a directory that its peers would refuse. The start deletes it.
-const ACCEPT_FILE: &str = "accept-older-copy";
+pub(super) const ACCEPT_FILE: &str = "accept-older-copy";
 
 /// The interval at which an idle member looks for new records in its log.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -116,7 +116,7 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
         path: dir.join(FILE),
         source,
     };
-    if dir.join(ACCEPT_FILE).exists() {
+    if options.accepts_older_copy() {
         let accepted = identity.accepted_as_latest().started(address);
         write(dir, &accepted).map_err(failed)?;
         disk::remove(&dir.join(ACCEPT_FILE)).map_err(failed)?;
@@ -263,11 +263,12 @@ fn foreign(identity: &Identity, options: &NodeOptions) -> Option<OpenError> {
     let roster = identity.stage.roster()?;
     let is_refused = roster.has(*member)
         && roster.incarnation(*member) != Some(identity.incarnation)
-        && !options.data.join(ACCEPT_FILE).exists();
+        && !options.accepts_older_copy();
     if is_refused && roster.seats.len() == 1 {
         return Some(refused(format!(
-            "belongs to a second cluster, which member {} has founded without its data directory: move this one away, and mount its volume or \
-             recover the member's data from the other members: quorate member restore",
+            "belongs to a second cluster, which member {} has founded without its data directory. To keep this new cluster, \
+             create the file {ACCEPT_FILE} in the directory. Otherwise move the directory away, and mount the member's volume; if \
+             that is lost, add another member to the configuration, then quorate member restore",
             member.0
         )));
     }

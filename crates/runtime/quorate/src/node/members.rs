@@ -1,7 +1,7 @@
 //! Cluster membership: taken from the configuration at first, later from a replicated log.
 
 use super::{Node, identity};
-use crate::{Member, NodeId, NodeOptions};
+use crate::{Finding, Member, NodeId, NodeOptions, Severity};
 use quorate_transport::tls::host;
 use quorate_transport::{Address, Joiner, Origin, PeerTls, Stage};
 use std::collections::BTreeMap;
@@ -16,6 +16,11 @@ impl Node {
         let members = roster.present().map(|(id, entry)| {
             // As this member reaches those who have founded the cluster with it.
             let own_way = listed.get(&id).filter(|_| entry.origin == Origin::Founder);
+            // An accepted copy has forgotten the announced addresses.
+            let is_forgotten = entry.address.as_ref().is_some_and(|it| it.peer.is_empty());
+            if let Some(listed) = listed.get(&id).filter(|_| is_forgotten) {
+                return (id, listed.clone());
+            }
             let announced = entry.address.as_ref().map(|address| Member {
                 peer: address.peer.clone(),
                 client: address.client.clone(),
@@ -70,6 +75,19 @@ impl Node {
         self.0.transport.cluster_id()
     }
 
+    /// The finding that this member would found a second cluster if it started with an empty directory.
+    pub(super) fn lone_founder_finding(&self) -> Option<Finding> {
+        let would_found = self.0.options.members.len() == 1 && !self.0.joins;
+        (would_found && self.members().len() > 1).then(|| {
+            let message = format!(
+                "member {} lists only itself, although its cluster has grown. If it starts without its volume, it founds a \
+                 second cluster, whose writes are lost: add the other members to its configuration, and restart it",
+                self.id().0
+            );
+            Finding::new("lists_only_itself", Severity::Notice, message)
+        })
+    }
+
     /// Warns of members that the configuration has and the cluster does not.
     pub(super) fn compare_members(&self) {
         let Some(roster) = self.0.transport.roster() else {
@@ -101,6 +119,12 @@ impl NodeOptions {
     /// As [`Node::has_joined`], without a running node.
     pub fn has_joined(&self) -> bool {
         identity::recorded(self).is_some_and(|own| own.has_joined())
+    }
+
+    /// Whether the data directory has the file `accept-older-copy`, which the next start deletes.
+    #[doc(hidden)]
+    pub fn accepts_older_copy(&self) -> bool {
+        self.data.join(identity::ACCEPT_FILE).exists()
     }
 }
 

@@ -187,3 +187,30 @@ async fn a_member_that_the_cluster_was_founded_without_has_no_memory() {
         cluster.stop(id).await;
     }
 }
+
+#[simulated(flavor = "current_thread")]
+async fn a_copy_of_a_running_node_is_refused_and_the_node_continues() {
+    let (mut cluster, mut copy) = (Cluster::new(), Cluster::new());
+    for id in 1..=3 {
+        cluster.start(id, &[]).await;
+    }
+    cluster.add(5).await;
+    // The copy lacks no start.
+    tokio::time::sleep(Duration::from_secs(16)).await;
+    let [from, to] = [&cluster, &copy].map(|it| it.temp.path().join("2"));
+    quorate_lockstep::Host::TEST.copy_files(&from, &to, false);
+    let mut status = copy.start(2, &[]).await.membership_status();
+    let is_refused = |it: &MembershipStatus| {
+        matches!(
+            it,
+            MembershipStatus::Refused(FoundingError::Duplicate { .. })
+        )
+    };
+    soon(status.wait_for(is_refused)).await.unwrap();
+    cluster.stop(1).await;
+    assert_eq!(cluster.add(1).await, 6);
+    copy.stop(2).await;
+    for id in 2..=3 {
+        cluster.stop(id).await;
+    }
+}

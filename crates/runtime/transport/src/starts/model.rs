@@ -4,6 +4,7 @@
 //! use only `Roster::merged` and `Start::is_outdated`, which are those of release 0.6.
 
 use super::*;
+use crate::copies::Verdict;
 use crate::founding::{FoundingError, Introduced, Next};
 use crate::identity::Incarnation;
 use quorate_machine::NodeId;
@@ -149,15 +150,7 @@ impl State {
         let met = met.filter_map(|(peer, answer)| match answer {
             Answer::Pending if rules != Rules::RaisesAtFirstConfirmation => None,
             Answer::Pending | Answer::Unreachable => Some((peer, Met::Unreachable(String::new()))),
-            Answer::Knows(entry) => {
-                let introduced = Introduced {
-                    identity: entry.identity(peer),
-                    listed: BTreeSet::new(),
-                    address: Address::default(),
-                    joins: false,
-                };
-                Some((peer, Met::Member(introduced)))
-            }
+            Answer::Knows(entry) => Some((peer, Met::Member(Introduced::of(entry.identity(peer))))),
         });
         let view = View {
             own: &own.identity(MEMBER),
@@ -218,7 +211,7 @@ impl State {
         next: &mut Vec<State>,
     ) -> Result<(), &'static str> {
         let action = self.action(own, rules);
-        for at in 0..2 {
+        for (at, peer) in PEERS.into_iter().enumerate() {
             let is_informed = matches!(self.answers[at], Answer::Knows(_));
             let is_refused = own.start.is_outdated(self.peers[at].start);
             let stops = matches!(action, Action::Stop);
@@ -226,6 +219,10 @@ impl State {
                 return Err(REFUSED);
             }
             if self.witnesses[at] && (!is_refused || (is_informed && !stops)) {
+                return Err(ACCEPTED);
+            }
+            // The rules for copies that run beside their originals must not keep a witness from being heard.
+            if self.witnesses[at] && !is_heard(own, self.peers[at].identity(peer)) {
                 return Err(ACCEPTED);
             }
             let [mut introduced, mut answered, mut unreachable] = [self; 3];
@@ -288,6 +285,12 @@ impl State {
             }),
         }
     }
+}
+
+/// Whether the member believes a call of `peer` at once.
+fn is_heard(own: Entry, peer: Identity) -> bool {
+    let own = own.identity(MEMBER);
+    own.judge_caller(&peer) == Verdict::Believe && own.restart_of(&peer).is_none()
 }
 
 /// Returns all reachable states, or the first violated property.

@@ -142,6 +142,7 @@ impl Extensions for KvService {
         };
         self.write_extension((session, sequence), raise, WriteOptions::default())
             .await?;
+        self.replica.node().transport().note_restore();
         Ok(Response::new(proto::ContinueAboveResponse {}))
     }
 
