@@ -201,6 +201,17 @@ impl Identity {
                 format!("{dir} belongs to the member at {own}, not to that at {given}").into(),
             );
         }
+        // The directory has the addresses of the originals, to which a copied cluster would pass its clients' requests on.
+        if self
+            .node_options(&config.data, members)
+            .accepts_older_copy()
+        {
+            return Err(format!(
+                "{dir} belongs to the member at {own}, and cannot be accepted at {given}. For a cluster at other addresses, run \
+                 `quorate-etcd save FILE --data-dir {dir}`, then `quorate-etcd restore FILE --data-dir NEW` for each member"
+            )
+            .into());
+        }
         tracing::warn!(
             "other members reach this one at {own}, and not at {given}. `etcdctl member update` changes that"
         );

@@ -13,7 +13,9 @@ use crate::{Fatal, chores, refounding};
 use quorate::storage::OpenError;
 use quorate::stored::{StoreOptions, StoredObserver, StoredReplica};
 use quorate::task::{self, Tasks};
-use quorate::{MembershipStatus, Network, Node, NodeError, NotReady, process, transport};
+use quorate::{
+    FoundingError, MembershipStatus, Network, Node, NodeError, NotReady, process, transport,
+};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
 use quorate_process::log;
@@ -380,15 +382,37 @@ async fn failure(server: &Server) -> Fatal {
     let mut membership = node.membership_status();
     let refused = async {
         let is_refused = |it: &MembershipStatus| matches!(it, MembershipStatus::Refused(_));
-        (membership.wait_for(is_refused).await).map(|status| status.to_string())
+        (membership.wait_for(is_refused).await).map(|status| status.clone())
     };
     let advice = "A member that was just added needs an empty data directory and --initial-cluster-state=existing. \
                   To replace a member, first run `etcdctl member remove` and `etcdctl member add`";
     tokio::select! {
-        Ok(why) = refused => format!("{why}. {advice}").into(),
+        Ok(why) = refused => format!("{why}. {}", advice_for_copy(&why).unwrap_or(advice)).into(),
         loss = node.data_loss() => format!("{loss}. {advice}").into(),
         () = replica.stopped() => fault().into(),
     }
+}
+
+/// The advice for a refused directory that the operator may want to keep.
+fn advice_for_copy(status: &MembershipStatus) -> Option<&'static str> {
+    let MembershipStatus::Refused(error) = status else {
+        return None;
+    };
+    Some(match error {
+        FoundingError::Duplicate { .. } => {
+            "To rehearse a recovery, use `quorate-etcd save` on the copy, and then `quorate-etcd restore`"
+        }
+        FoundingError::Outdated { .. } => {
+            "Start the member with its latest data directory. If that is lost, replace the member: run `etcdctl member remove` \
+             and `etcdctl member add`, and start it with an empty directory. If the directories of all members are refused or \
+             were put back, keep them, and create the file log/accept-older-copy in each"
+        }
+        FoundingError::SecondCluster { .. } => {
+            "If this cluster is meant to replace the earlier one, create the file log/accept-older-copy in its directory, and \
+             start it again. Otherwise start the member with the directory that it had"
+        }
+        _ => return None,
+    })
 }
 
 /// Counts the changes of the leader and the time without one. After a long time, the streams that require one end. All

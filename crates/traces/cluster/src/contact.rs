@@ -51,6 +51,16 @@ impl Contact {
         checked::read(&dir.join(FILE)).ok()
     }
 
+    /// Removes all addresses from the file; blocks.
+    pub(crate) fn forget_peers(dir: &Path) -> io::Result<()> {
+        let Some(mut contact) = Contact::read(dir) else {
+            return Ok(());
+        };
+        contact.peers.clear();
+        contact.former_peers.clear();
+        checked::write(&dir.join(FILE), &contact)
+    }
+
     /// Replaces the file if it has other contents; blocks.
     pub(crate) fn write(mut self, dir: &Path) -> io::Result<()> {
         if let Some(earlier) = Contact::read(dir) {

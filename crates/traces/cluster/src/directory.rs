@@ -205,6 +205,11 @@ impl Identity {
         self.write(dir)
     }
 
+    pub(crate) fn forget_seeds(&mut self, dir: &Path) -> Result<(), StartError> {
+        self.seeds.clear();
+        self.write(dir)
+    }
+
     /// Deletes the Raft node of a cluster that is given up.
     pub(crate) fn delete_member(dir: &Path) -> Result<(), StartError> {
         let member = dir.join(MEMBER);

@@ -11,7 +11,9 @@ use crate::start::FIRST;
 use crate::{Collector, Options, StartError, announce, aside, inventory, seeds};
 use quorate::node::{RepairError, RestoreError};
 use quorate::transport::FetchError;
-use quorate::{GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning};
+use quorate::{
+    FoundingError, GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning,
+};
 use quorate_ownership::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -30,6 +32,20 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The advice for a data directory that the cluster refuses.
 pub(crate) const REMEDY: &str = "move the data directory away, and start the collector with an empty one and --join: it then copies its traces from the other nodes";
+
+/// The further advice for an older copy.
+const KEEP_ALL: &str = "If the directories of all nodes are refused or were put back, keep them, and create the file member/accept-older-copy in each";
+
+/// The advice for a copy of a node that still runs.
+const REHEARSE: &str = "To rehearse a recovery: list only the addresses of the copies in --join, and create the file member/accept-older-copy in each copy";
+
+pub(crate) fn with_advice(refusal: &FoundingError) -> String {
+    match refusal {
+        FoundingError::Duplicate { .. } => format!("{refusal}. {REHEARSE}"),
+        FoundingError::Outdated { .. } => format!("{refusal}; {REMEDY}. {KEEP_ALL}"),
+        _ => format!("{refusal}; {REMEDY}"),
+    }
+}
 
 /// Opens the Raft node and starts the table. After a restore, call [`Identity::set_restoring`] once the node is connected.
 pub(crate) async fn start(
@@ -55,7 +71,7 @@ pub(crate) async fn start(
         return Err(failure);
     };
     if let RepairError::Refused(refusal) = &error {
-        return Err(StartError::directory(format!("{refusal}; {REMEDY}")));
+        return Err(StartError::directory(with_advice(refusal)));
     }
     let is_lost = matches!(error, RepairError::Lost { .. });
     if identity.is_restoring || !is_lost || !are_others_intact(options, identity).await {
@@ -118,6 +134,12 @@ async fn open(
     collector: &dyn Collector,
 ) -> Result<Node, StartError> {
     let dir = &options.dir;
+    // As the Raft node does, because a restore would take this node's place at any of these addresses.
+    if settings(options, identity).0.accepts_older_copy() {
+        identity.forget_seeds(dir)?;
+        let forgotten = Contact::forget_peers(dir);
+        forgotten.map_err(StartError::io("forgetting the addresses of the nodes"))?;
+    }
     if identity.is_restoring {
         drop(listener);
         Identity::delete_member(dir)?;
@@ -136,7 +158,9 @@ async fn open(
         }
         _ if error.is_older_copy() => {
             let problem = error.without_advice();
-            return Err(StartError::directory(format!("{problem}; {REMEDY}")));
+            return Err(StartError::directory(format!(
+                "{problem}; {REMEDY}. {KEEP_ALL}"
+            )));
         }
         _ => return Err(StartError::directory(error)),
     }
@@ -171,6 +195,13 @@ pub(crate) async fn running_members(
     options: &Options,
     identity: &Identity,
 ) -> BTreeMap<NodeId, String> {
+    let mut running = running_nodes(options, identity).await;
+    running.remove(&identity.node);
+    running
+}
+
+/// Like [`running_members`], including a node with this one's id.
+async fn running_nodes(options: &Options, identity: &Identity) -> BTreeMap<NodeId, String> {
     let contact = Contact::read(&options.dir).unwrap_or_default();
     let known = options.join.iter().chain(identity.seeds.values());
     let known = Vec::from_iter(BTreeSet::from_iter(known.chain(&contact.peers).cloned()));
@@ -178,7 +209,6 @@ pub(crate) async fn running_members(
     for (address, answer) in seeds::ask_all(options, &known).await {
         if let Ok(Introduction::Member { cluster, node }) = answer
             && cluster == identity.cluster
-            && node != identity.node
         {
             running.entry(node).or_insert(address);
         }
@@ -235,7 +265,14 @@ async fn restore(
     let begun = Instant::now();
     loop {
         let (mut node, network) = settings(options, identity);
-        let others = running_members(options, identity).await.into_iter();
+        let others = running_nodes(options, identity).await;
+        if let Some(address) = others.get(&identity.node) {
+            return Err(StartError::directory(format!(
+                "this data directory is a damaged copy of that of node {}, which runs at {address}. A restore would stop that node",
+                identity.node.0
+            )));
+        }
+        let others = others.into_iter();
         node.members
             .extend(others.map(|(id, address)| (id, address.into())));
         let reason = match node.members.len() {

@@ -213,7 +213,8 @@ impl Cluster {
             () = superseded => Ending::Superseded,
             status = refused => match status {
                 Ok(MembershipStatus::Refused(FoundingError::Removed { .. })) => shared.ending_after_removal(),
-                Ok(status) => Ending::Failed(format!("{status}; {remedy}")),
+                Ok(MembershipStatus::Refused(refusal)) => Ending::Failed(member::with_advice(&refusal)),
+                Ok(status) => Ending::Failed(status.to_string()),
                 Err(_) => Ending::Failed("the Raft node has stopped".to_owned()),
             },
             () = shared.replica.stopped() => Ending::Failed(format!(

@@ -11,6 +11,10 @@ impl Server {
             all.extend(replica.node().findings());
             all.extend(replica.findings());
         }
+        // The node lists the members of its first start, but the flags decide what happens with an empty directory.
+        if self.config.joins || self.config.initial_cluster.len() > 1 {
+            all.retain(|it| it.kind != "lists_only_itself");
+        }
         let for_peers = self.config.peer_tls.iter().map(|peers| &peers.tls);
         for tls in for_peers.chain(&self.config.client_tls) {
             all.extend(Finding::of_certificates(self.node_id, tls));

@@ -1,6 +1,6 @@
-//! Members that have missed a replacement, or return with an older directory.
+//! Members that have missed a replacement, return with an older directory, or are copies of running ones.
 
-use crate::members::{Client, eventually, kill, log, start};
+use crate::members::{Client, eventually, kill, log, start, url};
 use quorate::testing::simulate;
 use quorate_lockstep::Host;
 use quorate_tests::uses_simulation;
@@ -22,7 +22,7 @@ fn start_secure(member: usize, listed: &[usize], state: &str) -> Child {
     let mut command = crate::programs::command(env!("CARGO_BIN_EXE_quorate-etcd"));
     command.env("QUORATE_STORE_THREADS", "1");
     command.args(["--name", &name, "--data-dir", &name, "--peer-auto-tls"]);
-    command.args(["--listen-client-urls", &crate::members::url(member, 2379)]);
+    command.args(["--listen-client-urls", &url(member, 2379)]);
     command.args(["--listen-peer-urls", &secure_url(member)]);
     command.args(["--initial-cluster", &peers.join(",")]);
     command.args([
@@ -79,5 +79,40 @@ fn a_reverted_directory_is_refused() {
         assert!(!start(1, 3, &[]).wait().unwrap().success());
         assert!(log(1).contains("is an older copy: member"), "{}", log(1));
         members[1..].iter_mut().for_each(kill);
+    });
+}
+
+/// Starts the directory `m4` at a fourth address.
+async fn copy_exits_with(words: &str) {
+    let mut copy = start(4, 4, &[]);
+    eventually(words, async || copy.try_wait().unwrap().is_some()).await;
+    assert!(!copy.wait().unwrap().success());
+    assert!(log(4).contains(words), "{}", log(4));
+}
+
+#[uses_simulation]
+#[test]
+fn a_copy_of_a_running_member_exits_and_the_cluster_continues() {
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|it| start(it, 3, &[]));
+        Client(1, "").put("key", "first").await;
+        sleep(Duration::from_secs(16)).await;
+        let dir = std::env::temp_dir();
+        Host::TEST.copy_files(&dir.join("m1"), &dir.join("m4"), false);
+        copy_exits_with("member 1 runs already").await;
+
+        fs::write("m4/log/accept-older-copy", "").unwrap();
+        copy_exits_with("cannot be accepted at").await;
+
+        // With the flags of the original, the copy dials its peers.
+        let advertised = format!("--initial-advertise-peer-urls={}", url(1, 2380));
+        let mut clone = start(4, 4, &[&advertised]);
+        let is_refused = async || log(2).contains("different copies of their cluster");
+        eventually("the copy is refused", is_refused).await;
+        kill(&mut clone);
+        for member in 1..=3 {
+            Client(member, "").put("key", "second").await;
+        }
+        members.iter_mut().for_each(kill);
     });
 }
