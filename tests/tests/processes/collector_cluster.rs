@@ -9,6 +9,7 @@ mod damage;
 mod impaired;
 mod joining;
 mod recovery;
+mod rehearsals;
 mod upgrade;
 
 use std::collections::BTreeSet;

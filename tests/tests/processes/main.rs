@@ -25,6 +25,7 @@ mod configuration;
 mod conform;
 mod consensus;
 mod coordination;
+mod copies;
 mod damage;
 mod deadlines;
 mod differences;

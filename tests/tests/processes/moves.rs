@@ -7,7 +7,7 @@ use quorate_tests::wait::eventually;
 use std::fs;
 
 /// Runs `quorate` with the words of `line`, and returns whether it has succeeded and what it has printed.
-async fn run(endpoints: &[String], line: &str) -> (bool, String) {
+pub(super) async fn run(endpoints: &[String], line: &str) -> (bool, String) {
     let mut command = Cluster::quorate();
     command.env("QUORATE_ENDPOINTS", endpoints.join(","));
     command.args(line.split(' '));

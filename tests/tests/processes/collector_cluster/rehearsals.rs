@@ -1,0 +1,53 @@
+//! Copies of the nodes' directories that are started beside the running cluster.
+
+use super::joining::is_refused;
+use crate::reverts::NOTICED_AFTER;
+use quorate_tests::collector_cluster::CollectorCluster;
+use quorate_tests::simulated;
+use std::fs;
+use tokio::time::sleep;
+
+/// A running cluster, and stopped copies of its nodes whose files have only the new addresses.
+async fn original_and_copy() -> [CollectorCluster; 2] {
+    let original = CollectorCluster::with(3, "", "").await;
+    sleep(2 * NOTICED_AFTER).await;
+    let copy = CollectorCluster::create(3, "", "");
+    for (from, to) in original.nodes.iter().zip(&copy.nodes) {
+        from.host().copy_files(&from.data(), &to.data(), false);
+    }
+    [original, copy]
+}
+
+async fn assert_unharmed(original: &CollectorCluster) {
+    sleep(NOTICED_AFTER).await;
+    assert_eq!(original.running(), [0, 1, 2]);
+    original.settled().await;
+}
+
+#[simulated]
+async fn a_recovery_is_rehearsed_beside_the_running_original() {
+    let [original, mut copy] = original_and_copy().await;
+    for node in 0..3 {
+        fs::write(copy.nodes[node].data().join("member/accept-older-copy"), "").unwrap();
+        copy.launch(node);
+        sleep(NOTICED_AFTER / 4).await;
+    }
+    copy.settled().await;
+    // The node restores its damaged folder from the other copies.
+    copy.stop(1).await;
+    fs::remove_file(copy.nodes[1].data().join("member/log-id")).unwrap();
+    fs::remove_dir_all(copy.nodes[1].data().join("member/copies")).unwrap();
+    copy.nodes[1].run().await;
+    assert!(copy.nodes[1].log_text().unwrap().contains("is restored"));
+    assert_unharmed(&original).await;
+}
+
+#[simulated]
+async fn a_copy_of_a_running_node_exits_even_if_it_is_damaged() {
+    let [original, mut copy] = original_and_copy().await;
+    is_refused(&mut copy.nodes[0], "runs already").await;
+    fs::remove_file(copy.nodes[1].data().join("member/log-id")).unwrap();
+    fs::remove_dir_all(copy.nodes[1].data().join("member/copies")).unwrap();
+    is_refused(&mut copy.nodes[1], "is a damaged copy").await;
+    assert_unharmed(&original).await;
+}
