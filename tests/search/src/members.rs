@@ -2,6 +2,7 @@
 
 pub(crate) mod application;
 mod backups;
+mod copies;
 mod disks;
 mod procedures;
 mod security;

@@ -87,6 +87,11 @@ fn repair_of_a_differing_copy() {
     play_members("raft", "services", &["differing copy"]);
 }
 
+#[simulated]
+fn rehearsal_of_a_recovery() {
+    play_members("raft", "secure", &["rehearse a recovery:cut"]);
+}
+
 /// Restored members take no part in transactions, so that group lacks a majority in the view of the replacement.
 #[simulated]
 fn restores_after_a_replacement() {

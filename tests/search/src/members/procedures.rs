@@ -31,6 +31,7 @@ const SWITCH: &str = "switch the protocol";
 const LOST_MAJORITY: &str = "lost majority";
 const FULL_VOLUMES: &str = "full volumes";
 const SHORT_VOLUME: &str = "short volume";
+const REHEARSAL: &str = "rehearse a recovery";
 const DIFFERING_COPY: &str = "differing copy";
 
 #[rustfmt::skip]
@@ -45,6 +46,7 @@ const PROCEDURES: [(&str, Procedure, Needs, Condition); 23] = [
     (RENEW_DISKS, Members::renew_disks, Needs::All, |_| true),
     ("move a member", Members::move_member, Needs::All, |_| true),
     ("move the cluster", Members::move_cluster, Needs::All, |_| true),
+    (REHEARSAL, Members::rehearse_recovery, Needs::Majority, |_| true),
     (DIFFERING_COPY, Members::repair_differing_copy, Needs::All, |it| it.ap_space),
     (RESTORE_BACKUP, Members::restore_in_place, Needs::Majority, |_| true),
     (RESTORE_SNAPSHOT, Members::restore_in_place, Needs::Majority, |_| true),
@@ -89,6 +91,9 @@ const SNAPSHOT_AFTER_BYTES: usize = 9 << 20;
 /// The records of transactions have no second copy. While a member has lost them, the removal of another one is refused.
 const LOST_TRANSACTIONS: &str = "has lost its store for transactions";
 
+/// The warning of a cluster of one at which a member of an earlier cluster calls.
+const SECOND_CLUSTER: &str = "of another cluster with this name";
+
 /// A file that `backup save` has reported as complete.
 pub(super) struct Backup {
     file: String,
@@ -109,9 +114,9 @@ pub(super) fn allowed_without_minority(members: &Members) -> Vec<&'static str> {
 }
 
 fn names(members: &Members, unmet: Needs) -> Vec<&'static str> {
-    // Only the simulation can limit the size of a volume.
+    // Only the simulation can limit the size of a volume, and has hosts for copies.
     let is_possible = |name: &str| {
-        ![FULL_VOLUMES, SHORT_VOLUME].contains(&name) || members.world.site().is_none()
+        ![FULL_VOLUMES, SHORT_VOLUME, REHEARSAL].contains(&name) || members.world.site().is_none()
     };
     let allowed = PROCEDURES.iter().filter(|(name, _, needs, allows)| {
         *needs != unmet && allows(members.settings) && is_possible(name)
@@ -249,11 +254,18 @@ impl Members {
         // The manual says that a founder which lists only itself loses the writes that it accepts until a peer calls it.
         let may_found = starts_empty && self.settings.grown && node == 0;
         let pause = may_found.then(|| self.world.pause_clients());
+        let earlier = self.world.whole_log(node).len();
         self.world.start(node);
         if let Some(_pause) = pause {
-            let has_refused = || match self.world.is_damaged(node) {
-                true => Err("it still runs".to_owned()),
-                false => Ok(()),
+            let has_refused = || {
+                if !self.world.is_damaged(node) {
+                    return Ok(());
+                }
+                // After a restart, the founder only warns, and the operator stops it.
+                if self.world.whole_log(node)[earlier..].contains(SECOND_CLUSTER) {
+                    self.world.begin_repair(node);
+                }
+                Err("it still runs".to_owned())
             };
             self.world
                 .wait_for("the founder refuses its empty directory", has_refused);
