@@ -189,11 +189,11 @@ pub(crate) fn remedy(error: &FoundingError) -> &'static str {
         }
         FoundingError::Outdated { .. } => {
             "Start the member with its latest data directory. If that is lost and the other members work: set this one aside, \
-             then quorate member restore. If the directories of all members are refused or were put back, keep them, and create \
-             the file accept-older-copy in each"
+             then quorate member restore. If the directories of all members are refused or were put back, keep them, list all \
+             members in each configuration, and then create the file accept-older-copy in each directory"
         }
         FoundingError::Duplicate { .. } => {
-            "To rehearse a recovery: list only the addresses of the copies in each configuration, and create the file \
+            "To rehearse a recovery: list all members in each configuration, with only the addresses of the copies, and create the file \
              accept-older-copy in each copy"
         }
         FoundingError::SecondCluster { .. } => {

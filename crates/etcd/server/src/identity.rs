@@ -207,7 +207,8 @@ impl Identity {
             .accepts_older_copy()
         {
             return Err(format!(
-                "{dir} belongs to the member at {own}, and cannot be accepted at {given}. For a cluster at other addresses, run \
+                "{dir} belongs to the member at {own}, and cannot be accepted at {given}. To accept it, start it with \
+                 --initial-advertise-peer-urls at {own}. For a cluster at other addresses, run \
                  `quorate-etcd save FILE --data-dir {dir}`, then `quorate-etcd restore FILE --data-dir NEW` for each member"
             )
             .into());

@@ -71,7 +71,8 @@ const LACKS_ENTRIES_ADVICE: &str = "; move the directory away and recover the me
                                     quorate member restore";
 const OLDER_COPY_ADVICE: &str = ": start it with that. If that is lost and the other members work, set this one aside and \
                                  recover the member's data from them: quorate member restore. If the directories of all \
-                                 members are refused or were put back, keep them, and create the file accept-older-copy in each";
+                                 members are refused or were put back, keep them, list all members in each configuration, and \
+                                 then create the file accept-older-copy in each directory";
 
 impl OpenError {
     /// Whether the directory was refused because it is known to lack entries that its member has acknowledged.

@@ -10,6 +10,7 @@ use crate::net::Way;
 use crate::proto;
 use crate::proto::peer_client::PeerClient;
 use crate::transport::Shared;
+use quorate_machine::NodeId;
 use quorate_process::task::SpawnBoxed;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -26,10 +27,16 @@ pub(crate) async fn check_caller(
 ) -> Result<bool, Refusal> {
     let (own, theirs) = (members.identity(), &theirs.identity);
     let verdict = match (own.judge_caller(theirs), own.restart_of(theirs)) {
-        (Verdict::Believe, Some(restart)) => call_back(shared, members, restart).await,
+        (Verdict::Believe, Some(restart)) => call_back(shared, members, restart).await.0,
         (verdict, _) => verdict,
     };
     let (peer, me) = (theirs.member, own.member);
+    if verdict != Verdict::Believe
+        && own.lacks_leap_known_to(theirs)
+        && members.is_unknown_member(theirs)
+    {
+        ask_newcomer(shared, members, peer).await;
+    }
     match verdict {
         Verdict::Believe => Ok(true),
         Verdict::Ignore => Ok(false),
@@ -51,47 +58,101 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
     let Some(restart) = roster.restart(peer, theirs.incarnation, theirs.start) else {
         return Ok(());
     };
-    match call_back(shared, members, restart).await {
+    match call_back(shared, members, restart).await.0 {
         Verdict::Believe => Ok(()),
         Verdict::Duplicate => Err(Refusal::Duplicate { peer, me }),
-        Verdict::Ignore | Verdict::Separate => Err(Refusal::Outdated { peer }),
+        // The caller may have raised its start meanwhile. If it has an older copy, its next hello is refused as one.
+        Verdict::Ignore | Verdict::Separate => Err(Refusal::StartChanged { peer }),
     }
 }
 
 /// Checks the answer of a peer that this member has dialled. Only one that has moved can have left an original behind.
 pub(crate) async fn check_answer(shared: &Shared, members: &Members, theirs: Introduced) -> Met {
     let restart = members.identity().restart_of(&theirs.identity);
-    if let Some(restart) = restart.filter(|it| it.has_moved)
-        && call_back(shared, members, restart).await != Verdict::Believe
-    {
-        return Met::Unreachable("it also runs at its former address".to_owned());
+    let Some(restart) = restart.filter(|it| it.has_moved) else {
+        return Met::Member(theirs);
+    };
+    match call_back(shared, members, restart).await {
+        (Verdict::Believe, _) => Met::Member(theirs),
+        // A peer that counted as unreachable could not keep a reverted volume from raising its start.
+        (_, Some(later)) => Met::Member(later),
+        (_, None) => Met::Unreachable("it also runs at its former address".to_owned()),
     }
-    Met::Member(theirs)
 }
 
-/// Asks all addresses of the restarted member at once, because a former one may never answer.
-async fn call_back(shared: &Shared, members: &Members, restart: Restart) -> Verdict {
+/// Asks a caller that is not on the roster at its configured address. Discovery does not dial it, and it may be the only
+/// member that knows that this volume was reverted.
+async fn ask_newcomer(shared: &Shared, members: &Members, peer: NodeId) {
+    // A removed member may still have the certificate that the configuration names.
+    let has_seat = members
+        .roster()
+        .is_some_and(|it| it.seats.contains_key(&peer));
+    if !shared.config.peers.contains_key(&peer) || (has_seat && shared.tls.is_some()) {
+        return;
+    }
+    let place = Place::listed(&shared.config, shared.tls.as_ref(), peer);
+    let mut calls = ask(shared, members, peer, &[place]);
+    if let Some(answer) = next_answer(shared, &mut calls).await
+        && answer.identity.member == peer
+        && members.is_unknown_member(&answer.identity)
+    {
+        members.learn(peer, Met::Member(answer));
+    }
+}
+
+/// Returns the verdict on `restart`. [`Verdict::Ignore`] comes with the answer that has the later start.
+async fn call_back(
+    shared: &Shared,
+    members: &Members,
+    restart: Restart,
+) -> (Verdict, Option<Introduced>) {
+    let mut calls = ask(
+        shared,
+        members,
+        restart.member,
+        &shared.places(restart.member),
+    );
+    while let Some(answer) = next_answer(shared, &mut calls).await {
+        match restart.verdict(&answer.identity) {
+            Some(Verdict::Ignore) => {
+                // The later start in the roster refuses the older one from now on.
+                members.learn(restart.member, Met::Member(answer.clone()));
+                return (Verdict::Ignore, Some(answer));
+            }
+            Some(verdict) => return (verdict, None),
+            None => {}
+        }
+    }
+    (Verdict::Believe, None)
+}
+
+type Calls = JoinSet<Option<proto::Introduction>>;
+
+/// Asks at all `places` at once, because a former address may never answer.
+fn ask(shared: &Shared, members: &Members, peer: NodeId, places: &[Place]) -> Calls {
     let question = proto::Introduction {
         only_asks: true,
-        ..members.introduction(restart.member)
+        ..members.introduction(peer)
     };
     let mut calls = JoinSet::new();
     let way = |place: &Place| Way::new(place, shared.tls.as_ref()).ok();
-    for way in shared.places(restart.member).iter().filter_map(way) {
+    for way in places.iter().filter_map(way) {
         let (mut client, question) = (PeerClient::new(way.connect_lazy()), question.clone());
-        calls.spawn_boxed(async move { timeout(CALL_BACK_TIMEOUT, client.meet(question)).await });
+        calls.spawn_boxed(async move {
+            let answer = timeout(CALL_BACK_TIMEOUT, client.meet(question)).await;
+            Some(answer.ok()?.ok()?.into_inner())
+        });
     }
+    calls
+}
+
+async fn next_answer(shared: &Shared, calls: &mut Calls) -> Option<Introduced> {
     while let Some(call) = calls.join_next().await {
-        if let Ok(Ok(Ok(answer))) = call
-            && let Ok(answer) = introduced(shared, answer.into_inner())
-            && let Some(verdict) = restart.verdict(&answer.identity)
+        if let Ok(Some(answer)) = call
+            && let Ok(answer) = introduced(shared, answer)
         {
-            if verdict == Verdict::Ignore {
-                // The later start in the roster refuses the older one from now on.
-                members.learn(restart.member, Met::Member(answer));
-            }
-            return verdict;
+            return Some(answer);
         }
     }
-    Verdict::Believe
+    None
 }

@@ -9,7 +9,9 @@
 //! 3. Before a member believes that a peer has restarted, it calls the peer's known addresses. If the earlier start still
 //!    answers there, the restart is that of a duplicate, because one process never takes its start back.
 //!
-//! None of these rules delays the refusal of a reverted volume, whose start is behind the known one.
+//! A volume that was reverted to before a leap is refused once it dials a peer. A caller that was added later is not on its
+//! roster, so the member calls it back at its configured address, or believes it if the leap was made at the member's own address.
+//! Without either, the volume cannot be distinguished from the original of a copied cluster, and is not refused.
 //!
 //! A copy without a leap takes the place of its original if it lacks no start, and a peer cannot reach the original. That peer
 //! cannot distinguish it from a member that has moved.
@@ -142,6 +144,10 @@ impl Identity {
             return Verdict::Believe;
         };
         if own.lacks_leap_in(theirs) {
+            // This member would never dial the caller, and a copy beside it would have announced another address.
+            if !own.has(caller.member) && self.has_leapt_in_place(own, theirs) {
+                return Verdict::Believe;
+            }
             // Two members that refused each other's calls could never learn each other's leaps.
             return match theirs.lacks_leap_in(own) {
                 true => Verdict::Ignore,
@@ -161,6 +167,22 @@ impl Identity {
             true => Verdict::Separate,
             false => Verdict::Believe,
         }
+    }
+
+    /// Whether `theirs` knows a leap of this directory at the address that this member has now.
+    fn has_leapt_in_place(&self, own: &Roster, theirs: &Roster) -> bool {
+        let entries = [own, theirs].map(|it| it.entry_of(self.member, Some(self.incarnation)));
+        let [Some(now), Some(later)] = entries else {
+            return false;
+        };
+        let addresses = now.address.as_ref().zip(later.address.as_ref());
+        is_leap(now.start, later.start) && addresses.is_some_and(|(a, b)| a.peer == b.peer)
+    }
+
+    /// Whether `peer` knows a leap that this member believes only from a peer that it has dialled.
+    pub(crate) fn lacks_leap_known_to(&self, peer: &Identity) -> bool {
+        let rosters = self.rosters_with(peer);
+        rosters.is_some_and(|(own, theirs)| own.lacks_leap_in(theirs))
     }
 
     /// The restart that rule 3 must check before `peer` is believed, if there is one.

@@ -165,6 +165,8 @@ pub(crate) enum Refusal {
     },
     #[error("{peer} has an older copy of its data directory")]
     Outdated { peer: NodeId },
+    #[error("{peer} has announced another start since its hello: try again")]
+    StartChanged { peer: NodeId },
     #[error(
         "{peer} has a copy of a data directory with which {me} still finds that member running"
     )]

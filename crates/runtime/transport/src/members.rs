@@ -458,7 +458,8 @@ impl Members {
                     | FoundingError::SecondCluster { peer, .. } = error
                     {
                         let retired = own.retired(self.met.lock().get(&peer));
-                        // If the mark cannot be written, the peers that know better refuse the member again.
+                        // If the mark cannot be written, the peers refuse an older copy again. A second cluster counts as
+                        // restarted at its next start, and then only logs its callers.
                         let _ = (self.keep)(&retired);
                     }
                     self.refuse(error);

@@ -34,7 +34,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) const REMEDY: &str = "move the data directory away, and start the collector with an empty one and --join: it then copies its traces from the other nodes";
 
 /// The further advice for an older copy.
-const KEEP_ALL: &str = "If the directories of all nodes are refused or were put back, keep them, and create the file member/accept-older-copy in each";
+const KEEP_ALL: &str = "If the directories of all nodes are refused or were put back, keep them, list all nodes in --join, and then create the file member/accept-older-copy in each directory";
 
 /// The advice for a copy of a node that still runs.
 const REHEARSE: &str = "To rehearse a recovery: list only the addresses of the copies in --join, and create the file member/accept-older-copy in each copy";

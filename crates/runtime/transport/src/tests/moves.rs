@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Address, Identity, Incarnation, Joiner, Membership, Origin, Roster, Stage};
+use crate::{FoundingError, MembershipStatus};
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -125,4 +126,39 @@ async fn a_member_that_has_moved_on_a_full_disk_announces_it_once_there_is_space
     has_space.store(true, Ordering::SeqCst);
     until(|| n1.stats()[&N2].connected).await;
     [n1, n2].iter().for_each(Transport::shutdown);
+}
+
+#[tokio::test]
+async fn a_volume_from_before_a_leap_is_refused_by_a_member_that_was_added_later() {
+    for (has_moved, lists_witness) in [(false, false), (true, true), (true, false)] {
+        let ((first, one), (second, two)) = (listener().await, listener().await);
+        let mut later = roster(Origin::Newcomer, [&one, &two]);
+        let entry = later.seats.get_mut(&N1).unwrap();
+        entry.start = crate::Start {
+            number: 1,
+            nonce: 1,
+        };
+        let mut alone = later.clone();
+        alone.seats.remove(&N2);
+        let entry = later.seats.get_mut(&N1).unwrap();
+        entry.start.number += crate::starts::ACCEPTED_STEP;
+        if has_moved {
+            entry.address = Some(address(&abandoned().await));
+        }
+        let listed = Vec::from_iter(lists_witness.then_some((N2, two.as_str())));
+        let n1 = start(membership(N1, &alone, &one), &listed, first);
+        let n2 = start(membership(N2, &later, &two), &[(N1, &one)], second);
+        let status = n1.membership_status();
+        if has_moved && !lists_witness {
+            // This is also the original of a copy that has grown elsewhere.
+            let is_separate = |error: String| error.contains("different copies");
+            until(|| n2.dial_error(N1).is_some_and(is_separate)).await;
+            assert_eq!(*status.borrow(), MembershipStatus::Founded);
+        } else {
+            let (member, peer) = (N1, N2);
+            let refused = MembershipStatus::Refused(FoundingError::Outdated { member, peer });
+            until(|| *status.borrow() == refused).await;
+        }
+        [n1, n2].iter().for_each(Transport::shutdown);
+    }
 }
