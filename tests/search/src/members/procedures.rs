@@ -35,7 +35,7 @@ const REHEARSAL: &str = "rehearse a recovery";
 const DIFFERING_COPY: &str = "differing copy";
 
 #[rustfmt::skip]
-const PROCEDURES: [(&str, Procedure, Needs, Condition); 23] = [
+const PROCEDURES: [(&str, Procedure, Needs, Condition); 24] = [
     ("rolling restart", Members::restart_all, Needs::Majority, |_| true),
     ("snapshot", Members::cause_snapshot, Needs::All, |_| true),
     ("backup", Members::save_backup, Needs::Majority, |_| true),
