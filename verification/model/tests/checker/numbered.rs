@@ -5,7 +5,7 @@
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::*;
 use stateright::Model;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 /// The cases for each kind of network. Larger cases than [`STATES_MAX`] are not drawn.
@@ -311,7 +311,7 @@ impl Reference {
         let (properties, mut found) = (system.properties(), Reference::default());
         let mut pending = system.init_states();
         pending.retain(|state| system.within_boundary(state));
-        let mut seen = HashSet::<State<Case>>::from_iter(pending.clone());
+        let mut seen = Seen::from_iter(pending.iter().map(|state| hashes(state, true)));
         while let Some(state) = pending.pop() {
             for property in &properties {
                 let is_invariant = property.expectation == stateright::Expectation::Always;
@@ -325,7 +325,7 @@ impl Reference {
             for (action, next) in system.next_steps(&state) {
                 if system.within_boundary(&next) {
                     *found.steps.entry(kind(&action)).or_default() += 1;
-                    pending.extend(seen.insert(next.clone()).then_some(next));
+                    pending.extend(seen.insert(hashes(&next, true)).then_some(next));
                 }
             }
             if seen.len() > STATES_MAX {
