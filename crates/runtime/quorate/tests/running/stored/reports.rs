@@ -141,9 +141,12 @@ async fn a_restored_member_needs_one_image_and_none_after_a_crash() {
     let (leader, lost) = roles(&cluster).await;
     cluster.lose_disk(lost).await.unwrap();
     begin_import(&mut cluster, &controls, lost).await;
+    // The member's first request to keep the log may not have reached the leader. It repeats the request meanwhile.
+    sleep(cluster[leader].log().election_timeout()).await;
     append(&cluster, leader, next..next + 60).await;
     controls.imports_wait.store(false, Relaxed);
     assert_eq!(numbers(&cluster, lost).await, Vec::from_iter(0..next + 60));
+    assert_eq!(controls.imports.load(Relaxed), 1);
     cluster.restart(lost).await.unwrap();
     assert_eq!(numbers(&cluster, lost).await, Vec::from_iter(0..next + 60));
     assert_eq!(controls.imports.load(Relaxed), 1);
