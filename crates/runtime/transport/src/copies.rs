@@ -24,7 +24,7 @@ use quorate_machine::NodeId;
 /// Starts that are this far apart have an accepted copy between them. The original needs four months of writes to halve the gap.
 const LEAP: u32 = ACCEPTED_STEP / 2;
 
-/// What a member does with a peer's claims.
+/// The decision whether a member trusts the identity and roster that a peer has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Believe,

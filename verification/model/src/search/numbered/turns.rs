@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 /// The number of turns that are found without a lock.
 const RECENT: usize = 1 << 16;
 
-/// What a node does with one input.
+/// The result of one input at a node: its next state, the clients' next value, and the messages sent.
 #[derive(Clone)]
 pub(super) struct Turn {
     key: Key,

@@ -48,7 +48,7 @@ impl<'a> View<'a> {
         self.nodes.iter().any(|node| node.value.has_failed())
     }
 
-    /// The same state without the messages that it has lost.
+    /// Removes the messages that are marked as lost.
     pub(crate) fn settled(mut self) -> Self {
         (self.messages, self.lost) = (self.network().collect(), 0);
         self
