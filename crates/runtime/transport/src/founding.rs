@@ -84,7 +84,7 @@ pub enum FoundingError {
         /// The member of the earlier cluster.
         peer: NodeId,
     },
-    /// The data directory is a copy of the one with which the member still runs elsewhere. A later start is checked anew.
+    /// This member already runs elsewhere, and this data directory is a copy of its own. The refusal is not stored.
     #[error(
         "member {} runs already, and this data directory is a copy of its own: member {} reaches the original. To move the \
          member, stop it before you copy its directory",

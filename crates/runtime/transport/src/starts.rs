@@ -80,7 +80,7 @@ impl Identity {
     }
 
     /// The identity of an older copy that the operator declares to be the member's latest directory, even if it was refused.
-    /// It has no addresses of other members, because those may belong to the originals of a copied cluster.
+    /// The other members' addresses are removed, so that a copied cluster does not dial the original members.
     #[doc(hidden)]
     #[must_use]
     pub fn accepted_as_latest(mut self) -> Self {
@@ -95,7 +95,7 @@ impl Identity {
     }
 
     /// The identity of a refused directory, which must not start again: the next time it might meet only peers that accept it.
-    /// It records the start that `refuser` knows, so that it overtakes that one if the operator accepts it.
+    /// The start that `refuser` knows is recorded, so that the directory gets a higher start if the operator accepts it later.
     pub(crate) fn retired(self, refuser: Option<&Met>) -> Self {
         let known = match refuser {
             Some(Met::Member(peer)) => peer.identity.stage.roster(),

@@ -35,7 +35,7 @@ const LAG_MAX: usize = 1024;
 /// The pause after a failed hand-over, during which the group's commands have waited for an election timeout.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// The same for a leader that resigns. Its clients are not served meanwhile.
+/// The pause after an unfit leader has failed to hand over. It is short, because that leader cannot serve its clients.
 const RESIGN_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// The voter that should lead `group`. Consecutive groups prefer consecutive voters, and group 1 the lowest.
