@@ -17,9 +17,11 @@ const SPIN_TIME: Time = 200 * MICROSECOND;
 const RANDOM_BYTES: u64 = 1 << 20;
 
 /// These describe the machine's limits and cores or have real random bytes, and do not exist in the simulation.
-const HIDDEN: [&str; 5] = [
+const HIDDEN: [&str; 6] = [
     "/proc/sys/kernel/random/uuid",
     "/proc/self/cgroup",
+    // glibc counts the cores here if `/sys` does not list them. The number of its reads depends on the counters in the file.
+    "/proc/stat",
     "/sys/fs/cgroup",
     "/sys/devices/system/cpu",
     "/sys/devices/system/node",

@@ -314,3 +314,10 @@ fn the_kernels_random_uuids_are_hidden() {
     let report = shell("! cat /proc/sys/kernel/random/uuid", |_| {});
     assert_eq!(report.failure, None);
 }
+
+#[uses_simulation]
+#[test]
+fn the_kernels_processor_statistics_are_hidden() {
+    let report = shell("! cat /proc/stat", |_| {});
+    assert_eq!(report.failure, None);
+}
