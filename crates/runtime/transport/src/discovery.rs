@@ -123,7 +123,7 @@ pub(crate) async fn notify_removed(shared: Arc<Shared>, members: Arc<Members>, p
 struct Caller(Option<(Place, PeerClient<Channel>)>);
 
 impl Caller {
-    /// Tries the `places` in turn. If the peer answers at none, the result is that of the first.
+    /// Tries the `places` in turn. If the peer answers at none, the result has the reason for each.
     async fn meet(
         &mut self,
         places: &[Place],
@@ -131,14 +131,14 @@ impl Caller {
         members: &Members,
         peer: NodeId,
     ) -> Met {
-        let mut first = None;
+        let (mut is_earlier, mut failures) = (false, Vec::new());
         for place in places.iter().filter(|it| !it.address.is_empty()) {
             let mut client = match self.0.take_if(|(kept, _)| kept == place) {
                 Some((_, client)) => client,
                 None => match Way::new(place, shared.tls.as_ref()) {
                     Ok(way) => PeerClient::new(way.connect_lazy()),
                     Err(error) => {
-                        first.get_or_insert(Met::Unreachable(error.to_string()));
+                        failures.push((&place.address, error.to_string()));
                         continue;
                     }
                 },
@@ -147,14 +147,22 @@ impl Caller {
             if !matches!(met, Met::Unreachable(_)) {
                 self.0 = Some((place.clone(), client));
             }
-            if let Met::Member(_) | Met::KnowsOriginal = met {
-                return met;
+            match met {
+                Met::Member(_) | Met::KnowsOriginal => return met,
+                // Any other gRPC server answers as release 0.1 does, so only the most likely place counts.
+                Met::Earlier => is_earlier |= failures.is_empty(),
+                Met::Unreachable(reason) => failures.push((&place.address, reason)),
             }
-            first.get_or_insert(met);
         }
-        first.unwrap_or_else(|| {
-            Met::Unreachable("the configuration has no address for it".to_owned())
-        })
+        match &failures[..] {
+            _ if is_earlier => Met::Earlier,
+            [] => Met::Unreachable("the configuration has no address for it".to_owned()),
+            [(_, reason)] => Met::Unreachable(reason.clone()),
+            all => {
+                let reasons = all.iter().map(|(address, it)| format!("{address}: {it}"));
+                Met::Unreachable(Vec::from_iter(reasons).join("; "))
+            }
+        }
     }
 }
 

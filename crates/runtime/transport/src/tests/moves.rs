@@ -143,8 +143,7 @@ async fn a_volume_from_before_a_leap_is_refused_by_a_member_that_was_added_later
         let entry = later.seats.get_mut(&N1).unwrap();
         entry.start.number += crate::starts::ACCEPTED_STEP;
         if has_moved {
-            // Another name of the same listener. The error of a dead address would hide the refusal that this test reads.
-            entry.address = Some(address(&one.replace("127.0.0.1", "localhost")));
+            entry.address = Some(address(&abandoned().await));
         }
         let listed = Vec::from_iter(lists_witness.then_some((N2, two.as_str())));
         let n1 = start(membership(N1, &alone, &one), &listed, first);
