@@ -193,8 +193,8 @@ pub(crate) fn remedy(error: &FoundingError) -> &'static str {
              members in each configuration, and then create the file accept-older-copy in each directory"
         }
         FoundingError::Duplicate { .. } => {
-            "To rehearse a recovery: list all members in each configuration, with only the addresses of the copies, and create the file \
-             accept-older-copy in each copy"
+            "To rehearse a recovery: list all members in each configuration, with only the addresses of the copies, and write the word \
+             `rehearsal` into the file accept-older-copy in each copy"
         }
         FoundingError::SecondCluster { .. } => {
             "If this cluster is meant to replace the earlier one, create the file accept-older-copy in its directory, and start \

@@ -9,6 +9,10 @@ use tokio::time::sleep;
 
 const NO_PART: Ended = Ended { code: Some(4) };
 
+/// The contents of the file `accept-older-copy`.
+const RECOVERY: Option<&str> = Some("");
+const REHEARSAL: Option<&str> = Some("rehearsal\n");
+
 /// Three members that have a key, and have raised their starts for it.
 async fn original() -> Cluster {
     let cluster = Cluster::start(Setup::default());
@@ -27,7 +31,7 @@ async fn assert_has(cluster: &Cluster, value: &str) {
 }
 
 /// Stopped members on other hosts, with snapshots of the volumes of `original`. Their files have only the new addresses.
-fn copy_of(original: &Cluster, is_accepted: bool) -> Cluster {
+fn copy_of(original: &Cluster, accept_file: Option<&str>) -> Cluster {
     let mut copy = Cluster::create(Setup::default());
     while copy.ids() != original.ids() {
         copy.add_founder();
@@ -35,8 +39,8 @@ fn copy_of(original: &Cluster, is_accepted: bool) -> Cluster {
     for id in original.ids() {
         let host = original.host(id);
         host.copy_files(&original.data(id), &copy.data(id), false);
-        if is_accepted {
-            fs::write(copy.data(id).join("accept-older-copy"), "").unwrap();
+        if let Some(content) = accept_file {
+            fs::write(copy.data(id).join("accept-older-copy"), content).unwrap();
         }
     }
     copy
@@ -72,7 +76,7 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
     original.join_member(&[1, 2, 3]);
     succeeds(&original.endpoints(), "member add 4").await;
     sleep(NOTICED_AFTER).await;
-    let mut copy = copy_of(&original, true);
+    let mut copy = copy_of(&original, REHEARSAL);
     put(&original, "late").await;
     for id in copy.ids() {
         copy.start_member(id);
@@ -80,6 +84,7 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
     }
     works(&copy.endpoints()[..1]).await;
     assert_has(&copy, "early").await;
+    copy.says(1, "part of a REHEARSAL").await;
 
     put(&copy, "rehearsed").await;
     copy.kill(3);
@@ -101,7 +106,7 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
 #[simulated]
 async fn accepted_copies_with_addresses_of_originals_are_refused_even_while_one_is_down() {
     let mut original = original().await;
-    let mut copy = copy_of(&original, true);
+    let mut copy = copy_of(&original, REHEARSAL);
     put(&original, "late").await;
     original.kill(1);
     list_originals(&copy, 1, &original, &[3]);
@@ -120,7 +125,7 @@ async fn accepted_copies_with_addresses_of_originals_are_refused_even_while_one_
 #[simulated]
 async fn a_copy_of_a_running_member_exits_and_may_start_once_that_has_stopped() {
     let mut original = original().await;
-    let mut copy = copy_of(&original, false);
+    let mut copy = copy_of(&original, None);
     for id in [1, 3] {
         list_originals(&copy, id, &original, &original.others(id));
         copy.start_member(id);
@@ -141,7 +146,7 @@ async fn a_copy_of_a_running_member_exits_and_may_start_once_that_has_stopped() 
 #[simulated]
 async fn a_copied_cluster_that_was_not_accepted_exits() {
     let original = original().await;
-    let mut copy = copy_of(&original, false);
+    let mut copy = copy_of(&original, None);
     (1..=3).for_each(|id| copy.start_member(id));
     for id in copy.ids() {
         assert_eq!(copy.ended(id).await, NO_PART);
@@ -152,7 +157,7 @@ async fn a_copied_cluster_that_was_not_accepted_exits() {
 #[simulated]
 async fn an_original_that_returns_after_a_recovery_does_not_remove_a_member() {
     let mut original = original().await;
-    let mut recovered = copy_of(&original, true);
+    let mut recovered = copy_of(&original, RECOVERY);
     succeeds(&original.endpoints(), "member remove 1").await;
     original.ended(1).await;
     [2, 3].into_iter().for_each(|id| original.kill(id));

@@ -31,12 +31,6 @@ pub(crate) async fn check_caller(
         (verdict, _) => verdict,
     };
     let (peer, me) = (theirs.member, own.member);
-    if verdict != Verdict::Believe
-        && own.lacks_leap_known_to(theirs)
-        && members.is_unknown_member(theirs)
-    {
-        ask_newcomer(shared, members, peer).await;
-    }
     match verdict {
         Verdict::Believe => Ok(true),
         Verdict::Ignore => Ok(false),
@@ -52,7 +46,7 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
         return Ok(());
     };
     let (peer, me) = (theirs.from, shared.config.me);
-    if roster.is_leap_of(peer, theirs.incarnation, theirs.start) {
+    if roster.lacks_rehearsal(theirs.start.number) {
         return Err(Refusal::Separate { peer, me });
     }
     let Some(restart) = roster.restart(peer, theirs.incarnation, theirs.start) else {
@@ -61,15 +55,16 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
     match call_back(shared, members, restart).await.0 {
         Verdict::Believe => Ok(()),
         Verdict::Duplicate => Err(Refusal::Duplicate { peer, me }),
+        Verdict::Separate => Err(Refusal::Separate { peer, me }),
         // The caller may have raised its start meanwhile. If it has an older copy, its next hello is refused as one.
-        Verdict::Ignore | Verdict::Separate => Err(Refusal::StartChanged { peer }),
+        Verdict::Ignore => Err(Refusal::StartChanged { peer }),
     }
 }
 
-/// Checks the answer of a peer that this member has dialled. Only one that has moved can have left an original behind.
+/// Checks the answer of a peer that this member has dialled.
 pub(crate) async fn check_answer(shared: &Shared, members: &Members, theirs: Introduced) -> Met {
     let restart = members.identity().restart_of(&theirs.identity);
-    let Some(restart) = restart.filter(|it| it.has_moved) else {
+    let Some(restart) = restart.filter(Restart::is_doubtful_in_answer) else {
         return Met::Member(theirs);
     };
     match call_back(shared, members, restart).await {
@@ -80,38 +75,13 @@ pub(crate) async fn check_answer(shared: &Shared, members: &Members, theirs: Int
     }
 }
 
-/// Asks a caller that is not on the roster at its configured address. Discovery does not dial it, and it may be the only
-/// member that knows that this volume was reverted.
-async fn ask_newcomer(shared: &Shared, members: &Members, peer: NodeId) {
-    // A removed member may still have the certificate that the configuration names.
-    let has_seat = members
-        .roster()
-        .is_some_and(|it| it.seats.contains_key(&peer));
-    if !shared.config.peers.contains_key(&peer) || (has_seat && shared.tls.is_some()) {
-        return;
-    }
-    let place = Place::listed(&shared.config, shared.tls.as_ref(), peer);
-    let mut calls = ask(shared, members, peer, &[place]);
-    if let Some(answer) = next_answer(shared, &mut calls).await
-        && answer.identity.member == peer
-        && members.is_unknown_member(&answer.identity)
-    {
-        members.learn(peer, Met::Member(answer));
-    }
-}
-
 /// Returns the verdict on `restart`. [`Verdict::Ignore`] comes with the answer that has the later start.
 async fn call_back(
     shared: &Shared,
     members: &Members,
     restart: Restart,
 ) -> (Verdict, Option<Introduced>) {
-    let mut calls = ask(
-        shared,
-        members,
-        restart.member,
-        &shared.places(restart.member),
-    );
+    let mut calls = ask(shared, members, restart.member);
     while let Some(answer) = next_answer(shared, &mut calls).await {
         match restart.verdict(&answer.identity) {
             Some(Verdict::Ignore) => {
@@ -128,15 +98,15 @@ async fn call_back(
 
 type Calls = JoinSet<Option<proto::Introduction>>;
 
-/// Asks at all `places` at once, because a former address may never answer.
-fn ask(shared: &Shared, members: &Members, peer: NodeId, places: &[Place]) -> Calls {
+/// Asks at all addresses of `peer` at once, because a former address may never answer.
+fn ask(shared: &Shared, members: &Members, peer: NodeId) -> Calls {
     let question = proto::Introduction {
         only_asks: true,
         ..members.introduction(peer)
     };
     let mut calls = JoinSet::new();
     let way = |place: &Place| Way::new(place, shared.tls.as_ref()).ok();
-    for way in places.iter().filter_map(way) {
+    for way in shared.places(peer).iter().filter_map(way) {
         let (mut client, question) = (PeerClient::new(way.connect_lazy()), question.clone());
         calls.spawn_boxed(async move {
             let answer = timeout(CALL_BACK_TIMEOUT, client.meet(question)).await;

@@ -4,25 +4,28 @@
 //! would be refused. Three rules prevent that:
 //!
 //! 1. A copy that the operator accepts forgets the addresses of its peers. It dials only those in its configuration.
-//! 2. Accepting a copy raises its start by a leap. A member believes such a leap only from a peer that it has dialled itself,
-//!    or if it has forgotten that peer's address because it was accepted too. Callers from before a leap are not believed.
-//! 3. Before a member believes that a peer has restarted, it calls the peer's known addresses. If the earlier start still
-//!    answers there, the restart is that of a duplicate, because one process never takes its start back.
+//! 2. Accepting a copy raises its start by a leap, and by a much larger one if the operator marks it as a rehearsal. A member
+//!    refuses every caller whose roster has the leap of a rehearsal that its own lacks. It ignores callers from before any leap.
+//! 3. Before a member believes that a peer has restarted or leapt, it calls the peer's known addresses. If the earlier start
+//!    still answers there, the caller is a copy, because one process never takes its start back.
 //!
-//! A volume that was reverted to before a leap is refused once it dials a peer. A caller that was added later is not on its
-//! roster, so the member calls it back at its configured address, or believes it if the leap was made at the member's own address.
-//! Without either, the volume cannot be distinguished from the original of a copied cluster, and is not refused.
+//! The mark is needed because a volume that was reverted to before a recovery sees the same calls as the original of a copied
+//! cluster. The first must stop, and the second must not. So a copy without the mark ends an original that it calls, unless the
+//! caller's own original answers. A member that the copied cluster has added has no original.
 //!
 //! A copy without a leap takes the place of its original if it lacks no start, and a peer cannot reach the original. That peer
 //! cannot distinguish it from a member that has moved.
 
 use crate::config::Place;
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
-use crate::starts::{ACCEPTED_STEP, Start};
+use crate::starts::{ACCEPTED_STEP, REHEARSAL_STEP, Start};
 use quorate_machine::NodeId;
 
 /// Starts that are this far apart have an accepted copy between them. The original needs four months of writes to halve the gap.
 const LEAP: u32 = ACCEPTED_STEP / 2;
+
+/// Rosters whose highest starts are this far apart have a rehearsal between them, or 32 recoveries, or twenty years of writes.
+const REHEARSAL_LEAP: u32 = REHEARSAL_STEP / 2;
 
 /// The decision whether a member trusts the identity and roster that a peer has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +39,7 @@ pub(crate) enum Verdict {
     Duplicate,
 }
 
-/// A restart that is new to this member, and that may be the start of a copy.
+/// A restart or a leap that is new to this member, and that may be the start of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Restart {
     pub(crate) member: NodeId,
@@ -44,10 +47,16 @@ pub(crate) struct Restart {
     start: Start,
     known: Start,
     /// Whether the node announces another address than the known one.
-    pub(crate) has_moved: bool,
+    has_moved: bool,
 }
 
 impl Restart {
+    /// Whether rule 3 also applies to a peer that this member has dialled. Only one that has moved can have left an original
+    /// behind. A leap is believed, because this member's own addresses have led to it.
+    pub(crate) fn is_doubtful_in_answer(&self) -> bool {
+        self.has_moved && !is_leap(self.known, self.start)
+    }
+
     /// The verdict that follows if `answer` comes from one of the member's addresses. `None` if the other addresses decide.
     pub(crate) fn verdict(&self, answer: &Identity) -> Option<Verdict> {
         let running = answer.start();
@@ -61,6 +70,9 @@ impl Restart {
         if running.number >= self.start.number {
             return Some(Verdict::Ignore);
         }
+        if is_leap(running, self.start) {
+            return Some(Verdict::Separate);
+        }
         // A directory that is further behind, or that no peer has confirmed, may itself be the copy.
         let is_original = running.number + 1 == self.start.number && !running.is_provisional();
         is_original.then_some(Verdict::Duplicate)
@@ -71,11 +83,6 @@ impl RosterEntry {
     /// Whether rule 1 has removed the address, and the member has announced none since.
     pub(crate) fn has_forgotten_address(&self) -> bool {
         self.address.as_ref().is_some_and(|it| it.peer.is_empty())
-    }
-
-    /// Whether `start` is a leap that this member must not take from a caller.
-    fn is_left_behind_by(&self, start: Start) -> bool {
-        is_leap(self.start, start) && !self.has_forgotten_address()
     }
 }
 
@@ -102,20 +109,15 @@ impl Roster {
         entry.filter(|it| incarnation.is_some() && it.incarnation == incarnation)
     }
 
-    /// Rule 2 for a caller that names only its own start.
-    pub(crate) fn is_leap_of(
-        &self,
-        member: NodeId,
-        incarnation: Option<Incarnation>,
-        start: Start,
-    ) -> bool {
-        let entry = self.entry_of(member, incarnation);
-        entry.is_some_and(|known| known.is_left_behind_by(start))
+    /// The highest start number. Removed members count, so that a rehearsal stays one when its first members have left.
+    pub(crate) fn highest_start(&self) -> u32 {
+        let numbers = self.seats.values().map(|it| it.start.number);
+        numbers.max().unwrap_or_default()
     }
 
-    fn lacks_leap_in(&self, other: &Roster) -> bool {
-        let mut entries = other.present();
-        entries.any(|(member, it)| self.is_leap_of(member, it.incarnation, it.start))
+    /// Whether the start `number` belongs to a rehearsal that this roster is not part of.
+    pub(crate) fn lacks_rehearsal(&self, number: u32) -> bool {
+        number.saturating_sub(self.highest_start()) >= REHEARSAL_LEAP
     }
 
     /// The restart that rule 3 must check before `start` is believed, if there is one.
@@ -125,9 +127,14 @@ impl Roster {
         incarnation: Option<Incarnation>,
         start: Start,
     ) -> Option<Restart> {
-        let known = self.entry_of(member, incarnation)?.start;
-        let is_new = start.number > known.number && !is_leap(known, start);
-        (is_new && start.is_provisional()).then_some(Restart {
+        let entry = self.entry_of(member, incarnation)?;
+        let known = entry.start;
+        let is_doubtful = match is_leap(known, start) {
+            // A member that was accepted too expects the leaps of its peers.
+            true => !entry.has_forgotten_address(),
+            false => start.number > known.number && start.is_provisional(),
+        };
+        is_doubtful.then_some(Restart {
             member,
             incarnation: incarnation?,
             start,
@@ -143,16 +150,8 @@ impl Identity {
         let Some((own, theirs)) = self.rosters_with(caller) else {
             return Verdict::Believe;
         };
-        if own.lacks_leap_in(theirs) {
-            // This member would never dial the caller, and a copy beside it would have announced another address.
-            if !own.has(caller.member) && self.has_leapt_in_place(own, theirs) {
-                return Verdict::Believe;
-            }
-            // Two members that refused each other's calls could never learn each other's leaps.
-            return match theirs.lacks_leap_in(own) {
-                true => Verdict::Ignore,
-                false => Verdict::Separate,
-            };
+        if own.lacks_rehearsal(theirs.highest_start()) {
+            return Verdict::Separate;
         }
         if let Some(known) = own.entry_of(caller.member, Some(caller.incarnation)) {
             return match is_leap(caller.start(), known.start) {
@@ -167,22 +166,6 @@ impl Identity {
             true => Verdict::Separate,
             false => Verdict::Believe,
         }
-    }
-
-    /// Whether `theirs` knows a leap of this directory at the address that this member has now.
-    fn has_leapt_in_place(&self, own: &Roster, theirs: &Roster) -> bool {
-        let entries = [own, theirs].map(|it| it.entry_of(self.member, Some(self.incarnation)));
-        let [Some(now), Some(later)] = entries else {
-            return false;
-        };
-        let addresses = now.address.as_ref().zip(later.address.as_ref());
-        is_leap(now.start, later.start) && addresses.is_some_and(|(a, b)| a.peer == b.peer)
-    }
-
-    /// Whether `peer` knows a leap that this member believes only from a peer that it has dialled.
-    pub(crate) fn lacks_leap_known_to(&self, peer: &Identity) -> bool {
-        let rosters = self.rosters_with(peer);
-        rosters.is_some_and(|(own, theirs)| own.lacks_leap_in(theirs))
     }
 
     /// The restart that rule 3 must check before `peer` is believed, if there is one.

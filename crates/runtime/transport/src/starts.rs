@@ -28,6 +28,9 @@ const MARK_BITS: u32 = 16;
 /// The raise for a copy that the operator accepts. A member that is never idle needs eight months to get that far.
 pub(crate) const ACCEPTED_STEP: u32 = 1 << 22;
 
+/// The raise for a copy that the operator marks as a rehearsal. The numbers have room for 15 rehearsals of rehearsals.
+pub(crate) const REHEARSAL_STEP: u32 = 1 << 28;
+
 /// The age of a member's data directory, in a founded cluster. An older copy of the directory has forgotten what
 /// the member has promised since, and has an earlier start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -92,6 +95,19 @@ impl Identity {
             entry.start = entry.start.plus(ACCEPTED_STEP, random << MARK_BITS);
             entry.incarnation.get_or_insert(incarnation);
         })
+    }
+
+    /// As [`Identity::accepted_as_latest`], for a copy whose calls the original members must refuse. `None` if the start
+    /// numbers have no room for another rehearsal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accepted_for_rehearsal(self) -> Option<Self> {
+        // A member that has joined an earlier rehearsal has a low start of its own.
+        let highest = self.stage.roster().map_or(0, Roster::highest_start);
+        let number = highest.checked_add(REHEARSAL_STEP)?;
+        let nonce = rand::random::<u64>() << MARK_BITS;
+        let accepted = self.accepted_as_latest();
+        Some(accepted.with_own_entry(|entry| entry.start = Start { number, nonce }))
     }
 
     /// The identity of a refused directory, which must not start again: the next time it might meet only peers that accept it.

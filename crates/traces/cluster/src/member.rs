@@ -37,7 +37,7 @@ pub(crate) const REMEDY: &str = "move the data directory away, and start the col
 const KEEP_ALL: &str = "If the directories of all nodes are refused or were put back, keep them, list all nodes in --join, and then create the file member/accept-older-copy in each directory";
 
 /// The advice for a copy of a node that still runs.
-const REHEARSE: &str = "To rehearse a recovery: list only the addresses of the copies in --join, and create the file member/accept-older-copy in each copy";
+const REHEARSE: &str = "To rehearse a recovery: list only the addresses of the copies in --join, and write the word `rehearsal` into the file member/accept-older-copy in each copy";
 
 pub(crate) fn with_advice(refusal: &FoundingError) -> String {
     match refusal {

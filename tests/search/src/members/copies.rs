@@ -64,7 +64,7 @@ impl Members {
             }
         }
         let written = fs::write(copy.with_extension("toml"), config)
-            .and_then(|()| fs::write(copy.join("accept-older-copy"), ""));
+            .and_then(|()| fs::write(copy.join("accept-older-copy"), "rehearsal\n"));
         written.expect("the test's host has no faults");
         true
     }

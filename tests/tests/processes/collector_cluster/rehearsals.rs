@@ -28,7 +28,8 @@ async fn assert_unharmed(original: &CollectorCluster) {
 async fn a_recovery_is_rehearsed_beside_the_running_original() {
     let [original, mut copy] = original_and_copy().await;
     for node in 0..3 {
-        fs::write(copy.nodes[node].data().join("member/accept-older-copy"), "").unwrap();
+        let file = copy.nodes[node].data().join("member/accept-older-copy");
+        fs::write(file, "rehearsal\n").unwrap();
         copy.launch(node);
         sleep(NOTICED_AFTER / 4).await;
     }

@@ -29,6 +29,9 @@ const CHECKSUM_BYTES: usize = 4;
 /// An operator creates this file to start a member with a directory that its peers would refuse. The start deletes it.
 pub(super) const ACCEPT_FILE: &str = "accept-older-copy";
 
+/// The content of [`ACCEPT_FILE`] in a copy that runs beside its original.
+const REHEARSAL: &str = "rehearsal";
+
 /// The interval at which an idle member looks for new records in its log.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -117,12 +120,9 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
         source,
     };
     if options.accepts_older_copy() {
-        let accepted = identity.accepted_as_latest().started(address);
+        let accepted = accept(dir, identity)?.started(address);
         write(dir, &accepted).map_err(failed)?;
         disk::remove(&dir.join(ACCEPT_FILE)).map_err(failed)?;
-        tracing::warn!(
-            "because of the file `{ACCEPT_FILE}`, this data directory now counts as the member's latest. Acknowledged writes may be lost"
-        );
         return Ok(accepted);
     }
     let started = identity.clone().started(address);
@@ -139,6 +139,40 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
         Err(error) if !is_full(&error) => Err(failed(error)),
         _ => Ok(identity),
     }
+}
+
+/// The identity that [`ACCEPT_FILE`] asks for. Release 0.7 did not read the file, so any other content than [`REHEARSAL`]
+/// means a real recovery, and so does a file that cannot be read.
+fn accept(dir: &Path, identity: Identity) -> Result<Identity, OpenError> {
+    let content = fs::read_to_string(dir.join(ACCEPT_FILE));
+    match content.as_deref().map(str::trim) {
+        Ok(word) if word.eq_ignore_ascii_case(REHEARSAL) => {
+            let accepted = identity.accepted_for_rehearsal();
+            let accepted = accepted.ok_or_else(|| OpenError::Identity {
+                dir: dir.to_owned(),
+                problem: "has been through too many rehearsals: take a new copy of the original"
+                    .to_owned(),
+            })?;
+            tracing::warn!(
+                "because of the file `{ACCEPT_FILE}`, this data directory is now part of a REHEARSAL. Delete it afterwards"
+            );
+            return Ok(accepted);
+        }
+        Ok("") => {}
+        Ok(_) => tracing::warn!(
+            "the file `{ACCEPT_FILE}` is not empty, but its content is not the word `{REHEARSAL}`. If this is a rehearsal, stop \
+             this member now, and take a new copy"
+        ),
+        Err(error) => tracing::warn!(
+            %error,
+            "cannot read the file `{ACCEPT_FILE}`. If this is a rehearsal, stop this member now, and take a new copy"
+        ),
+    }
+    tracing::warn!(
+        "because of the file `{ACCEPT_FILE}`, this data directory now counts as the member's latest. This is a REAL RECOVERY, \
+         and acknowledged writes may be lost"
+    );
+    Ok(identity.accepted_as_latest())
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -371,6 +405,34 @@ mod tests {
     fn options(cluster: &str, id: u32, members: u32, dir: &Path) -> NodeOptions {
         let members = (1..=members).map(|id| (NodeId(id), format!("127.0.0.1:{id}")));
         NodeOptions::new(cluster, NodeId(id), members, dir)
+    }
+
+    #[test]
+    fn only_the_word_in_the_file_marks_a_rehearsal() {
+        let dir = tempfile::tempdir().unwrap();
+        let accepted_from = |number, content: &[u8]| {
+            let mut entry = RosterEntry::default();
+            entry.start.number = number;
+            let identity = Identity {
+                cluster: "a".to_owned(),
+                member: NodeId(1),
+                incarnation: Incarnation::random(),
+                stage: Stage::Founded(Roster {
+                    cluster_id: 1,
+                    seats: [(NodeId(1), entry)].into(),
+                }),
+            };
+            fs::write(dir.path().join(ACCEPT_FILE), content).unwrap();
+            let accepted = accept(dir.path(), identity).ok()?;
+            Some(accepted.stage.roster()?.seats[&NodeId(1)].start.number)
+        };
+        for content in [&b""[..], b"\n", b"no rehearsal", b"\xff"] {
+            assert_eq!(accepted_from(0, content), Some(1 << 22), "{content:?}");
+        }
+        for content in [&b"rehearsal"[..], b" Rehearsal\r\n"] {
+            assert_eq!(accepted_from(0, content), Some(1 << 28), "{content:?}");
+            assert_eq!(accepted_from(15 << 28, content), None);
+        }
     }
 
     #[test]

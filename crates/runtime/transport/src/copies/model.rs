@@ -1,30 +1,63 @@
 //! An exhaustive search over three members and running copies of two of them, with production's rules and known-bad variants.
 //!
-//! A call, its call back and its answer are one step. Member 1 may write, and a copy may remove member 3. A process raises its
-//! start as soon as any peer confirms it, which is sooner than production does.
+//! A call, its call back and its answer are one step. Member 1 may write, and a copy may remove member 3 or add member 4. A
+//! process raises its start as soon as any peer confirms it, which is sooner than production does.
+//!
+//! The same processes also model a real recovery. The copies are then the cluster, and the originals are reverted volumes.
 
 use super::tests::{address, founded, identity, next, view};
 use super::*;
 use crate::founding::{Introduced, Met, Next};
+use crate::identity::Joiner;
 use crate::places::Directions;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 /// The address of each process, and its member. The originals come first.
-const PROCESSES: [(&str, u32); 5] = [("n1", 1), ("n2", 2), ("n3", 3), ("c1", 1), ("c2", 2)];
+const PROCESSES: [(&str, u32); 6] = [
+    ("n1", 1),
+    ("n2", 2),
+    ("n3", 3),
+    ("c1", 1),
+    ("c2", 2),
+    ("c4", 4),
+];
 const ORIGINALS: usize = 3;
+const NEWCOMER: usize = 5;
 
 const REFUSED: &str = "an original is refused";
 const DIALLED: &str = "a copy dials an original that its configuration does not list";
+const SPARED: &str =
+    "a reverted volume outlasts the call of a witness whose older copy does not run";
 
 #[derive(Clone, Copy, Debug)]
 struct Scope {
-    /// Whether the operator has accepted the copies.
-    is_accepted: bool,
+    file: AcceptFile,
     /// The members for which the copies' configurations still have the original's address.
     mistakes: &'static [u32],
+    /// Whether the copy of member 1 announces the address of its original.
+    announces_original: bool,
+    /// Whether the copies add member 4, instead of removing member 3.
+    grows: bool,
     /// Whether the original of member 2 stops once, and starts again.
     restarts: bool,
+    /// Whether the originals are reverted volumes, which must be refused.
+    is_reverted: bool,
     rules: Rules,
+}
+
+impl Scope {
+    fn announced(self, at: usize) -> Address {
+        let is_mistaken = self.announces_original && at == ORIGINALS;
+        address(PROCESSES[if is_mistaken { 0 } else { at }].0)
+    }
+}
+
+/// The file `accept-older-copy` in the copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AcceptFile {
+    Absent,
+    Empty,
+    Rehearsal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +66,10 @@ enum Rules {
     /// The rules of release 0.7.
     None,
     KeepsAddresses,
+    /// Rule 2 is missing.
     BelievesLeaps,
+    /// No leap is believed from a caller, except from a newcomer that knows it at the callee's own address.
+    JudgesLeapsByAddress,
     BelievesCallers,
     BelievesAnswers,
 }
@@ -47,20 +83,22 @@ enum Phase {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    rosters: [Roster; 5],
-    phases: [Phase; 5],
+    rosters: [Roster; 6],
+    phases: [Phase; 6],
 }
 
 impl State {
     fn first(scope: Scope) -> State {
         let roster = |at: usize| {
-            let (place, member) = PROCESSES[at];
+            let member = PROCESSES[at].1;
             let mut own = identity(member, founded());
-            if at >= ORIGINALS && scope.is_accepted {
-                own = own.accepted_as_latest();
-            }
             if at >= ORIGINALS {
-                own = own.started(address(place));
+                own = match scope.file {
+                    AcceptFile::Absent => own,
+                    AcceptFile::Empty => own.accepted_as_latest(),
+                    AcceptFile::Rehearsal => own.accepted_for_rehearsal().unwrap(),
+                };
+                own = own.started(scope.announced(at));
             }
             let mut roster = own.stage.roster().unwrap().clone();
             if matches!(scope.rules, Rules::None | Rules::KeepsAddresses) {
@@ -69,9 +107,11 @@ impl State {
             }
             roster
         };
+        // Two reverted volumes are a quorum. A third would only multiply the states.
+        let running = if scope.is_reverted { 2 } else { ORIGINALS };
         State {
             rosters: std::array::from_fn(roster),
-            phases: std::array::from_fn(|at| match at < ORIGINALS {
+            phases: std::array::from_fn(|at| match at < running {
                 true => Phase::Running,
                 false => Phase::Stopped,
             }),
@@ -116,26 +156,41 @@ impl State {
         }
     }
 
-    fn call(&self, scope: Scope, from: usize, to: usize, next: &mut Vec<State>) {
+    fn call(
+        &self,
+        scope: Scope,
+        from: usize,
+        to: usize,
+        next: &mut Vec<State>,
+    ) -> Result<(), &'static str> {
         let (caller, callee) = (self.identity(from), self.identity(to));
         let is_off = |rules| [Rules::None, rules].contains(&scope.rules);
+        let verdict = match scope.rules {
+            Rules::None | Rules::BelievesLeaps => Verdict::Believe,
+            Rules::JudgesLeapsByAddress => judge_by_address(&callee, &caller),
+            _ => callee.judge_caller(&caller),
+        };
         let restart = callee.restart_of(&caller);
-        let verdicts = match callee.judge_caller(&caller) {
-            verdict if verdict != Verdict::Believe && !is_off(Rules::BelievesLeaps) => {
-                vec![verdict]
-            }
-            _ => self.call_back(
-                scope,
-                to,
-                restart.filter(|_| !is_off(Rules::BelievesCallers)),
-            ),
+        let restart = restart.filter(|_| !is_off(Rules::BelievesCallers));
+        let verdicts = match verdict {
+            Verdict::Believe => self.call_back(scope, to, restart),
+            _ => vec![verdict],
         };
         let moved = caller.restart_of(&callee);
-        let moved = moved.filter(|it| it.has_moved && !is_off(Rules::BelievesAnswers));
+        let moved =
+            moved.filter(|it| it.is_doubtful_in_answer() && !is_off(Rules::BelievesAnswers));
+        let known = self.rosters[from].seats[&callee.member].start;
+        let is_witness = scope.is_reverted && to < ORIGINALS && callee.start().is_outdated(known);
+        let has_older_copy = (0..ORIGINALS).any(|at| {
+            at != from && PROCESSES[at].1 == caller.member.0 && self.phases[at] == Phase::Running
+        });
         for verdict in verdicts {
             let mut called = self.clone();
             if verdict == Verdict::Believe {
                 called.learn(to, caller.member, met(&caller));
+            }
+            if is_witness && !has_older_copy && called.phases[to] != Phase::Refused {
+                return Err(SPARED);
             }
             // The answer may be lost, or may not be believed.
             next.push(called.clone());
@@ -149,16 +204,17 @@ impl State {
             }
             next.push(called);
         }
+        Ok(())
     }
 
-    fn raise(&self, from: usize, confirmer: usize, next: &mut Vec<State>) {
+    fn raise(&self, scope: Scope, from: usize, confirmer: usize, next: &mut Vec<State>) {
         let own = self.identity(from);
         let unreachable = |id| (NodeId(id), Met::Unreachable(String::new()));
-        let mut answers = BTreeMap::from([1, 2, 3].map(unreachable));
+        let mut answers = BTreeMap::from([1, 2, 3, 4].map(unreachable));
         let confirmer = self.identity(confirmer);
         answers.insert(confirmer.member, met(&confirmer));
         let has_written = from == 0 && own.start() == founded().seats[&own.member].start;
-        let place = address(PROCESSES[from].0);
+        let place = scope.announced(from);
         if let Some(raised) = view(&own, &place, &answers).raise(has_written, from as u64) {
             let mut state = self.clone();
             state.rosters[from] = raised.stage.roster().unwrap().clone();
@@ -173,7 +229,7 @@ impl State {
             state.phases[at] = phase;
             state
         };
-        let copies = (ORIGINALS..PROCESSES.len()).filter(|at| self.phases[*at] == Phase::Stopped);
+        let copies = (ORIGINALS..NEWCOMER).filter(|at| self.phases[*at] == Phase::Stopped);
         next.extend(copies.map(|at| with(at, Phase::Running)));
         if scope.restarts && self.identity(1).start().number == 1 {
             let mut restarted = with(1, Phase::Running);
@@ -189,12 +245,43 @@ impl State {
         }
         // A copy changes the members only with a majority, which has confirmed its start.
         let copy = self.identity(ORIGINALS);
-        if self.phases[ORIGINALS] == Phase::Running && !copy.start().is_provisional() {
+        if self.phases[ORIGINALS] != Phase::Running || copy.start().is_provisional() {
+            return;
+        }
+        if !scope.grows {
             let mut state = self.clone();
             let third = state.rosters[ORIGINALS].seats.get_mut(&NodeId(3)).unwrap();
             *third = third.marked_as_left();
             next.push(state);
+        } else if self.phases[NEWCOMER] == Phase::Stopped {
+            let mut state = with(NEWCOMER, Phase::Running);
+            state.rosters[ORIGINALS].admit(Joiner {
+                member: NodeId(4),
+                incarnation: self.identity(NEWCOMER).incarnation,
+                address: scope.announced(NEWCOMER),
+            });
+            state.rosters[NEWCOMER] = state.rosters[ORIGINALS].clone();
+            next.push(state);
         }
+    }
+}
+
+/// See [`Rules::JudgesLeapsByAddress`].
+fn judge_by_address(callee: &Identity, caller: &Identity) -> Verdict {
+    let (own, theirs) = callee.rosters_with(caller).unwrap();
+    let has_leapt = |member: NodeId| {
+        let known = own
+            .seats
+            .get(&member)
+            .filter(|it| !it.has_forgotten_address());
+        known.is_some_and(|it| is_leap(it.start, theirs.seats[&member].start))
+    };
+    let me = callee.member;
+    let is_in_place = has_leapt(me) && own.seats[&me].address == theirs.seats[&me].address;
+    match theirs.present().any(|(member, _)| has_leapt(member)) {
+        true if is_in_place && !own.has(caller.member) => Verdict::Believe,
+        true => Verdict::Separate,
+        false => callee.judge_caller(caller),
     }
 }
 
@@ -208,20 +295,27 @@ fn search(scope: Scope) -> Result<HashSet<State>, &'static str> {
     let (mut seen, mut queue) = (HashSet::from([first.clone()]), VecDeque::from([first]));
     while let Some(state) = queue.pop_front() {
         if state.phases[..ORIGINALS].contains(&Phase::Refused) {
-            return Err(REFUSED);
+            match scope.is_reverted {
+                // The witnesses list only one reverted volume, so nothing is left to check.
+                true => continue,
+                false => return Err(REFUSED),
+            }
         }
         let mut next = Vec::new();
         state.operate(scope, &mut next);
         for from in (0..PROCESSES.len()).filter(|at| state.phases[*at] == Phase::Running) {
             // A removed member is dialled too, to notify it.
-            let peers = [1, 2, 3].into_iter().filter(|id| *id != PROCESSES[from].1);
-            for to in peers.flat_map(|id| state.dialled(scope, from, NodeId(id))) {
+            let peers = state.rosters[from]
+                .seats
+                .keys()
+                .filter(|id| id.0 != PROCESSES[from].1);
+            for to in peers.flat_map(|id| state.dialled(scope, from, *id)) {
                 let is_stray = from >= ORIGINALS && to < ORIGINALS && scope.mistakes.is_empty();
-                if is_stray && scope.is_accepted && scope.rules != Rules::None {
+                if is_stray && scope.file != AcceptFile::Absent && scope.rules != Rules::None {
                     return Err(DIALLED);
                 }
-                state.call(scope, from, to, &mut next);
-                state.raise(from, to, &mut next);
+                state.call(scope, from, to, &mut next)?;
+                state.raise(scope, from, to, &mut next);
             }
         }
         next.retain(|it| *it != state && !seen.contains(it) && seen.insert(it.clone()));
@@ -231,23 +325,58 @@ fn search(scope: Scope) -> Result<HashSet<State>, &'static str> {
 }
 
 const REHEARSAL: Scope = Scope {
-    is_accepted: true,
+    file: AcceptFile::Rehearsal,
     mistakes: &[],
+    announces_original: false,
+    grows: false,
     restarts: true,
+    is_reverted: false,
     rules: Rules::Production,
 };
 
 /// A copy of a stopped member counts as that member, so these originals keep running.
 const UNACCEPTED: Scope = Scope {
-    is_accepted: false,
+    file: AcceptFile::Absent,
     restarts: false,
     ..REHEARSAL
+};
+
+/// The newcomer of a rehearsal calls an original, at the address that its copy announces.
+const GROWN_REHEARSAL: Scope = Scope {
+    mistakes: &[1],
+    announces_original: true,
+    grows: true,
+    restarts: false,
+    ..REHEARSAL
+};
+
+/// Without the mark, only a running original shows that its copy is one.
+const UNMARKED: Scope = Scope {
+    file: AcceptFile::Empty,
+    mistakes: &[1, 3],
+    restarts: false,
+    ..REHEARSAL
+};
+
+/// A member that was added after a recovery elsewhere calls a reverted volume.
+const NEW_WITNESS: Scope = Scope {
+    mistakes: &[1],
+    grows: true,
+    is_reverted: true,
+    ..UNMARKED
+};
+
+/// Member 2 calls a reverted volume from a new address, while its former address is dead.
+const MOVED_WITNESS: Scope = Scope {
+    grows: false,
+    restarts: true,
+    ..NEW_WITNESS
 };
 
 const MISTAKES: [&[u32]; 3] = [&[], &[3], &[1, 2, 3]];
 
 #[test]
-fn accepted_copies_find_each_other_and_end_no_original() {
+fn rehearsed_copies_find_each_other_and_end_no_original() {
     for mistakes in MISTAKES {
         let states = search(Scope {
             mistakes,
@@ -260,13 +389,43 @@ fn accepted_copies_find_each_other_and_end_no_original() {
 }
 
 #[test]
+fn the_newcomer_of_a_rehearsal_ends_no_original() {
+    let states = search(GROWN_REHEARSAL).unwrap();
+    assert!(
+        states
+            .iter()
+            .any(|it| it.phases[NEWCOMER] == Phase::Running)
+    );
+}
+
+#[test]
+fn unmarked_copies_end_no_original_while_their_own_originals_run() {
+    for announces_original in [false, true] {
+        let states = search(Scope {
+            announces_original,
+            ..UNMARKED
+        });
+        let has_removed = |it: &State| !it.rosters[ORIGINALS + 1].has(NodeId(3));
+        assert!(states.unwrap().iter().any(has_removed));
+    }
+}
+
+#[test]
+fn a_witness_of_a_recovery_ends_a_reverted_volume() {
+    for scope in [NEW_WITNESS, MOVED_WITNESS] {
+        let states = search(scope).unwrap();
+        assert!(states.iter().any(|it| it.phases[0] == Phase::Refused));
+    }
+}
+
+#[test]
 fn other_copies_are_refused_and_end_no_running_original() {
     for mistakes in MISTAKES {
         let states = search(Scope {
             mistakes,
             ..UNACCEPTED
         });
-        let are_refused = |it: &State| it.phases[ORIGINALS..] == [Phase::Refused; 2];
+        let are_refused = |it: &State| it.phases[ORIGINALS..NEWCOMER] == [Phase::Refused; 2];
         assert!(states.unwrap().iter().any(are_refused), "{mistakes:?}");
     }
 }
@@ -288,8 +447,28 @@ fn the_search_finds_each_known_bad_variant() {
         (Rules::BelievesLeaps, mistaken, REFUSED),
         (Rules::BelievesCallers, UNACCEPTED, REFUSED),
         (Rules::BelievesAnswers, UNACCEPTED, REFUSED),
-        // This is the admitted limit.
+        (Rules::BelievesCallers, UNMARKED, REFUSED),
+        (Rules::JudgesLeapsByAddress, GROWN_REHEARSAL, REFUSED),
+        (Rules::JudgesLeapsByAddress, NEW_WITNESS, SPARED),
+        (Rules::JudgesLeapsByAddress, MOVED_WITNESS, SPARED),
+        // These are the admitted limits.
         (Rules::Production, moved, REFUSED),
+        (
+            Rules::Production,
+            Scope {
+                grows: true,
+                ..UNMARKED
+            },
+            REFUSED,
+        ),
+        (
+            Rules::Production,
+            Scope {
+                restarts: true,
+                ..UNMARKED
+            },
+            REFUSED,
+        ),
     ] {
         let scope = Scope { rules, ..scope };
         assert_eq!(search(scope).err(), Some(violation), "{scope:?}");

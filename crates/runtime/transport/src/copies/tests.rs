@@ -114,12 +114,54 @@ fn a_caller_is_believed_about_any_start_that_writes_alone_explain() {
 }
 
 #[test]
-fn of_two_members_with_leaps_each_answers_the_other() {
-    let [one, other] = [1, 2].map(|id| knowing(id, id, provisional(1 + ACCEPTED_STEP)));
-    assert_eq!(one.judge_caller(&other), Verdict::Ignore);
-    let original = identity(3, founded());
-    assert_eq!(original.judge_caller(&one), Verdict::Separate);
-    assert_eq!(one.judge_caller(&original), Verdict::Believe);
+fn a_leap_is_separate_only_if_a_start_from_before_it_still_runs() {
+    let own = knowing(1, 2, confirmed(2));
+    let caller = knowing(2, 2, confirmed(ACCEPTED_STEP + 5));
+    assert_eq!(own.judge_caller(&caller), Verdict::Believe);
+    let leap = own.restart_of(&caller).unwrap();
+    for (running, verdict) in [
+        (confirmed(2), Some(Verdict::Separate)),
+        (provisional(900), Some(Verdict::Separate)),
+        (caller.start(), Some(Verdict::Believe)),
+        // This member would refuse that directory, so it is not the original.
+        (confirmed(1), None),
+    ] {
+        let answer = knowing(2, 2, running);
+        assert_eq!(leap.verdict(&answer), verdict, "{running:?}");
+    }
+}
+
+#[test]
+fn fewer_than_32_recoveries_are_not_taken_for_a_rehearsal() {
+    let reverted = identity(1, founded());
+    let verdict = |count: u32| {
+        let witness = knowing(2, 1, confirmed(1 + count * ACCEPTED_STEP));
+        reverted.judge_caller(&witness)
+    };
+    assert_eq!([31, 32].map(verdict), [Verdict::Believe, Verdict::Separate]);
+}
+
+#[test]
+fn a_rehearsal_of_a_rehearsal_is_refused_until_the_numbers_run_out() {
+    let mut roster = founded();
+    // The member that is copied has a low start of its own in every other round.
+    for member in [1, 2].into_iter().cycle().take(15) {
+        let copy = identity(member, roster.clone()).accepted_for_rehearsal();
+        let (original, copy) = (identity(3, roster), copy.unwrap());
+        assert_eq!(original.judge_caller(&copy), Verdict::Separate);
+        roster = copy.stage.roster().unwrap().clone();
+    }
+    assert_eq!(identity(1, roster).accepted_for_rehearsal(), None);
+}
+
+#[test]
+fn a_rehearsal_is_refused_after_its_copied_member_has_left() {
+    let copy = identity(1, founded()).accepted_for_rehearsal().unwrap();
+    let mut roster = copy.stage.roster().unwrap().clone();
+    let removed = roster.seats[&NodeId(1)].marked_as_left();
+    roster.seats.insert(NodeId(1), removed);
+    let verdict = identity(1, founded()).judge_caller(&identity(4, roster));
+    assert_eq!(verdict, Verdict::Separate);
 }
 
 #[test]

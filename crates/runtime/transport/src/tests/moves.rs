@@ -128,37 +128,97 @@ async fn a_member_that_has_moved_on_a_full_disk_announces_it_once_there_is_space
     [n1, n2].iter().for_each(Transport::shutdown);
 }
 
-#[tokio::test]
-async fn a_volume_from_before_a_leap_is_refused_by_a_member_that_was_added_later() {
-    for (has_moved, lists_witness) in [(false, false), (true, true), (true, false)] {
-        let ((first, one), (second, two)) = (listener().await, listener().await);
-        let mut later = roster(Origin::Newcomer, [&one, &two]);
-        let entry = later.seats.get_mut(&N1).unwrap();
-        entry.start = crate::Start {
-            number: 1,
-            nonce: 1,
-        };
-        let mut alone = later.clone();
-        alone.seats.remove(&N2);
-        let entry = later.seats.get_mut(&N1).unwrap();
-        entry.start.number += crate::starts::ACCEPTED_STEP;
-        if has_moved {
-            entry.address = Some(address(&abandoned().await));
-        }
-        let listed = Vec::from_iter(lists_witness.then_some((N2, two.as_str())));
-        let n1 = start(membership(N1, &alone, &one), &listed, first);
-        let n2 = start(membership(N2, &later, &two), &[(N1, &one)], second);
-        let status = n1.membership_status();
-        if has_moved && !lists_witness {
-            // This is also the original of a copy that has grown elsewhere.
-            let is_separate = |error: String| error.contains("different copies");
-            until(|| n2.dial_error(N1).is_some_and(is_separate)).await;
-            assert_eq!(*status.borrow(), MembershipStatus::Founded);
-        } else {
-            let (member, peer) = (N1, N2);
-            let refused = MembershipStatus::Refused(FoundingError::Outdated { member, peer });
-            until(|| *status.borrow() == refused).await;
-        }
-        [n1, n2].iter().for_each(Transport::shutdown);
+/// `roster` after `member` was accepted by `accept`, has started at `peer`, and has met the others.
+fn after(accept: fn(Identity) -> Identity, roster: &Roster, member: NodeId, peer: &str) -> Roster {
+    let accepted = accept(membership(member, roster, peer).identity).started(address(peer));
+    roster.merged(accepted.stage.roster().unwrap())
+}
+
+fn rehearse(identity: Identity) -> Identity {
+    identity.accepted_for_rehearsal().unwrap()
+}
+
+/// Members 1 and 2, whose first starts are confirmed. Their announced addresses are dialled before the configured ones.
+fn snapshot(addresses: [&str; 2]) -> Roster {
+    let mut roster = roster(Origin::Newcomer, addresses);
+    for entry in roster.seats.values_mut() {
+        (entry.start.number, entry.start.nonce) = (1, 1);
     }
+    roster
+}
+
+/// Starts member 1 with `earlier`, and member 2 with `later` and a configuration that leads to member 1. Returns whether
+/// member 1 is ended by the call. Otherwise it has refused the call.
+async fn is_ended_by_call(
+    (earlier, first): (&Roster, TcpListener),
+    (later, second): (&Roster, TcpListener),
+) -> bool {
+    let [one, two] = [&first, &second].map(|it| it.local_addr().unwrap().to_string());
+    let n1 = start(membership(N1, earlier, &one), &[], first);
+    let n2 = start(membership(N2, later, &two), &[(N1, &one)], second);
+    let status = n1.membership_status();
+    let (member, peer) = (N1, N2);
+    let outdated = MembershipStatus::Refused(FoundingError::Outdated { member, peer });
+    let is_separate = |error: String| error.contains("different copies");
+    until(|| *status.borrow() == outdated || n2.dial_error(N1).is_some_and(is_separate)).await;
+    let is_ended = *status.borrow() != MembershipStatus::Founded;
+    [n1, n2].iter().for_each(Transport::shutdown);
+    is_ended
+}
+
+/// A lone founder is accepted by `accept`, and adds member 2, which calls the founder's earlier directory.
+async fn is_ended_by_newcomer(accept: fn(Identity) -> Identity, has_moved: bool) -> bool {
+    let ((first, one), (second, two)) = (listener().await, listener().await);
+    let mut alone = snapshot([&one, &two]);
+    alone.seats.remove(&N2);
+    let announced = if has_moved { abandoned().await } else { one };
+    let mut later = after(accept, &alone, N1, &announced);
+    later.admit(Joiner {
+        member: N2,
+        incarnation: Incarnation::random(),
+        address: address(&two),
+    });
+    is_ended_by_call((&alone, first), (&later, second)).await
+}
+
+/// Both members are accepted by `accept`, and member 2 moves. It calls the earlier directory of member 1.
+async fn is_ended_by_moved_peer(accept: fn(Identity) -> Identity, has_original: bool) -> bool {
+    let ((first, one), (second, two)) = (listener().await, listener().await);
+    let (former_listener, former) = listener().await;
+    let earlier = snapshot([&one, &former]);
+    let later = after(accept, &after(accept, &earlier, N1, &one), N2, &two);
+    let original =
+        has_original.then(|| start(membership(N2, &earlier, &former), &[], former_listener));
+    let is_ended = is_ended_by_call((&earlier, first), (&later, second)).await;
+    original.iter().for_each(Transport::shutdown);
+    is_ended
+}
+
+#[tokio::test]
+async fn a_volume_from_before_a_recovery_is_refused_by_a_member_that_was_added_later() {
+    for has_moved in [false, true] {
+        assert!(is_ended_by_newcomer(Identity::accepted_as_latest, has_moved).await);
+    }
+}
+
+#[tokio::test]
+async fn a_volume_from_before_a_recovery_is_refused_by_a_member_that_has_moved() {
+    assert!(is_ended_by_moved_peer(Identity::accepted_as_latest, false).await);
+}
+
+#[tokio::test]
+async fn the_newcomer_of_a_rehearsal_ends_no_original_at_whichever_address_its_copy_announces() {
+    for has_moved in [false, true] {
+        assert!(!is_ended_by_newcomer(rehearse, has_moved).await);
+    }
+}
+
+#[tokio::test]
+async fn a_rehearsed_copy_ends_no_member_while_its_original_is_down() {
+    assert!(!is_ended_by_moved_peer(rehearse, false).await);
+}
+
+#[tokio::test]
+async fn an_unmarked_copy_ends_no_member_while_its_original_runs() {
+    assert!(!is_ended_by_moved_peer(Identity::accepted_as_latest, true).await);
 }
