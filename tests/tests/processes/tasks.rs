@@ -22,7 +22,7 @@ const SOURCES: [&str; 7] = [
 const ARCHIVE_SOURCES: &str = "crates/traces/export/src/archive.rs";
 
 /// The tasks that a start of these servers does not reach.
-const NOT_STARTED: [&str; 14] = [
+const NOT_STARTED: [&str; 15] = [
     // The test of `quorate-etcd` has these.
     "observer",
     "observer images",
@@ -38,6 +38,7 @@ const NOT_STARTED: [&str; 14] = [
     // These follow an event.
     "late group",
     "notice of removal",
+    "requests to join",
     "store-compaction",
     "suspension",
 ];

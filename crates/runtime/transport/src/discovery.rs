@@ -4,7 +4,7 @@ use crate::call_back::check_answer;
 use crate::config::Place;
 use crate::founding::{Introduced, Met};
 use crate::frame::Hello;
-use crate::identity::{Identity, Stage};
+use crate::identity::{Identity, Roster, Stage};
 use crate::link::Link;
 use crate::members::Members;
 use crate::net::Way;
@@ -14,9 +14,11 @@ use crate::starts::Start;
 use crate::transport::Shared;
 use crate::versions::PROTOCOL_VERSIONS;
 use quorate_machine::NodeId;
+use quorate_process::task::SpawnBoxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -25,6 +27,8 @@ use tonic::{Code, Status};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most times that a removed member is notified, a second apart, until one attempt succeeds.
 const REMOVAL_NOTICES_MAX: u32 = 30;
+/// The pause between requests to join that go to members which the configuration does not lead to.
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// Exchanges identities with the peer of `link` until the cluster is founded and the peer knows it, again whenever
 /// something has changed, and for as long as the peer is not connected.
@@ -105,6 +109,45 @@ fn concerning(peer: NodeId, own: &Identity) -> Identity {
         }
     }
     own
+}
+
+/// Until this node is added, introduces it to the members that it finds only through the rosters of its peers.
+///
+/// A leader adds only the nodes that have asked it, and may have moved or joined since this node was configured.
+pub(crate) async fn ask_to_join(shared: Arc<Shared>, members: Arc<Members>) {
+    let mut known: Option<Roster> = None;
+    loop {
+        sleep(JOIN_PAUSE).await;
+        if !members.is_joining() {
+            return;
+        }
+        let answered = members.peer_rosters();
+        for theirs in answered.values() {
+            let same_cluster = known.filter(|it| it.cluster_id == theirs.cluster_id);
+            known = Some(same_cluster.map_or_else(|| theirs.clone(), |it| theirs.merged(&it)));
+        }
+        let mut calls = JoinSet::new();
+        for (peer, _) in known.iter().flat_map(Roster::present) {
+            if peer != shared.config.me && !answered.contains_key(&peer) {
+                let places = shared.places_by(known.as_ref(), peer);
+                calls.spawn_boxed(ask_member(shared.clone(), members.clone(), peer, places));
+            }
+        }
+        while calls.join_next().await.is_some() {}
+    }
+}
+
+/// Only an answer that admits this node counts, so a member that the operator has not listed cannot end it.
+async fn ask_member(shared: Arc<Shared>, members: Arc<Members>, peer: NodeId, places: Vec<Place>) {
+    let mut caller = Caller::default();
+    let met = caller.meet(&places, &shared, &members, peer).await;
+    let own = members.identity();
+    if let Met::Member(theirs) = &met
+        && let Stage::Founded(roster) = &theirs.identity.stage
+        && roster.incarnation(own.member) == Some(own.incarnation)
+    {
+        members.learn(peer, met);
+    }
 }
 
 /// Notifies a member of its removal, if it can be reached soon. Otherwise the member finds out when it starts again.

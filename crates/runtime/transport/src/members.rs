@@ -205,6 +205,19 @@ impl Members {
         roster.seats.remove(&member)?.address
     }
 
+    /// The rosters of the peers that have answered the latest introduction as members of a founded cluster.
+    pub(crate) fn peer_rosters(&self) -> BTreeMap<NodeId, Roster> {
+        let mut rosters = BTreeMap::new();
+        for (peer, met) in self.met.lock().iter() {
+            if let Met::Member(theirs) = met
+                && let Stage::Founded(roster) = &theirs.identity.stage
+            {
+                rosters.insert(*peer, roster.clone());
+            }
+        }
+        rosters
+    }
+
     pub(crate) fn cluster_id(&self) -> Option<u64> {
         match &self.identity.borrow().stage {
             Stage::Founded(roster) => Some(roster.cluster_id),

@@ -249,6 +249,11 @@ impl Transport {
         }
         let running = self.0.tasks.spawn("membership", members.clone().run());
         dialers.common.push(running);
+        if members.is_joining() {
+            let asking = discovery::ask_to_join(self.0.clone(), members.clone());
+            let asking = self.0.tasks.spawn("requests to join", asking);
+            dialers.common.push(asking);
+        }
         let shared = Arc::downgrade(&self.0);
         let following = self.0.tasks.spawn("roster following", async move {
             let mut changes = members.identity_changes();
@@ -526,9 +531,14 @@ impl Shared {
     /// The places whose names the certificate of `peer` may have. An accepted copy has forgotten the addresses of some.
     pub(crate) fn named_places(&self, peer: NodeId) -> Vec<Place> {
         let roster = self.members.as_ref().and_then(|members| members.roster());
+        self.places_by(roster.as_ref(), peer)
+    }
+
+    /// Like [`Shared::named_places`], with `roster` in place of this node's own.
+    pub(crate) fn places_by(&self, roster: Option<&Roster>, peer: NodeId) -> Vec<Place> {
         let is_listed = self.config.peers.contains_key(&peer);
         let listed = is_listed.then(|| Place::listed(&self.config, self.tls.as_ref(), peer));
-        self.directions.lock().places(peer, listed, roster.as_ref())
+        self.directions.lock().places(peer, listed, roster)
     }
 
     /// This node's handshake for `peer`.

@@ -248,7 +248,7 @@ impl MembershipChange {
         let mut missing = None;
         let mut found = Vec::new();
         for id in &self.add {
-            // A new node asks only the members in its configuration, so the leader may not know its release.
+            // A node of an earlier release asks only the members in its configuration, so the leader may not know its release.
             if let Some(why) = survey.joiner_refusal(*id) {
                 return Err(ChangeError::JoinerRefused(why.clone()));
             }

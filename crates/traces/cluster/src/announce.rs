@@ -119,28 +119,19 @@ async fn follow_seeds(shared: &Shared) -> Result<bool, StartError> {
     let Some(identity) = blocking(move || Identity::read(&dir)).await? else {
         return Ok(false);
     };
-    let mut moved = BTreeMap::new();
-    for (id, address) in member::running_members(options, &identity).await {
-        // The leader must hear this node, but is no seed if its address was in doubt at the time.
-        let is_taken = address == options.peer || identity.seeds.values().any(|it| *it == address);
-        if !is_taken && !identity.seeds.contains_key(&id.0) && id != shared.id {
-            moved.insert(id.0, address);
-            continue;
+    let mut running = BTreeMap::new();
+    for (id, mut address) in member::running_members(options, &identity).await {
+        // A second address of a seed is no reason to start again.
+        if let Some(known) = identity.seeds.get(&id.0).filter(|it| **it != address) {
+            let answer = seeds::ask(known, options.tls.as_ref()).await;
+            if matches!(answer, Ok(Introduction::Member { node, .. }) if node == id) {
+                address.clone_from(known);
+            }
         }
-        let Some(known) = identity.seeds.get(&id.0).filter(|it| **it != address) else {
-            continue;
-        };
-        let answer = seeds::ask(known, options.tls.as_ref()).await;
-        if !matches!(answer, Ok(Introduction::Member { node, .. }) if node == id) {
-            moved.insert(id.0, address);
-        }
-    }
-    if moved.is_empty() {
-        return Ok(false);
+        running.insert(id.0, address);
     }
     let dir = options.dir.clone();
-    blocking(move || identity.move_seeds(&dir, moved)).await?;
-    Ok(true)
+    blocking(move || identity.move_seeds(&dir, running)).await
 }
 
 /// Looks for another cluster at the addresses that the members had before a recovery. The nodes there have founded it if their

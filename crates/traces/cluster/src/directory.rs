@@ -43,7 +43,7 @@ pub struct Identity {
     pub node: NodeId,
     token: u64,
     /// The nodes at the time of joining. They are used only until the Raft group has added this one.
-    pub(crate) seeds: BTreeMap<u32, String>,
+    pub seeds: BTreeMap<u32, String>,
     /// Whether the Raft node has been created. From then on its folder must not be missing.
     has_member: bool,
     /// The members that had this node's address when it joined.
@@ -195,14 +195,21 @@ impl Identity {
         self.write(dir)
     }
 
-    /// Records new addresses of some seeds.
-    pub(crate) fn move_seeds(
+    /// Records the `running` members as seeds, and returns whether that is a change. A seed at whose address another member
+    /// answers is dropped, because the Raft node takes each address only once.
+    pub fn move_seeds(
         mut self,
         dir: &Path,
-        moved: BTreeMap<u32, String>,
-    ) -> Result<(), StartError> {
-        self.seeds.extend(moved);
-        self.write(dir)
+        running: BTreeMap<u32, String>,
+    ) -> Result<bool, StartError> {
+        let before = self.seeds.clone();
+        let is_taken = |address: &String| running.values().any(|it| it == address);
+        self.seeds.retain(|_, address| !is_taken(address));
+        self.seeds.extend(running);
+        if self.seeds == before {
+            return Ok(false);
+        }
+        self.write(dir).map(|()| true)
     }
 
     pub(crate) fn forget_seeds(&mut self, dir: &Path) -> Result<(), StartError> {

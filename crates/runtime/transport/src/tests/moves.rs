@@ -128,6 +128,40 @@ async fn a_member_that_has_moved_on_a_full_disk_announces_it_once_there_is_space
     [n1, n2].iter().for_each(Transport::shutdown);
 }
 
+/// Node 3 lists member 2, and member 1 at a former address or not at all. Only member 1 learns that node 3 is added.
+async fn joins_through_member_1(is_listed: bool) {
+    let ((first, one), (second, two)) = (listener().await, listener().await);
+    let ((third, three), former) = (listener().await, abandoned().await);
+    let mut roster = roster(Origin::Founder, [&one, &two]);
+    let n1 = start(membership(N1, &roster, &one), &[(N2, &two)], first);
+    let n2 = start(membership(N2, &roster, &two), &[(N1, &one)], second);
+    let mut new = membership(N1, &roster, &three);
+    new.identity.member = NodeId(3);
+    new.identity.incarnation = Incarnation::random();
+    new.identity.stage = Stage::Fresh;
+    new.joins = true;
+    let mut listed = vec![(N2, two.as_str())];
+    listed.extend(is_listed.then_some((N1, former.as_str())));
+    let n3 = start(new, &listed, third);
+
+    until(|| !n1.joiners().is_empty()).await;
+    n2.shutdown();
+    roster.admit(n1.joiners().remove(0));
+    n1.decide(roster.seats);
+    until(|| n3.stats().get(&N1).is_some_and(|it| it.connected)).await;
+    [n1, n3].iter().for_each(Transport::shutdown);
+}
+
+#[tokio::test]
+async fn a_new_node_asks_a_member_that_its_configuration_lacks() {
+    joins_through_member_1(false).await;
+}
+
+#[tokio::test]
+async fn a_new_node_asks_a_member_that_has_moved() {
+    joins_through_member_1(true).await;
+}
+
 /// `roster` after `member` was accepted by `accept`, has started at `peer`, and has met the others.
 fn after(accept: fn(Identity) -> Identity, roster: &Roster, member: NodeId, peer: &str) -> Roster {
     let accepted = accept(membership(member, roster, peer).identity).started(address(peer));

@@ -36,6 +36,27 @@ fn an_emptied_log_or_store_is_refused() {
 }
 
 #[test]
+fn a_running_member_replaces_the_seed_that_had_its_address() {
+    let seeds = |all: &[(u32, &str)]| all.iter().map(|(id, it)| (*id, it.to_string())).collect();
+    let dir = member();
+    let read = || Identity::read(dir.path()).unwrap().unwrap();
+    let record = |running| read().move_seeds(dir.path(), seeds(running)).unwrap();
+    assert!(record(&[(3, "a:1"), (4, "b:1")]));
+
+    // Node 1 was no seed. Node 4 does not answer, and may return.
+    assert!(record(&[(1, "a:1")]));
+    assert_eq!(read().seeds, seeds(&[(1, "a:1"), (4, "b:1")]));
+    assert!(
+        !record(&[(1, "a:1")]),
+        "the node would start again for ever"
+    );
+
+    // One seed moves to the address of another.
+    assert!(record(&[(4, "a:1")]));
+    assert_eq!(read().seeds, seeds(&[(4, "a:1")]));
+}
+
+#[test]
 fn one_file_with_a_bad_sector_is_restored_from_the_other_two() {
     let Some(outage) = on_a_bad_disk() else {
         return;
