@@ -140,6 +140,37 @@ fn files_that_cannot_be_used_are_refused_by_the_check() {
     assert!(said.contains("tls.clients: the key in"), "{said}");
 }
 
+#[simulated(or_real_time)]
+fn the_check_warns_of_each_expired_certificate() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let (dir, now) = (TempDir::new().unwrap(), SystemTime::now());
+    let authority = Authority::new(dir.path(), "ca");
+    let expired = authority.issue_valid("old", &["127.0.0.1"], now - 9 * DAY, now - DAY);
+    let valid = authority.issue("new", &["127.0.0.1"]);
+    let (ca, file) = (authority.cert(), dir.path().join("collector.toml"));
+    for start in [
+        "[tls.clients]",
+        "[tls.query]",
+        "[cluster]\npeer = '127.0.0.1:7000'\n[tls.peers]",
+        "[region]\nname = 'a'\n[[region.peer]]\nname = 'b'\nendpoints = ['https://127.0.0.1:7001']",
+    ] {
+        for (Issued { cert, key }, warnings) in [(&expired, 1), (&valid, 0)] {
+            let text = format!("{start}\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}\n");
+            fs::write(&file, text).unwrap();
+            let mut command = programs::command(binary::quorate());
+            let checked = command.args(["collector", "config", "check"]).arg(&file);
+            let checked = checked.output().unwrap();
+            let said = String::from_utf8(checked.stderr).unwrap();
+            assert!(checked.status.success(), "{start}: {said}");
+            assert_eq!(
+                said.matches("has expired").count(),
+                warnings,
+                "{start}: {said}"
+            );
+        }
+    }
+}
+
 #[simulated]
 async fn a_certificate_that_expires_is_a_finding() {
     const LIFETIME: Duration = Duration::from_secs(30);

@@ -243,7 +243,10 @@ impl ConfigAction {
                 written.map_err(Failure::local("writing to standard output"))?;
             }
             ConfigAction::Check { file } => {
-                Settings::read(&file).map_err(usage)?;
+                let settings = Settings::read(&file).map_err(usage)?;
+                for warning in settings.certificate_warnings().map_err(usage)? {
+                    log::line(format_args!("quorate: warning: {warning}"));
+                }
                 log::line(format_args!("quorate: {} is in order", file.display()));
             }
         }

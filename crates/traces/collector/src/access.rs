@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use axum::Router;
 use quorate_access::{Access, Policy, Right, Rule};
+use quorate_tls::{Expiry, Tls};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use toml::Spanned;
@@ -134,6 +135,26 @@ impl Settings {
         Relays::new(&settings.relay)?;
         Tenants::new(settings.tenant.as_deref())?;
         Ok(settings)
+    }
+
+    /// A warning for each certificate that has expired or soon will. A collector starts with such certificates.
+    ///
+    /// # Errors
+    ///
+    /// If the settings are invalid, or a file cannot be used.
+    #[doc(hidden)]
+    pub fn certificate_warnings(&self) -> Result<Vec<String>, ConfigError> {
+        let mut ports = self.config.prepare()?.tls;
+        ports.peers = self.cluster.open_tls()?;
+        let mut regions = Vec::new();
+        for peer in &self.region.peers {
+            regions.extend(peer.credentials().map_err(ConfigError::Invalid)?.tls);
+        }
+        let all = Vec::from_iter(ports.by_port().map(|(_, tls)| tls).chain(&regions));
+        let texts = Tls::expiries(&all).into_iter();
+        Ok(texts
+            .map(|(Expiry::Soon(text) | Expiry::Past(text))| text)
+            .collect())
     }
 
     fn parse(text: &str) -> Result<Self, toml::de::Error> {

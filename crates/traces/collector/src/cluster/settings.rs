@@ -208,7 +208,7 @@ impl ClusterSettings {
         self.open_tls().map(drop)
     }
 
-    fn open_tls(&self) -> Result<Option<Tls>, ConfigError> {
+    pub(crate) fn open_tls(&self) -> Result<Option<Tls>, ConfigError> {
         let Some(PeerCertificates { ca, cert, key }) = self.tls.clone() else {
             return Ok(None);
         };

@@ -161,7 +161,7 @@ impl RegionPeer {
     }
 
     /// Reads the certificates and the token.
-    pub(super) fn credentials(&self) -> Result<Credentials, String> {
+    pub(crate) fn credentials(&self) -> Result<Credentials, String> {
         let own = match (&self.ca, self.cert.clone(), self.key.clone()) {
             (_, None, None) => None,
             (Some(_), Some(cert), Some(key)) => Some(KeyPair { cert, key }),
