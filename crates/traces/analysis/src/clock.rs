@@ -21,9 +21,10 @@
 
 use std::collections::VecDeque;
 
-use quorate_trace::wire::{Span, SpanKind, Value};
+use quorate_trace::wire::{Span, SpanKind};
 
 use crate::causality::is_detached;
+use crate::conventions::Place;
 use crate::graph::NONE;
 use crate::{Graph, times};
 
@@ -183,17 +184,8 @@ fn clocks_of<'s>(spans: &[Span<'s>]) -> (Vec<Clock<'s>>, Vec<u32>) {
 
 /// The host whose clock it is, or else the instance of the service.
 fn instance<'s>(span: &Span<'s>) -> Option<&'s str> {
-    let (mut host, mut instance) = (None, None);
-    for (key, value) in span.resource_attributes() {
-        if let Value::String(text) = value {
-            match key {
-                "host.id" | "host.name" => host = host.or(Some(text)),
-                "service.instance.id" => instance = Some(text),
-                _ => {}
-            }
-        }
-    }
-    host.or(instance)
+    let place = Place::of(span);
+    place.host.or(place.instance)
 }
 
 fn samples(graph: &Graph<'_, '_>, of_span: &[u32]) -> Vec<Sample> {

@@ -10,86 +10,56 @@
 //! The *source* of a failure is the child that failed last. A child is not considered if a retry of it succeeded,
 //! or if the parent did not wait for it. A cancelled child is considered only if no other child failed.
 
-use std::sync::LazyLock;
+use quorate_trace::wire::{Span, SpanKind, StatusCode};
 
-use memchr::memmem::Finder;
-use quorate_trace::wire::{Span, SpanKind, StatusCode, Value};
-
+use crate::attempts::request;
 use crate::causality::is_detached;
+use crate::conventions::{self, Key, Known, RpcStatus};
 use crate::graph::NONE;
-use crate::report::quoted;
 use crate::{Graph, times};
 
 /// Failed children of one span that are checked for retries. The limit keeps the analysis linear.
 const CANDIDATES_MAX: usize = 8;
 
-const GRPC_CANCELLED: i64 = 1;
-const GRPC_DEADLINE_EXCEEDED: i64 = 4;
-/// The codes that OpenTelemetry's conventions treat as an error of a gRPC server.
-const GRPC_SERVER_ERRORS: [i64; 6] = [2, 4, 12, 13, 14, 15];
 /// The code that nginx and others record when the client closed the connection.
 const HTTP_CLIENT_CLOSED: i64 = 499;
-
-/// The protobuf encoding of the attribute key `error`. Every sealed span is checked for this attribute, and a
-/// search in the span's bytes is several times faster than decoding its attributes.
-static ERROR_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\x0a\x05error"));
 
 /// Whether a span reports an error: by its status, or without one by the attribute `error`.
 pub(crate) fn reports_error(span: &Span<'_>) -> bool {
     match span.status {
         StatusCode::Error => true,
         StatusCode::Ok => false,
-        StatusCode::Unset => {
-            ERROR_KEY.find(span.bytes()).is_some()
-                && span.attribute("error").is_some_and(|value| is_true(&value))
-        }
+        StatusCode::Unset => conventions::has_error_flag(span),
     }
 }
 
-fn is_true(value: &Value<'_>) -> bool {
-    matches!(value, Value::Bool(true) | Value::String("true" | "True"))
-}
-
 /// The result codes in a span's attributes.
-#[derive(Default)]
-struct Codes {
+struct Codes<'s> {
     http: Option<i64>,
-    grpc: Option<i64>,
+    rpc: Option<RpcStatus<'s>>,
     has_error_type: bool,
 }
 
-impl Codes {
-    fn of(span: &Span<'_>) -> Self {
-        // Envoy and Zipkin record numbers as text.
-        let number = |value| match value {
-            Value::Int(number) => Some(number),
-            Value::String(text) => text.parse().ok(),
-            _ => None,
-        };
-        let mut codes = Codes::default();
-        for (key, value) in span.attributes().unread() {
-            match key {
-                b"http.response.status_code" | b"http.status_code" => {
-                    codes.http = number(value.read());
-                }
-                b"rpc.grpc.status_code" | b"grpc.status_code" => codes.grpc = number(value.read()),
-                b"error.type" => codes.has_error_type = true,
-                _ => {}
-            }
+impl<'s> Codes<'s> {
+    fn of(span: &Span<'s>) -> Self {
+        let known = Known::of(span);
+        Codes {
+            http: known.number(Key::HttpStatus),
+            rpc: known.rpc_status(),
+            has_error_type: known.text_or_number(Key::ErrorType).is_some(),
         }
-        codes
     }
 
     fn is_failure(&self) -> bool {
         self.has_error_type
             || self.http.is_some_and(|code| code >= 500)
-            || (self.grpc).is_some_and(|code| GRPC_SERVER_ERRORS.contains(&code))
+            || self.rpc.as_ref().is_some_and(RpcStatus::is_server_error)
     }
 
     fn is_success(&self) -> bool {
         // gRPC reports its failures in responses with the HTTP status 200.
-        match self.grpc {
-            Some(code) => code == 0,
+        match &self.rpc {
+            Some(status) => *status == RpcStatus::OK,
             None => self.http.is_some_and(|code| (100..400).contains(&code)),
         }
     }
@@ -104,7 +74,7 @@ pub(crate) fn was_rejected(span: &Span<'_>) -> bool {
 /// Whether the span failed because its caller no longer needed the result.
 pub(crate) fn was_cancelled(span: &Span<'_>) -> bool {
     let codes = Codes::of(span);
-    codes.grpc == Some(GRPC_CANCELLED)
+    codes.rpc == Some(RpcStatus::CANCELLED)
         || codes.http == Some(HTTP_CLIENT_CLOSED)
         || mentions(span, &["canceled", "cancelled", "cancellation"])
 }
@@ -112,51 +82,14 @@ pub(crate) fn was_cancelled(span: &Span<'_>) -> bool {
 /// Whether the span was cancelled or ran out of time.
 pub(crate) fn was_interrupted(span: &Span<'_>) -> bool {
     was_cancelled(span)
-        || Codes::of(span).grpc == Some(GRPC_DEADLINE_EXCEEDED)
+        || Codes::of(span).rpc == Some(RpcStatus::DEADLINE_EXCEEDED)
         || mentions(span, &["deadline"])
 }
 
 fn mentions(span: &Span<'_>, words: &[&str]) -> bool {
-    what_failed(span).is_some_and(|reason| {
+    conventions::failure(span).is_some_and(|reason| {
         let reason = reason.to_ascii_lowercase();
         words.iter().any(|word| reason.contains(word))
-    })
-}
-
-/// The reason that a failed span gives: its status, an exception, or a code.
-pub(crate) fn what_failed(span: &Span<'_>) -> Option<String> {
-    let status = span.status_message();
-    if !status.is_empty() {
-        return Some(quoted(status).into_owned());
-    }
-    if let Some(event) = span.events().find(|event| event.name == "exception") {
-        let text = |wanted: &str| {
-            let mut attributes = event.attributes.clone();
-            let found = attributes.find(|(key, _)| *key == wanted);
-            found.and_then(|(_, value)| value.as_str())
-        };
-        match (text("exception.type"), text("exception.message")) {
-            (Some(kind), Some(message)) => {
-                return Some(format!("{}: {}", quoted(kind), quoted(message)));
-            }
-            (Some(one), None) | (None, Some(one)) => return Some(quoted(one).into_owned()),
-            (None, None) => {}
-        }
-    }
-    const REASONS: [(&str, &str); 8] = [
-        ("error.message", ""),
-        ("grpc.error_message", ""),
-        ("error.type", ""),
-        ("rpc.grpc.status_code", "gRPC status "),
-        ("grpc.status_code", "gRPC status "),
-        ("http.response.status_code", "HTTP status "),
-        ("http.status_code", "HTTP status "),
-        ("db.response.status_code", "database status "),
-    ];
-    REASONS.iter().find_map(|(key, prefix)| {
-        let value: Value<'_> = span.attribute(key)?;
-        let text = value.to_text().filter(|text| !text.is_empty())?;
-        Some(format!("{prefix}{}", quoted(&text)))
     })
 }
 
@@ -188,7 +121,7 @@ impl Failures {
             let is_below_failure = parent.is_some_and(|parent| failures.has_failed(parent));
             let has_signs = || {
                 let codes = Codes::of(span);
-                let has_exception = || span.events().any(|event| event.name == "exception");
+                let has_exception = || conventions::exception(span).is_some();
                 codes.is_failure() || is_below_failure && !codes.is_success() && has_exception()
             };
             let is_suspect = is_thorough || is_below_failure || parent.is_none();
@@ -288,12 +221,6 @@ fn could_fail(parent: &Span<'_>, child: &Span<'_>) -> bool {
 }
 
 fn is_retry(failed: &Span<'_>, later: &Span<'_>) -> bool {
-    // HTTP clients name their spans after the method only.
-    const TARGETS: [&str; 4] = ["url.full", "http.url", "db.query.text", "db.statement"];
-    let is_same = |key: &&str| {
-        let target = |span: &Span<'_>| Some(span.attribute(key)?.as_str()?.to_owned());
-        target(failed) == target(later)
-    };
     (failed.name, failed.kind, failed.service) == (later.name, later.kind, later.service)
-        && TARGETS.iter().all(is_same)
+        && request(failed) == request(later)
 }

@@ -10,10 +10,10 @@ use quorate_trace::SpanId;
 use quorate_trace::wire::{Span, SpanKind};
 use serde::{Serialize, Serializer};
 
-use crate::failures::{Failures, reports_error, what_failed};
+use crate::failures::{Failures, reports_error};
 use crate::graph_report::named;
 use crate::report::{Nanos, Severity, quoted};
-use crate::{Graph, History, Patterns, latency, times};
+use crate::{Graph, History, Patterns, conventions, latency, times};
 
 /// Maximum number of faults reported per trace; the worst are kept.
 pub const FAULTS_MAX: usize = 256;
@@ -430,7 +430,7 @@ fn describe(graph: &Graph<'_, '_>, patterns: &Patterns, found: &Suspicion) -> Fa
 
 pub(crate) fn error_message(span: &Span<'_>, passed_on: bool) -> String {
     let name = named(span);
-    match (what_failed(span), passed_on) {
+    match (conventions::failure(span), passed_on) {
         (Some(what), _) => format!("{name} failed: {}.", what.trim_end_matches('.')),
         (None, true) => format!("{name} failed, as did what it called."),
         (None, false) => format!("{name} failed and does not say why."),

@@ -30,10 +30,13 @@
 //! # Ok::<_, quorate_trace::wire::Malformed>(())
 //! ```
 
+mod attempts;
 mod baseline;
 mod blame;
 pub mod causality;
 mod clock;
+#[doc(hidden)]
+pub mod conventions;
 mod critical_path;
 mod failures;
 mod faults;

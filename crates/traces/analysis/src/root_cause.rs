@@ -12,6 +12,9 @@
 //! if it or an ancestor has a fault that happened earlier, the origin of that fault is the cause of this one, even in
 //! another trace. Origins are scored by the faults that they explain.
 //!
+//! The origins of equal attempts are one cause. Their faults count once in the score, so that many failures that were handled
+//! do not outrank the one that failed the request.
+//!
 //! Unusually slow spans that did not delay their request have no root cause.
 //!
 //! # Imperfect instrumentation
@@ -28,17 +31,19 @@
 //! | start times in whole milliseconds, as from Node.js | Differences below a millisecond are neither clock skew nor an order. |
 //! | a child that overlaps its parent's end or its next sibling | It stays on the critical path if the overlap is within the clock's resolution or 2 % of its duration. |
 
-use quorate_trace::wire::{SpanKind, Value};
+use std::cmp::Reverse;
+
+use quorate_trace::wire::{Span, SpanKind};
 use quorate_trace::{SpanId, TraceId};
 use serde::Serialize;
 
 use crate::blame::{Blame, is_latency};
 use crate::causality::is_detached;
 use crate::failures::reports_error;
-use crate::faults::{Evidence, Fault, error_message};
+use crate::faults::{Evidence, FAULTS_MAX, Fault, error_message};
 use crate::graph_report::named;
 use crate::report::{Nanos, Severity, counted, quoted};
-use crate::{Causality, Graph, Segment, SpanRef, Timeline, latency, times};
+use crate::{Causality, Graph, Segment, SpanRef, Timeline, attempts, conventions, latency, times};
 
 /// Maximum number of root causes reported.
 pub const ROOT_CAUSES_MAX: usize = 10;
@@ -98,9 +103,11 @@ pub fn root_causes(traces: &[TraceFaults<'_, '_, '_>], causality: &Causality) ->
         return Vec::new();
     };
     let mut search = Search::new(traces, causality);
-    let mut origins = search.origins(0);
+    let origins = search.origins(0);
+    let (mut origins, repeated) = search.merge_attempts(first, origins);
+    let all = first.faults.iter().map(weight).sum::<u32>() - repeated;
     for origin in &mut origins {
-        origin.score = search.score(first, origin);
+        origin.score = search.score(first, origin, all);
     }
     origins.sort_by(|one, other| {
         other
@@ -162,13 +169,25 @@ fn add(causes: &mut Vec<RootCause>, cause: RootCause) {
 struct Origin {
     trace: usize,
     span: u32,
+    /// The span, and the origins of the attempts that equal it.
+    attempts: Vec<u32>,
     /// Positions of the faults that it explains.
     explains: Vec<u32>,
-    /// The outermost span that has one of them.
+    /// The weight of the faults of `span`, without those of the other attempts.
+    weight: u32,
+    /// The outermost span that has one of those faults.
     top: u32,
     /// Whether it explains more than latency.
     is_error: bool,
     score: f64,
+}
+
+fn weight(fault: &Fault) -> u32 {
+    match fault.severity {
+        Severity::Info => 1,
+        Severity::Warning => 3,
+        Severity::Critical => 6,
+    }
 }
 
 struct Search<'a, 't, 's> {
@@ -224,6 +243,11 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
             Origin {
                 trace,
                 span: group[0].0,
+                attempts: vec![group[0].0],
+                weight: group
+                    .iter()
+                    .map(|(_, fault)| weight(&faults[*fault as usize]))
+                    .sum(),
                 explains: group.iter().map(|(_, fault)| *fault).collect(),
                 is_error: group
                     .iter()
@@ -235,21 +259,49 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         origins.collect()
     }
 
-    fn score(&self, trace: &TraceFaults<'_, '_, '_>, origin: &Origin) -> f64 {
-        let weight = |fault: &Fault| match fault.severity {
-            Severity::Info => 1.0,
-            Severity::Warning => 3.0,
-            Severity::Critical => 6.0,
-        };
-        let all: f64 = trace.faults.iter().map(weight).sum();
-        let explained = origin.explains.iter();
-        let explained: f64 = explained
-            .map(|at| weight(&trace.faults[*at as usize]))
-            .sum();
+    /// Merges the origins of equal attempts into the one whose faults weigh most, or else the earliest. Also returns the weight
+    /// of the faults of the others.
+    fn merge_attempts(
+        &self,
+        trace: &TraceFaults<'_, '_, '_>,
+        origins: Vec<Origin>,
+    ) -> (Vec<Origin>, u32) {
+        let is_error =
+            |at: &u32| matches!(trace.faults[*at as usize].evidence, Evidence::Error { .. });
+        let (mut errors, mut merged): (Vec<_>, Vec<_>) = origins
+            .into_iter()
+            .partition(|origin| origin.explains.iter().any(is_error));
+        if errors.is_empty() {
+            return (merged, 0);
+        }
+        errors.sort_by_key(|origin| {
+            (
+                Reverse(origin.weight),
+                trace.timeline.adjusted[origin.span as usize],
+            )
+        });
+        let spans = Vec::from_iter(errors.iter().map(|origin| origin.span));
+        let firsts = attempts::first_equal(trace.graph, self.blames[0].failures(), &spans);
+        let mut repeated = 0;
+        for (origin, first) in errors.into_iter().zip(firsts) {
+            match merged.iter_mut().find(|known| known.span == spans[first]) {
+                Some(known) => {
+                    known.attempts.push(origin.span);
+                    known.explains.extend(origin.explains);
+                    repeated += origin.weight;
+                }
+                None => merged.push(origin),
+            }
+        }
+        (merged, repeated)
+    }
+
+    /// `all` is the weight of the trace's faults.
+    fn score(&self, trace: &TraceFaults<'_, '_, '_>, origin: &Origin, all: u32) -> f64 {
         let blame = &self.blames[origin.trace];
         let reaches_top = trace.graph.parent(origin.top).is_none();
         let is_faulty = blame.fault_at(origin.span).is_some();
-        0.45 * explained / all
+        0.45 * f64::from(origin.weight) / f64::from(all)
             + 0.25 * f64::from(reaches_top)
             + 0.2 * blame.share_of_path(origin.span)
             + 0.1 * f64::from(is_faulty)
@@ -291,18 +343,10 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         let (graph, blame) = (trace.graph, &self.blames[origin.trace]);
         let span = graph.span(origin.span);
         let explained = || origin.explains.iter().map(|at| &trace.faults[*at as usize]);
-        let own = explained().filter(|fault| {
-            fault.span == origin.span && !matches!(fault.evidence, Evidence::RetryStorm { .. })
-        });
-        let mut reasons: Vec<String> = own
-            .take(OWN_FAULTS_MAX)
-            .map(|fault| fault.message.clone())
-            .collect();
-        if origin.is_error && blame.failures().has_failed(origin.span) && !reports_error(span) {
-            reasons.insert(0, error_message(span, false));
-        }
-        let share = blame.share_of_path(origin.span);
-        let own_time = blame.time_on_path(origin.span);
+        let mut reasons = self.own_faults(trace, origin);
+        let attempts = || origin.attempts.iter().copied();
+        let share: f64 = attempts().map(|at| blame.share_of_path(at)).sum();
+        let own_time: u64 = attempts().map(|at| blame.time_on_path(at)).sum();
         if own_time > 0 && share >= 0.1 {
             reasons.push(format!(
                 "{} spent {} by itself, {:.0} % of the critical path.",
@@ -311,8 +355,12 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
                 100.0 * share
             ));
         }
+        if span.kind == SpanKind::Client && graph.children(origin.span).is_empty() {
+            reasons.push(silent_callee(span));
+        }
         let passed_on = |fault: &&Fault| {
-            matches!(fault.evidence, Evidence::Error { .. }) && fault.span != origin.span
+            matches!(fault.evidence, Evidence::Error { .. })
+                && !origin.attempts.contains(&fault.span)
         };
         let errors = explained().filter(passed_on).count();
         if errors > 0 {
@@ -328,20 +376,53 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         for fault in explained() {
             if let Evidence::RetryStorm { calls, .. } = fault.evidence {
                 let caller = named(graph.span(fault.span));
-                reasons.push(format!(
-                    "{caller} called it {calls} times in a retry storm."
-                ));
+                let reason = format!("{caller} called it {calls} times in a retry storm.");
+                if !reasons.contains(&reason) {
+                    reasons.push(reason);
+                }
             }
         }
         reasons.extend(blame.about_callees(origin.span));
-        if span.kind == SpanKind::Client && graph.children(origin.span).is_empty() {
-            reasons.push(silent_callee(span));
-        }
         if trace.faults.len() > 1 {
             let (count, all) = (origin.explains.len(), trace.faults.len());
             reasons.push(format!("It explains {count} of {all} faults."));
         }
         reasons
+    }
+
+    /// The sentences about the faults of the origin's own span, and the number of its attempts.
+    fn own_faults(&self, trace: &TraceFaults<'_, '_, '_>, origin: &Origin) -> Vec<String> {
+        let span = trace.graph.span(origin.span);
+        let is_repeated = origin.attempts.len() > 1;
+        let explained = origin.explains.iter().map(|at| &trace.faults[*at as usize]);
+        let own = explained.filter(|fault| match fault.evidence {
+            Evidence::RetryStorm { .. } => false,
+            Evidence::Error { .. } if is_repeated => false,
+            _ => fault.span == origin.span,
+        });
+        let own = own.take(OWN_FAULTS_MAX).map(|fault| fault.message.clone());
+        let has_failed =
+            origin.is_error && self.blames[origin.trace].failures().has_failed(origin.span);
+        let failure = if is_repeated {
+            // Attempts are counted by their faults, of which the list may be cut off.
+            let bound = if trace.faults.len() < FAULTS_MAX {
+                ""
+            } else {
+                "at least "
+            };
+            let (name, times) = (
+                named(span),
+                format!("{bound}{} times", origin.attempts.len()),
+            );
+            Some(match conventions::failure(span) {
+                _ if !has_failed => format!("{name} was too slow for its caller {times}."),
+                Some(what) => format!("{name} failed {times}: {}.", what.trim_end_matches('.')),
+                None => format!("{name} failed {times} and does not say why."),
+            })
+        } else {
+            (has_failed && !reports_error(span)).then(|| error_message(span, false))
+        };
+        failure.into_iter().chain(own).collect()
     }
 
     /// The origin of an error in a part of the trace whose parent is missing, if that part ran and failed during the
@@ -513,21 +594,9 @@ struct Hop {
     origin: u32,
 }
 
-/// Nobody below a caller: the callee is not instrumented, or its spans were lost.
-fn silent_callee(span: &quorate_trace::wire::Span<'_>) -> String {
-    const KEYS: [&str; 6] = [
-        "peer.service",
-        "db.namespace",
-        "db.name",
-        "db.system.name",
-        "db.system",
-        "server.address",
-    ];
-    let callee = KEYS.iter().find_map(|key| match span.attribute(key)? {
-        Value::String(text) if !text.is_empty() => Some(quoted(text).into_owned()),
-        _ => None,
-    });
-    match callee {
+/// The sentence about a call without children: the callee is down or not instrumented, or its spans were lost.
+fn silent_callee(span: &Span<'_>) -> String {
+    match conventions::callee(span) {
         Some(callee) => format!("It waited for {callee}, which has no spans in this trace."),
         None => "It waited for something that has no spans in this trace.".to_owned(),
     }

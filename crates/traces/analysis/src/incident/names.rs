@@ -5,19 +5,17 @@ use std::borrow::Cow;
 use hashbrown::HashMap;
 use quorate_trace::wire::{Span, SpanKind};
 
+use crate::conventions::{Key, Known};
 use crate::report::quoted;
 use crate::{OPERATIONS_MAX, quota};
 
 /// Attributes that name the target of a call, the most specific first.
-const PEER_KEYS: [&[u8]; 8] = [
-    b"peer.service",
-    b"db.system.name",
-    b"db.system",
-    b"server.address",
-    b"net.peer.name",
-    b"upstream_cluster",
-    b"url.full",
-    b"http.url",
+const PEER_KEYS: [Key; 5] = [
+    Key::PeerService,
+    Key::DatabaseSystem,
+    Key::ServerAddress,
+    Key::ProxyCluster,
+    Key::Url,
 ];
 /// A word of this many hexadecimal digits is an identifier.
 const IDENTIFIER_DIGITS: usize = 8;
@@ -132,11 +130,8 @@ fn peer(span: &Span<'_>) -> Option<String> {
     if span.kind != SpanKind::Client {
         return None;
     }
-    let hosts = span.attributes().unread().filter_map(|(key, value)| {
-        let rank = PEER_KEYS.iter().position(|known| *known == key)?;
-        Some((rank, host(value.read().as_str()?)?))
-    });
-    let (_, host) = hosts.min()?;
+    let known = Known::of(span);
+    let host = PEER_KEYS.iter().find_map(|key| host(known.text(*key)?))?;
     Some(without_identifiers(&quoted(host)).into_owned())
 }
 

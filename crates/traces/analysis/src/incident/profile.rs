@@ -9,7 +9,8 @@ use super::names::{Names, OperationId, ServiceId};
 use super::{Example, Traffic};
 use crate::baseline::quantile;
 use crate::blame::Blame;
-use crate::failures::{Failures, what_failed};
+use crate::conventions;
+use crate::failures::Failures;
 use crate::self_time::{Spent, callee, wrapped_call};
 use crate::{Graph, Timeline, TraceFaults, times};
 
@@ -243,7 +244,7 @@ impl Profile {
                 place: trace.place(origin),
                 reached_top: reaches_top[at as usize],
                 is_timeout,
-                reason: what_failed(graph.span(if is_timeout { at } else { origin })),
+                reason: conventions::failure(graph.span(if is_timeout { at } else { origin })),
             });
         }
     }

@@ -1,5 +1,8 @@
 //! Root causes in traces as real proxies and SDKs record them.
 
+use std::slice::from_ref;
+
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::trace::v1::span::Event;
 use quorate_analysis::{
     Analysis, History, Patterns, Severity, analyse_linked, faults_of, remove_unfinished_copies,
@@ -74,6 +77,91 @@ fn a_proxy_that_answered_with_success_did_not_pass_the_error_on() {
     trace.fail(&[1, 4], "");
     trace.get(2).attributes = vec![int("http.response.status_code", 200)];
     assert_eq!(first_cause(&trace), id(1));
+}
+
+/// The shop fails. Before that, `ads` has answered with a status, after a failure of its cache.
+fn analysed_with_status(status: &[KeyValue]) -> Analysis {
+    let mut trace = Trace::new(1);
+    trace.span("shop", (1, 0), Server, "GET /", (0, 100));
+    trace.call(("shop", "ads"), (2, 1), "Ads/Get", (10, 50));
+    trace.span("ads", (4, 3), Client, "GET cache", (20, 30));
+    trace.span("shop", (5, 1), Client, "Log/Put", (2, 8));
+    trace.fail(&[1, 4, 5], "");
+    for number in [2, 3, 5] {
+        trace.get(number).attributes = status.to_vec();
+    }
+    analysed(&trace, &[])
+}
+
+#[test]
+fn every_grpc_status_gives_the_same_report_in_each_convention() {
+    let names = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED RESOURCE_EXHAUSTED \
+                 FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+    let report = |status: &[KeyValue]| serde_json::to_value(analysed_with_status(status)).unwrap();
+    for (code, name) in (0..).zip(names.split(' ')) {
+        let expected = report(&[int("rpc.grpc.status_code", code)]);
+        let connect = name.to_lowercase().replace("cancelled", "canceled");
+        for attribute in [
+            text("rpc.status_code", name),
+            text("rpc.status_code", &code.to_string()),
+            text("rpc.response.status_code", name),
+            text("rpc.connect_rpc.error_code", &connect),
+        ] {
+            assert_eq!(report(from_ref(&attribute)), expected, "{attribute:?}");
+        }
+    }
+    let survived = analysed_with_status(&[text("rpc.status_code", "OK")]);
+    assert_ne!(survived.root_causes[0].service, "ads");
+}
+
+/// The reasons for a trace of one failed call.
+fn reasons_of_call(attributes: Vec<KeyValue>) -> String {
+    let mut trace = Trace::new(1);
+    trace
+        .span("shop", (1, 0), Client, "call", (0, 9))
+        .attributes = attributes;
+    trace.fail(&[1], "");
+    analysed(&trace, &[]).root_causes[0].reasons.join(" ")
+}
+
+#[test]
+fn a_failed_call_names_its_code_and_its_callee() {
+    let server = |host| vec![text("server.address", host), int("server.port", 7001)];
+    let http = int("http.response.status_code", 503);
+    let json_rpc = text("rpc.system.name", "jsonrpc");
+    let redis = vec![text("db.system.name", "redis"), text("db.namespace", "0")];
+    let both = vec![
+        text("service.peer.name", "new"),
+        text("peer.service", "old"),
+    ];
+    for (attributes, expected) in [
+        (
+            vec![http.clone(), text("error.type", "503")],
+            "failed: HTTP status 503.",
+        ),
+        (vec![http, text("error.type", "reset")], "failed: reset."),
+        (
+            vec![
+                text("rpc.system", "grpc_web"),
+                int("rpc.grpc.status_code", 5),
+            ],
+            "failed: gRPC status NOT_FOUND.",
+        ),
+        (
+            vec![json_rpc, text("rpc.status_code", "1")],
+            "failed: RPC status 1.",
+        ),
+        (both, "waited for new,"),
+        (server("127.0.0.1"), "waited for 127.0.0.1:7001,"),
+        (server("::1"), "waited for [::1]:7001,"),
+        (
+            [redis, server("carts")].concat(),
+            "waited for redis at carts:7001,",
+        ),
+    ] {
+        let reasons = reasons_of_call(attributes);
+        assert!(reasons.contains(expected), "{expected} {reasons}");
+    }
 }
 
 #[test]

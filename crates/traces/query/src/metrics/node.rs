@@ -11,12 +11,13 @@
 //! | queue | product, server and port; a Kafka topic only by its name | `jobs (rabbitmq at mq1)` |
 //! | host | port; a loopback address also by the caller's host or service | `gateway:8080` |
 //!
-//! A host or a `peer.service` with the name of exactly one service is that service.
+//! A host or a `service.peer.name` with the name of exactly one service is that service.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_trace::wire::{Span, Value};
+use quorate_analysis::conventions::{Key, Known, Place};
+use quorate_trace::wire::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{OTHER, bounded};
@@ -31,7 +32,7 @@ const DEFAULT_PORTS: [u16; 12] = [
 pub(super) enum Kind {
     /// A service that is known from its own spans.
     Service,
-    /// A service of which only the name is known, for example from `peer.service`.
+    /// A service of which only the name is known, for example from `service.peer.name`.
     Named,
     Database,
     Queue,
@@ -160,7 +161,6 @@ impl<'a> Node<'a> {
 }
 
 /// The attributes of a client, producer or consumer span that describe the other side.
-#[derive(Default)]
 pub(super) struct Peer<'a> {
     service: &'a str,
     database: &'a str,
@@ -176,46 +176,26 @@ pub(super) struct Peer<'a> {
 }
 
 impl<'a> Peer<'a> {
-    /// Reads the attributes under their current names, and under those of older semantic conventions.
     pub(super) fn of(span: &Span<'a>) -> Self {
-        let mut peer = Peer::default();
-        for (key, value) in span.attributes().unread() {
-            let (field, is_current) = match key {
-                b"service.peer.name" => (&mut peer.service, true),
-                b"peer.service" => (&mut peer.service, false),
-                b"db.namespace" => (&mut peer.database, true),
-                b"db.name" | b"db.instance" => (&mut peer.database, false),
-                b"db.system.name" => (&mut peer.database_system, true),
-                b"db.system" => (&mut peer.database_system, false),
-                b"messaging.destination.name" => (&mut peer.destination, true),
-                b"messaging.destination" | b"messaging.source.name" => {
-                    (&mut peer.destination, false)
-                }
-                b"messaging.destination.template" => (&mut peer.template, true),
-                b"messaging.system" => (&mut peer.messaging_system, true),
-                b"messaging.operation.type" => (&mut peer.messaging_operation, true),
-                b"messaging.operation" => (&mut peer.messaging_operation, false),
-                b"server.address" => (&mut peer.address, true),
-                b"net.peer.name" => (&mut peer.address, false),
-                b"server.port" | b"net.peer.port" => {
-                    let port = number(&value.read()).and_then(|port| port.try_into().ok());
-                    peer.port = port
-                        .filter(|port| !DEFAULT_PORTS.contains(port))
-                        .unwrap_or(0);
-                    continue;
-                }
-                b"db.redis.database_index" => {
-                    peer.database_number = number(&value.read());
-                    continue;
-                }
-                _ => continue,
-            };
-            let text = value.read().as_str().filter(|text| !text.is_empty());
-            if let Some(text) = text.filter(|_| is_current || field.is_empty()) {
-                *field = bounded(text);
-            }
+        let known = Known::of(span);
+        let text = |key| bounded(known.text(key).unwrap_or_default());
+        let port = known
+            .number(Key::ServerPort)
+            .and_then(|port| port.try_into().ok());
+        Peer {
+            service: text(Key::PeerService),
+            database: text(Key::Database),
+            database_number: known.number(Key::Database),
+            database_system: text(Key::DatabaseSystem),
+            destination: text(Key::Destination),
+            template: text(Key::DestinationTemplate),
+            messaging_system: text(Key::MessagingSystem),
+            messaging_operation: text(Key::MessagingOperation),
+            address: text(Key::ServerAddress),
+            port: port
+                .filter(|port| !DEFAULT_PORTS.contains(port))
+                .unwrap_or(0),
         }
-        peer
     }
 
     /// The thing that `span` calls, if the attributes name one. The order of the attributes is Tempo's.
@@ -268,26 +248,13 @@ impl<'a> Peer<'a> {
 
 /// The owner of the span's loopback interface. Containers change their host names, so their service stands for them.
 fn origin<'a>(span: &Span<'a>) -> &'a str {
-    let mut host = None;
-    for (key, value) in span.resource_attributes() {
-        match key {
-            "host.name" => host = value.as_str(),
-            "container.id" | "k8s.pod.name" | "k8s.pod.uid" => return bounded(span.service),
-            _ => {}
-        }
-    }
+    let place = Place::of(span);
+    let host = place.host_name.filter(|_| !place.is_container);
     bounded(host.unwrap_or(span.service))
 }
 
 fn first<const N: usize>(texts: [&str; N]) -> Option<&str> {
     texts.into_iter().find(|text| !text.is_empty())
-}
-
-fn number(value: &Value<'_>) -> Option<i64> {
-    match value {
-        Value::Int(number) => Some(*number),
-        other => other.as_str()?.parse().ok(),
-    }
 }
 
 /// A node as reports show it.
