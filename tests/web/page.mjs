@@ -231,6 +231,23 @@ walk("a failing trace and its root cause", async (page) => {
   await seen(page, ".detail", "error");
 }, { picture: "root-cause" });
 
+walk("equal attempts share a row, which says why they failed", async (page) => {
+  const rows = () => page.locator(".row").count();
+  await open(page, at(traces.retried));
+  await seen(page, ".lead", "failed 9 times: unreachable", "127.0.0.1:7001");
+  await seen(page, ".row >> nth=1", "×9", "unreachable (127.0.0.1:7001)", "9 attempts in 810 ms");
+  await seen(page, ".row >> nth=3", "not leader");
+  assert.equal(await rows(), 6);
+  await page.getByRole("button", { name: "×9" }).first().click();
+  assert.equal(await rows(), 14);
+  await page.locator(".row .operation").nth(1).click();
+  await page.keyboard.press("ArrowLeft");
+  assert.equal(await rows(), 6);
+  await open(page, at(traces.retried, `?span=${traces.retried.last.spanId}`));
+  await seen(page, ".row.selected", "not leader");
+  assert.equal(await rows(), 22, "a link to a folded attempt unfolds its group");
+}, { picture: "attempts" });
+
 walk("a missing parent", async (page) => {
   await open(page, at(traces.missing));
   await seen(page, ".verdict.warn", "Incomplete:", "1 span that others name as their parent never arrived", traces.missing.missing.slice(0, 8));

@@ -92,6 +92,20 @@ function missingParent(run) {
   return trace;
 }
 
+/** A write whose attempts alternate between a dead member and one that does not lead, until a third one answers. */
+function retried(run) {
+  const trace = new Trace(run, 5000);
+  const root = trace.span(null, "client", "put", "internal", 0, 1000);
+  const call = (from, port, error) => trace.span(root, "client", "call", "client", from, from + 10,
+    { error: error && "", attributes: { "server.address": "127.0.0.1", "server.port": port, ...(error && { "error.type": error }) } });
+  for (let from = 0; from < 900; from += 100) {
+    call(from, 7001, "unreachable");
+    trace.last = trace.span(call(from + 20, 7002, "redirected"), "store", "write", "server", from + 21, from + 29, { error: "not leader" });
+  }
+  trace.span(call(980, 7003), "store", "write", "server", 981, 989);
+  return trace;
+}
+
 function large(run, spans) {
   const trace = new Trace(run, 70_000);
   const services = ["loader", "parser", "store", "index", "notify"];
@@ -142,7 +156,7 @@ export function makeTraces() {
   const run = hex(6);
   const healthy = checkout(run, 9000);
   const failing = checkout(run, 6000, { fault: true, cause: healthy.bank });
-  return { run, traces: { healthy, failing, missing: missingParent(run), skewed: checkout(run, 5000, { shift: 5000 }), large: large(run, 5000), hostile: hostile(run) } };
+  return { run, traces: { healthy, failing, missing: missingParent(run), skewed: checkout(run, 5000, { shift: 5000 }), large: large(run, 5000), retried: retried(run), hostile: hostile(run) } };
 }
 
 /** Sends a trace to an OTLP/HTTP endpoint. */

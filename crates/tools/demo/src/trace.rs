@@ -11,7 +11,7 @@ use quorate::spans::{TARGET, TraceContext};
 use quorate_kv::Client;
 use quorate_otlp::{Export, Options};
 use quorate_tool_support::{Failure, Outcome};
-use quorate_trace::wire::Span;
+use quorate_trace::wire::{Span, SpanKind, StatusCode};
 use quorate_trace::{SpanId, TraceId};
 use quorate_trace_client::Collector;
 use tokio::time::sleep;
@@ -227,9 +227,8 @@ fn draw(spans: &[Span<'_>], span: &Span<'_>, begin: u64, depth: usize, text: &mu
         format!("{} ({})", span.name, span.service),
     );
     let children = children(spans, span.span_id);
-    let has_failed = |span: &&Span<'_>| {
-        span.name == "call" && span.status == quorate_trace::wire::StatusCode::Error
-    };
+    let has_failed =
+        |span: &&Span<'_>| span.kind == SpanKind::Client && span.status == StatusCode::Error;
     for run in children.chunk_by(|one, next| has_failed(one) && has_failed(next)) {
         match run {
             [only] if !has_failed(only) => draw(spans, only, begin, depth + 1, text),

@@ -5,7 +5,8 @@ use std::fmt::Display;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_trace::wire::{Attributes, Event, Link, Span, Value};
+use quorate_analysis::conventions;
+use quorate_trace::wire::{Attributes, Event, Link, Span, SpanKind, StatusCode, Value};
 use quorate_trace::{SpanId, TraceId};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -88,6 +89,12 @@ pub(crate) struct SpanView<'a> {
     kind: &'static str,
     status: &'static str,
     status_message: &'a str,
+    /// The reason that a failed span gives, in its status or elsewhere.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<String>,
+    /// The callee that a failed call names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    callee: Option<String>,
     #[serde(serialize_with = "as_text")]
     start_ns: u64,
     #[serde(serialize_with = "as_text")]
@@ -133,6 +140,8 @@ impl<'a> SpanView<'a> {
     /// Of a span with its corrected begin and end, and whether it is on the critical path.
     pub(crate) fn new(span: &Span<'a>, adjusted: (u64, u64), critical: bool) -> Self {
         let (name, version) = span.scope();
+        let failed = Some(span).filter(|span| span.status == StatusCode::Error);
+        let failed_call = failed.filter(|span| span.kind == SpanKind::Client);
         SpanView {
             span_id: span.span_id,
             parent_id: span.parent,
@@ -141,6 +150,8 @@ impl<'a> SpanView<'a> {
             kind: span.kind.name(),
             status: status_name(span.status),
             status_message: span.status_message(),
+            failure: failed.and_then(conventions::failure),
+            callee: failed_call.and_then(conventions::callee),
             start_ns: span.start,
             end_ns: span.end,
             adjusted_start_ns: adjusted.0,

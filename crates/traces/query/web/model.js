@@ -2,6 +2,7 @@
 // time lines, the recorded one and the one adjusted for skew. Nothing here recurses, because a trace may be
 // as deep as it is long, and nothing trusts the parents that spans name: cycles and doubles are met too.
 
+import { groupAttempts } from "./attempts.js";
 import { nanos, short } from "./format.js";
 
 /** The two time lines. */
@@ -44,6 +45,7 @@ export function buildTrace(json) {
     bounds: { [RAW]: bounds(found, RAW), [ADJUSTED]: bounds(found, ADJUSTED) },
   };
   attach(trace);
+  groupAttempts(nodes);
   return trace;
 }
 
@@ -56,7 +58,7 @@ function spanNode(span, traceStart) {
   return {
     span, id: String(span.spanId), parentId: span.parentId || null, ghost: false,
     service: span.service ?? "", name: span.name || "(no name)", kind: span.kind ?? "",
-    error: span.status === "error", critical: Boolean(span.critical), clock: span.clock,
+    error: span.status === "error", failure: span.failure, callee: span.callee, critical: Boolean(span.critical), clock: span.clock,
     absolute: [start, end, adjustedStart, adjustedEnd],
     segments: [], faults: [], problems: [], causeRank: 0,
     children: [], depth: 0,
@@ -128,7 +130,8 @@ function ghostTimes(ghost, found) {
   }
 }
 
-function bounds(nodes, line) {
+/** The first start and the last end of some nodes on a time line. */
+export function bounds(nodes, line) {
   let from = Infinity;
   let to = -Infinity;
   for (const node of nodes) {
@@ -209,13 +212,14 @@ export function segmentsOn(node, line) {
   return node.segments.map(([from, to]) => [from + shift, to + shift]);
 }
 
-/** The rows that are shown when the subtrees of the nodes in `collapsed` are not. */
-export function visibleRows(nodes, collapsed) {
+/** The rows that are shown: none below a node in `collapsed`, and equal attempts only if their row's key is in `unfolded`. */
+export function visibleRows(nodes, collapsed, unfolded = new Set()) {
   const rows = [];
   for (let at = 0; at < nodes.length;) {
     const node = nodes[at];
-    rows.push(node);
-    at = collapsed.has(node) && node.children.length > 0 ? Math.max(node.end, at + 1) : at + 1;
+    const folded = node.foldedInto && !unfolded.has(node.foldedInto.key);
+    if (!folded) rows.push(node);
+    at = folded || collapsed.has(node) ? Math.max(node.end, at + 1) : at + 1;
   }
   return rows;
 }
@@ -287,5 +291,5 @@ export function matches(node, text) {
   for (const [key, value] of Object.entries(node.span?.attributes ?? {})) {
     if (`${key}=${typeof value === "object" ? JSON.stringify(value) : value}`.toLowerCase().includes(text)) return true;
   }
-  return String(node.span?.statusMessage ?? "").toLowerCase().includes(text);
+  return [node.span?.statusMessage, node.failure, node.callee].some((it) => it?.toLowerCase().includes(text));
 }

@@ -29,7 +29,7 @@ class TraceView {
     this.aborter = new AbortController();
     this.tab = tabOf(params);
     this.state = {
-      line: ADJUSTED, zoom: null, collapsed: new Set(), selected: params.get("span"), found: null, focus: null,
+      line: ADJUSTED, zoom: null, collapsed: new Set(), unfolded: new Set(), selected: params.get("span"), found: null, focus: null,
       critical: true, split: innerWidth < 800 ? 0.45 : 0.36, text: "",
     };
     this.sought = params.get("uiFind"); // In links to Jaeger's page: a span's id, or a text to find.

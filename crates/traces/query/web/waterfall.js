@@ -5,10 +5,11 @@
 import { coloured, drag, h, perFrame, tone, weight } from "./dom.js";
 import { duration, nanos, offset, plural, ticks } from "./format.js";
 import { Minimap } from "./minimap.js";
-import { ancestors, segmentsOn, visibleRows } from "./model.js";
+import { ancestors, bounds, segmentsOn, visibleRows } from "./model.js";
 
 const ROW = 24;
 const SPARE = 12;
+const ATTEMPT_BARS_MAX = 200; // More bars would overlap, so they are spread evenly over a larger group.
 const INDENT = 10;
 const INDENT_MAX = 20; // Deeper spans are told by their number, or the names would leave the screen.
 
@@ -59,7 +60,7 @@ export class Waterfall {
 
   refresh() {
     if (!this.trace) return;
-    this.rows = visibleRows(this.trace.nodes, this.state.collapsed);
+    this.rows = visibleRows(this.trace.nodes, this.state.collapsed, this.state.unfolded);
     this.position = new Map(this.rows.map((node, at) => [node, at]));
     this.scroller.setAttribute("aria-rowcount", this.rows.length);
     this.space.style.setProperty("height", `${this.rows.length * ROW}px`);
@@ -106,7 +107,8 @@ export class Waterfall {
   label(node, open) {
     const depth = Math.min(node.depth, INDENT_MAX);
     const worst = node.faults.reduce((most, fault) => (weight(fault.severity) > weight(most?.severity) ? fault : most), undefined);
-    return h("div", { class: "name", role: "gridcell", title: node.ghost ? node.message : `${node.service}: ${node.name}` },
+    const why = [node.failure, node.callee && `(${node.callee})`].filter(Boolean).join(" ");
+    return h("div", { class: "name", role: "gridcell", title: node.ghost ? node.message : `${node.service}: ${node.name}${why && `\n${why}`}` },
       h("span", { class: "indent", css: { width: `${depth * INDENT}px` } }),
       node.depth > INDENT_MAX && h("span", { class: "deep" }, node.depth),
       h("span", { class: "caret", "data-caret": true, "aria-hidden": "true" }, node.children.length === 0 ? "" : open ? "▾" : "▸"),
@@ -115,12 +117,17 @@ export class Waterfall {
       node.causeRank > 0 && h("span", { class: "mark cause", title: `Root cause number ${node.causeRank}` }, `#${node.causeRank}`),
       worst && !node.error && h("span", { class: `mark fault ${tone(worst.severity)}`, title: worst.message }, "▲"),
       node.ghost ? h("em", {}, node.name) : [(node.parent?.service !== node.service || node.cycle) && h("bdi", { class: "service" }, node.service), h("bdi", { class: "operation" }, node.name)],
+      node.attempts && h("button", { type: "button", class: "attempts", "data-attempts": true, tabindex: "-1", "aria-expanded": String(!this.isFolded(node)),
+        title: `${this.isFolded(node) ? "Show" : "Fold"} the ${node.attempts.length} attempts that failed in this way` }, `×${node.attempts.length}`),
+      why !== "" && h("bdi", { class: "reason" }, why),
       node.cycle && h("span", { class: "badge bad" }, "cycle"),
       !open && node.children.length > 0 && h("span", { class: "hidden-count" }, `+${node.end - node.index - 1}`));
   }
 
   bar(node) {
-    const [from, to] = node[this.state.line];
+    const { line } = this.state;
+    const attempts = this.isFolded(node) ? node.attempts : [node];
+    const [from, to] = this.isFolded(node) ? bounds(attempts, line) : node[line];
     const [low, high] = this.window;
     const place = (time) => Math.min(101, Math.max(-1, ((time - low) / (high - low)) * 100));
     const [left, right] = [place(from), place(to)];
@@ -129,24 +136,30 @@ export class Waterfall {
       box.append(h("span", { class: `beyond ${from > high ? "after" : "before"}` }, from > high ? "›" : "‹"));
       return box;
     }
+    const inView = attempts.filter((attempt) => attempt[line][1] >= low && attempt[line][0] <= high);
+    const drawn = inView.filter((_, at) => at % Math.ceil(inView.length / ATTEMPT_BARS_MAX) === 0);
     const parts = [];
     if (this.state.critical && !node.ghost) {
-      for (const [start, end] of segmentsOn(node, this.state.line)) {
+      for (const [start, end] of drawn.flatMap((attempt) => segmentsOn(attempt, line))) {
         if (end < low || start > high) continue;
         parts.push(h("i", { class: "segment", css: { left: `${place(start)}%`, width: `${place(end) - place(start)}%` } }));
       }
     }
-    const shift = this.shift(node);
+    const shift = attempts.length > 1 ? 0 : this.shift(node);
     if (shift !== 0) {
       const [start, end] = [place(from - shift), place(to - shift)];
       parts.push(h("i", { class: "recorded", title: `Recorded ${duration(Math.abs(shift))} ${shift > 0 ? "earlier" : "later"}`, css: { left: `${start}%`, width: `${end - start}%` } }));
     }
-    parts.push(h("i", { class: "bar", css: { left: `${left}%`, width: `${right - left}%` } }));
+    if (attempts.length > 1) parts.push(h("i", { class: "retrying", css: { left: `${left}%`, width: `${right - left}%` } }));
+    for (const [start, end] of drawn.map((attempt) => attempt[line])) {
+      parts.push(h("i", { class: "bar", css: { left: `${place(start)}%`, width: `${place(end) - place(start)}%` } }));
+    }
     for (const event of (node.span?.events ?? []).slice(0, 50)) {
-      const time = Number(nanos(event.timeNs) - node.absolute[0]) + from;
+      const time = Number(nanos(event.timeNs) - node.absolute[0]) + node[line][0];
       if (time >= low && time <= high) parts.push(h("i", { class: `tick${event.name === "exception" ? " bad" : ""}`, title: event.name, css: { left: `${place(time)}%` } }));
     }
-    const text = node.ghost ? `named by ${plural(node.named.length, "span")}` : `${duration(to - from)}${shift === 0 ? "" : ` (moved ${offset(shift)})`}`;
+    const count = attempts.length > 1 ? `${plural(attempts.length, "attempt")} in ` : "";
+    const text = node.ghost ? `named by ${plural(node.named.length, "span")}` : `${count}${duration(to - from)}${shift === 0 ? "" : ` (moved ${offset(shift)})`}`;
     if (right < 82) parts.push(h("span", { class: "took", css: { left: `${Math.max(0, right)}%` } }, text));
     else if (left > 18) parts.push(h("span", { class: "took before", css: { right: `${100 - Math.min(100, left)}%` } }, text));
     else parts.push(h("span", { class: "took inside", css: { left: `${Math.max(0, left)}%` } }, text));
@@ -163,7 +176,19 @@ export class Waterfall {
 
   click(event, node) {
     if (event.target.closest("[data-caret]") && node.children.length > 0) this.toggle(node);
+    else if (event.target.closest("[data-attempts]")) this.toggleAttempts(node);
     else this.select(node);
+  }
+
+  isFolded(node) {
+    return node.attempts !== undefined && !this.state.unfolded.has(node.key);
+  }
+
+  toggleAttempts(node) {
+    const { unfolded } = this.state;
+    if (!unfolded.delete(node.key)) unfolded.add(node.key);
+    this.refresh();
+    this.scroller.focus(); // The button that had the focus was drawn again.
   }
 
   toggle(node) {
@@ -174,6 +199,7 @@ export class Waterfall {
 
   collapseAll(which) {
     this.state.collapsed = new Set(which ? this.trace.nodes.filter((node) => node.children.length > 0) : []);
+    this.state.unfolded = new Set(which ? [] : this.trace.nodes.filter((node) => node.attempts).map((node) => node.key));
     this.scroller.scrollTop = 0;
     this.refresh();
   }
@@ -181,6 +207,7 @@ export class Waterfall {
   /** Opens what hides a node, scrolls to it and selects it. */
   reveal(node) {
     for (const above of ancestors(node)) this.state.collapsed.delete(above);
+    for (const { foldedInto } of [node, ...ancestors(node)]) if (foldedInto) this.state.unfolded.add(foldedInto.key);
     this.state.selected = node.key;
     this.refresh();
     this.scrollTo(node, true);
@@ -220,6 +247,8 @@ export class Waterfall {
       this.draw();
       this.select(next);
     } else if (event.key === "ArrowRight" && node?.children.length > 0 && this.state.collapsed.has(node)) this.toggle(node);
+    else if (event.key === "ArrowRight" && node && this.isFolded(node)) this.toggleAttempts(node);
+    else if (event.key === "ArrowLeft" && node?.attempts && !this.isFolded(node)) this.toggleAttempts(node);
     else if (event.key === "ArrowLeft" && node?.children.length > 0 && !this.state.collapsed.has(node)) this.toggle(node);
     else if (event.key === "ArrowLeft" && node?.parent) this.reveal(node.parent);
     else if (event.key === "Escape") this.select(null);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;
 
-use quorate_analysis::{Graph, Timeline, times};
+use quorate_analysis::{Graph, Timeline, conventions, times};
 use quorate_trace::SpanId;
 use quorate_trace::wire::{Attributes, Span, StatusCode, Value};
 
@@ -148,9 +148,11 @@ impl Tree<'_, '_> {
             "{at:>10} {took:>10} {critical}{failed}  {lead}{name}  ({service})"
         );
         if span.status == StatusCode::Error {
-            let _ = match plain(span.status_message()) {
-                message if message.is_empty() => write!(out, "  failed"),
-                message => write!(out, "  failed: {message}"),
+            // The analysis shortens long messages, so the status is printed from the span.
+            let status = Some(span.status_message().to_owned()).filter(|it| !it.is_empty());
+            let _ = match status.or_else(|| conventions::failure(span)) {
+                Some(reason) => write!(out, "  failed: {}", plain(&reason)),
+                None => write!(out, "  failed"),
             };
         }
         out.push('\n');
