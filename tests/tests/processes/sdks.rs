@@ -1,8 +1,8 @@
-//! OpenTelemetry SDKs, unchanged and from their registries, each sending the same trace to a collector.
+//! OpenTelemetry SDKs, unchanged and from their registries, each sending a trace to a collector.
 //!
 //! The programs are in `tests/sdk`; where they send to is in the environment variables that OpenTelemetry
-//! defines. What arrived is read through Jaeger's API. They need PyPI, npm and crates.io, so they run when asked
-//! for:
+//! defines. What arrived is read through Jaeger's API. They need PyPI, npm, crates.io and Go's
+//! module proxy, so they run when asked for:
 //!
 //! ```text
 //! cargo test -p quorate-cli --test processes sdks -- --ignored
@@ -15,7 +15,7 @@ use std::process::Command;
 
 use quorate_tests::collector::Collector;
 use quorate_tests::process::{Process, free_addresses};
-use quorate_tests::programs;
+use quorate_tests::{binary, programs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -298,4 +298,31 @@ async fn rust_over_grpc() {
     let collector = Collector::start().await;
     let mut shop = programs::command(folder.path().join("debug").join("quorate-sdk-test"));
     check(&collector, "rust-grpc", &mut shop, &collector.grpc).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Go and its module proxy"]
+async fn a_survived_failure_is_not_the_root_cause_with_otelgrpc() {
+    let collector = Collector::with("[assembly]\nquiet = \"1s\"\n").await;
+    let endpoint = format!("http://{}", collector.grpc);
+    // Optimisation would take longer than the test.
+    let printed = run(programs::command("go")
+        .args(["run", "-gcflags=all=-N -l", "."])
+        .current_dir(program("go"))
+        .env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint));
+    collector.sealed(printed.trim()).await;
+    let report = run(programs::command(binary::quorate())
+        .args([
+            "trace",
+            "root-cause",
+            printed.trim(),
+            "--format",
+            "json",
+            "--from",
+        ])
+        .arg(format!("http://{}", collector.query)));
+    let report: Value = serde_json::from_str(&report).unwrap();
+    let causes = report["rootCauses"].as_array().unwrap().iter();
+    let services = Vec::from_iter(causes.map(|cause| &cause["service"]));
+    assert_eq!(services, ["payments", "cache"], "{report:#}");
 }

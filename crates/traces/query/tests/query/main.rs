@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod conventions;
 mod double;
 mod equivalence;
 mod events;

@@ -1,0 +1,159 @@
+//! The answers about a trace do not depend on the names that its SDK gave to the attributes.
+//!
+//! The names come from the table in the manual. `otelgrpc.json` is a recording of the program in `tests/sdk/go`.
+
+use axum::body::Body;
+use axum::http::Request;
+use quorate_analysis::incident::{Comparison, Side};
+use quorate_query::{ServiceGraph, SpanMetrics, TraceFile};
+use serde_json::{Value, json};
+
+use crate::double::{Double, ask};
+
+const MANUAL: &str = include_str!("../../../../../docs/collector/conventions.md");
+const READER: &str = include_str!("../../../analysis/src/conventions.rs");
+const RECORDING: &str = include_str!("otelgrpc.json");
+const TRACE_ID: &str = "0af7651916cd43dd8448eb211c80319c";
+
+/// Attributes that the recording lacks. Each line becomes a trace, with a failed call for each part between `|`.
+const CALLS: &str = "\
+    rpc.system.name=jsonrpc rpc.status_code=1
+    http.response.status_code=503 url.full=http://stock/a | http.response.status_code=503 url.full=http://stock/b
+    db.system.name=microsoft.sql_server db.response.status_code=102
+    db.query.text=a | db.query.text=b
+    db.system.name=redis db.namespace=3 server.address=carts server.port=7000
+    service.peer.name=payments error.message=declined | upstream_cluster=stock error.type=reset
+    messaging.system=rabbitmq messaging.destination.name=jobs messaging.operation.type=receive
+    messaging.destination.template=jobs.{id}";
+
+/// Each row of the manual's first table: the current name, and then the earlier ones.
+fn names() -> Vec<Vec<&'static str>> {
+    let (table, _) = MANUAL.split_once("## Other attributes").unwrap();
+    let rows = table.lines().filter(|line| line.starts_with("| `"));
+    let names = |row: &'static str| row.split('`').skip(1).step_by(2).collect();
+    rows.map(names).collect()
+}
+
+fn trace_of_calls(line: &str) -> Value {
+    let attribute = |pair: &str| {
+        let (key, value) = pair.split_once('=').unwrap();
+        json!({"key": key, "value": {"stringValue": value}})
+    };
+    let span = |id: u64, (start, end): (u64, u64)| {
+        json!({"traceId": TRACE_ID, "spanId": format!("{id:016x}"), "name": "call", "status": {"code": 2},
+            "startTimeUnixNano": (start * 1_000_000).to_string(), "endTimeUnixNano": (end * 1_000_000).to_string()})
+    };
+    let mut spans = vec![span(1, (1, 9))];
+    for (id, attributes) in (2..).zip(line.split('|')) {
+        let mut call = span(id, (id, id + 1));
+        call["parentSpanId"] = spans[0]["spanId"].clone();
+        call["kind"] = json!(3);
+        call["attributes"] = attributes.split_whitespace().map(attribute).collect();
+        spans.push(call);
+    }
+    json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})
+}
+
+/// The trace with `change` applied to each span.
+fn changed(trace: &Value, change: &dyn Fn(&mut Value)) -> Value {
+    let mut trace = trace.clone();
+    for resource in trace["resourceSpans"].as_array_mut().unwrap() {
+        for scope in resource["scopeSpans"].as_array_mut().unwrap() {
+            let spans = scope["spans"].as_array_mut().unwrap();
+            spans.iter_mut().for_each(change);
+        }
+    }
+    trace
+}
+
+/// The trace as an SDK sends it that has the name `earlier` instead of `current`.
+fn renamed(trace: &Value, current: &str, earlier: &str) -> Value {
+    changed(trace, &|span| {
+        let attributes = span["attributes"].as_array_mut().into_iter().flatten();
+        for attribute in attributes.filter(|attribute| attribute["key"] == current) {
+            let is_number = earlier.ends_with("grpc.status_code");
+            let value = match attribute["value"]["stringValue"].as_str() {
+                Some("OK") if is_number => json!({"intValue": 0}),
+                Some("INTERNAL") if is_number => json!({"intValue": 13}),
+                Some("UNAVAILABLE") if is_number => json!({"intValue": 14}),
+                Some("1") if is_number => continue, // A code of JSON-RPC.
+                Some("microsoft.sql_server") => json!({"stringValue": "mssql"}),
+                Some(text) if earlier.contains("connect") => {
+                    json!({"stringValue": text.to_lowercase()})
+                }
+                Some(text) if text.parse::<u8>().is_ok() && !earlier.starts_with("db.") => {
+                    json!({"intValue": text})
+                }
+                Some("3") if earlier.contains("redis") => json!({"intValue": 3}),
+                _ => attribute["value"].clone(),
+            };
+            *attribute = json!({"key": earlier, "value": value});
+        }
+    })
+}
+
+/// The page's answer without the attributes themselves, the service graph, the span metrics, and an incident.
+async fn answers(trace: &Value) -> Value {
+    let id = &trace["resourceSpans"][0]["scopeSpans"][0]["spans"][0]["traceId"];
+    let upload = Request::post(format!("/api/quorate/files?trace={}", id.as_str().unwrap()));
+    let upload = upload.body(Body::from(trace.to_string())).unwrap();
+    let page = ask(Double::new(), upload).await.json();
+    let spans = page["spans"].as_array().unwrap().iter();
+    let rows = Vec::from_iter(spans.map(|span| [&span["failure"], &span["callee"]]));
+
+    let read = |trace: &Value| TraceFile::parse(trace.to_string().into()).unwrap().batch;
+    let normal = read(&changed(trace, &|span| span["status"] = json!({"code": 1})));
+    let failed = read(trace);
+    let [normal, failed] = [&normal, &failed].map(|batch| Vec::from_iter(batch.spans()));
+    let (graph, metrics) = (ServiceGraph::default(), SpanMetrics::default());
+    graph.observe(&failed, 0);
+    metrics.observe(&failed);
+    let mut comparison = Comparison::default();
+    for _ in 0..8 {
+        comparison.add(Side::Normal, &normal);
+        comparison.add(Side::Incident, &failed);
+    }
+    json!({
+        "rootCauses": page["rootCauses"], "faults": page["faults"], "rows": rows,
+        "graph": graph.report(), "metrics": metrics.report(), "incident": comparison.finish(),
+    })
+}
+
+#[tokio::test]
+async fn renamed_attributes_give_the_same_answers() {
+    let mut traces = Vec::from_iter(CALLS.lines().map(trace_of_calls));
+    traces.push(serde_json::from_str(RECORDING).unwrap());
+    for row in names() {
+        let (current, mut is_read) = (row[0], false);
+        for trace in &traces {
+            let without = renamed(trace, current, "unknown");
+            if without == *trace {
+                continue;
+            }
+            let expected = answers(trace).await;
+            is_read |= answers(&without).await != expected;
+            for earlier in &row[1..] {
+                let found = answers(&renamed(trace, current, earlier)).await;
+                assert_eq!(found, expected, "{earlier}");
+            }
+        }
+        assert!(is_read, "no answer depends on {current}");
+    }
+}
+
+#[tokio::test]
+async fn the_failed_call_of_the_recording_is_its_root_cause() {
+    let answers = answers(&serde_json::from_str(RECORDING).unwrap()).await;
+    assert_eq!(answers["rootCauses"][0]["service"], "payments");
+    assert_eq!(answers["incident"]["suspects"][0]["service"], "payments");
+}
+
+#[test]
+fn the_manual_lists_every_name_that_is_read() {
+    let (table, _) = READER.split_once("fn stable_database_system").unwrap();
+    let mut read = Vec::from_iter(table.split('"').skip(1).step_by(2));
+    let mut listed = names().concat();
+    read.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(read, listed);
+}
