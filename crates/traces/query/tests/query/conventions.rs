@@ -24,7 +24,7 @@ const CALLS: &str = "\
     db.system.name=redis db.namespace=3 server.address=carts server.port=7000
     service.peer.name=payments error.message=declined | upstream_cluster=stock error.type=reset
     messaging.system=rabbitmq messaging.destination.name=jobs messaging.operation.type=receive
-    messaging.destination.template=jobs.{id} | messaging.system=kafka";
+    messaging.destination.template=jobs.{id} | messaging.system=kafka | messaging.destination.name=mail";
 
 /// Each row of the manual's first table: the current name, and then the earlier ones.
 fn names() -> Vec<Vec<&'static str>> {
