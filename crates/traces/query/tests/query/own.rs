@@ -95,7 +95,7 @@ async fn a_trace_is_told_with_its_causes() {
     let root = &trace["spans"][0];
     let expected = json!({
         "spanId": "0000000000000001", "parentId": null, "service": "shop", "name": "POST /checkout",
-        "kind": "server", "status": "error", "statusMessage": "",
+        "kind": "server", "status": "error", "statusMessage": "", "failure": "HTTP status 500",
         "startNs": START.to_string(), "endNs": (START + 900_000_000).to_string(),
         "adjustedStartNs": START.to_string(), "adjustedEndNs": (START + 900_000_000).to_string(),
         "attributes": {"http.method": "POST", "http.status_code": 500, "big": "9007199254740993",
