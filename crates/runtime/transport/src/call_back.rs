@@ -46,7 +46,8 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
         return Ok(());
     };
     let (peer, me) = (theirs.from, shared.config.me);
-    if roster.lacks_rehearsal(theirs.start.number) {
+    // A copy without the mark becomes part of a rehearsal when it meets a marked one, and its own start does not show that.
+    if roster.lacks_rehearsal(theirs.highest_start.max(theirs.start.number)) {
         return Err(Refusal::Separate { peer, me });
     }
     let Some(restart) = roster.restart(peer, theirs.incarnation, theirs.start) else {

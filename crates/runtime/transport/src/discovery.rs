@@ -212,6 +212,7 @@ pub(crate) fn introduced(
         incarnation: None,
         cluster_id: None,
         start: Start::default(),
+        highest_start: 0,
         protocols,
     };
     let fits = shared.check_names(&hello);

@@ -64,6 +64,8 @@ pub(crate) struct Hello {
     pub(crate) cluster_id: Option<u64>,
     /// The sender's latest.
     pub(crate) start: Start,
+    /// The highest start number on the sender's roster; 0 from releases up to 0.7.
+    pub(crate) highest_start: u32,
     pub(crate) protocols: Protocols,
 }
 
@@ -83,6 +85,7 @@ impl TryFrom<proto::Hello> for Hello {
             incarnation: Incarnation::new(hello.incarnation),
             cluster_id: (hello.cluster_id != 0).then_some(hello.cluster_id),
             start: hello.start.map(Start::from).unwrap_or_default(),
+            highest_start: hello.highest_start,
             protocols: hello.protocols.into(),
         })
     }
@@ -99,6 +102,7 @@ impl From<Hello> for proto::Hello {
             incarnation: hello.incarnation.map_or(0, Incarnation::get),
             cluster_id: hello.cluster_id.unwrap_or(0),
             start: Some(hello.start.into()),
+            highest_start: hello.highest_start,
             protocols: hello.protocols.into(),
         }
     }
@@ -249,6 +253,7 @@ mod tests {
             cluster_id: None,
             protocols: Protocols::default(),
             start: Start::default(),
+            highest_start: 0,
         }
     }
 
@@ -319,6 +324,7 @@ mod tests {
             more in 0..9u32,
             incarnation: u64,
             cluster_id: u64,
+            highest_start: u32,
         ) -> Frame {
             Frame::Hello(Hello {
                 cluster,
@@ -329,6 +335,7 @@ mod tests {
                 cluster_id: (cluster_id != 0).then_some(cluster_id),
                 protocols: Protocols::empty(),
                 start: Start { number: 7, nonce: cluster_id },
+                highest_start,
             })
         }
     }

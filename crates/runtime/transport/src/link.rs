@@ -456,6 +456,7 @@ mod tests {
             cluster_id: None,
             protocols: Default::default(),
             start: Default::default(),
+            highest_start: 0,
         }
     }
 

@@ -329,6 +329,11 @@ impl Members {
         matches!(*self.status.borrow(), MembershipStatus::Founded)
     }
 
+    /// Whether this member has stopped taking part until it is started again.
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(*self.status.borrow(), MembershipStatus::Refused(_))
+    }
+
     /// How this member introduces itself to `peer`.
     pub(crate) fn introduction(&self, peer: NodeId) -> proto::Introduction {
         proto::Introduction {

@@ -62,6 +62,9 @@ pub struct Hello {
     /// Absent in releases 0.1 and 0.2, which have only Raft.
     #[prost(message, optional, tag = "9")]
     pub protocols: ::core::option::Option<Protocols>,
+    /// The highest start number on the sender's roster, which shows whether it is part of a rehearsal. Absent in releases up to 0.7.
+    #[prost(uint32, tag = "10")]
+    pub highest_start: u32,
 }
 /// The consensus protocols of a member.
 #[derive(Clone, PartialEq, ::prost::Message)]

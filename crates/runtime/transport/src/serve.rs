@@ -180,6 +180,10 @@ impl Peer for Acceptor {
         let only_asks = request.get_ref().only_asks;
         let theirs = self.caller(request)?;
         let peer = theirs.identity.member;
+        // The start of a refused directory would pass for that of a running original, and keep another older copy from ending.
+        if only_asks && members.is_refused() {
+            return Err(Status::unavailable("the member has been refused"));
+        }
         let is_believed = match only_asks {
             true => Ok(false),
             false => check_caller(shared, members, &theirs).await,

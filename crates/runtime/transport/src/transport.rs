@@ -39,7 +39,7 @@ pub trait Inbound: Send + Sync + 'static {
 
 /// This node's connections to its peers. Cheap to clone; the clones are one transport.
 #[derive(Clone)]
-pub struct Transport(Arc<Shared>);
+pub struct Transport(pub(crate) Arc<Shared>);
 
 type Groups = HashMap<GroupId, Arc<dyn Inbound>>;
 
@@ -534,6 +534,7 @@ impl Shared {
     /// This node's handshake for `peer`.
     pub(crate) fn hello(&self, peer: NodeId) -> Hello {
         let identity = self.members.as_ref().map(|members| members.identity());
+        let roster = identity.as_ref().and_then(|own| own.stage.roster());
         Hello {
             cluster: self.config.cluster.clone(),
             from: self.config.me,
@@ -545,7 +546,8 @@ impl Shared {
             },
             incarnation: identity.as_ref().map(|own| own.incarnation),
             start: identity.as_ref().map(Identity::start).unwrap_or_default(),
-            cluster_id: identity.and_then(|own| Some(own.stage.roster()?.cluster_id)),
+            highest_start: roster.map_or(0, Roster::highest_start),
+            cluster_id: roster.map(|it| it.cluster_id),
         }
     }
 

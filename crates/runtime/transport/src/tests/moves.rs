@@ -1,6 +1,7 @@
 //! Members whose configured or announced address is out of date.
 
 use super::*;
+use crate::frame::Frame;
 use crate::{Address, Identity, Incarnation, Joiner, Membership, Origin, Roster, Stage};
 use crate::{FoundingError, MembershipStatus};
 use std::io::ErrorKind;
@@ -221,4 +222,53 @@ async fn a_rehearsed_copy_ends_no_member_while_its_original_is_down() {
 #[tokio::test]
 async fn an_unmarked_copy_ends_no_member_while_its_original_runs() {
     assert!(!is_ended_by_moved_peer(Identity::accepted_as_latest, true).await);
+}
+
+#[tokio::test]
+async fn a_refused_volume_that_still_listens_does_not_shield_another_one() {
+    let ((first, one), (second, two)) = (listener().await, listener().await);
+    let ((former_listener, former), (witness_listener, witness)) =
+        (listener().await, listener().await);
+    let earlier = snapshot([&one, &former]);
+    let accept = Identity::accepted_as_latest;
+    let later = after(accept, &after(accept, &earlier, N1, &one), N2, &two);
+
+    // The earlier directory of member 2 dials the recovered member 1, which then stops.
+    let mut dialling = earlier.clone();
+    dialling.seats.get_mut(&N1).unwrap().address = Some(address(&witness));
+    let recovered = start(membership(N1, &later, &one), &[], witness_listener);
+    let refused = start(membership(N2, &dialling, &former), &[], former_listener);
+    let status = refused.membership_status();
+    until(|| matches!(*status.borrow(), MembershipStatus::Refused(_))).await;
+    recovered.shutdown();
+
+    assert!(is_ended_by_call((&earlier, first), (&later, second)).await);
+    refused.shutdown();
+}
+
+#[tokio::test]
+async fn an_unmarked_copy_that_has_met_a_marked_one_exchanges_no_packets_with_an_original() {
+    let ((first, one), (third, three)) = (listener().await, listener().await);
+    // The originals of members 1 and 2 are down, so no call back finds them.
+    let (down, n3) = (abandoned().await, NodeId(3));
+    let mut earlier = snapshot([&down, &down]);
+    earlier.admit(Joiner {
+        member: n3,
+        incarnation: Incarnation::random(),
+        address: address(&three),
+    });
+    let marked = after(rehearse, &earlier, N2, &down);
+    let mixed = after(Identity::accepted_as_latest, &earlier, N1, &one).merged(&marked);
+    let original = start(membership(n3, &earlier, &three), &[], third);
+    let copy = start(membership(N1, &mixed, &one), &[(n3, &three)], first);
+
+    // The hello is sent by hand, because the copy's dial error also reports its refused introduction.
+    let hello = Frame::Hello(copy.0.hello(n3));
+    let client = PeerClient::connect(format!("http://{three}")).await;
+    let frames = tokio_stream::once(proto::Frame::from(hello));
+    let answer = soon(client.unwrap().exchange(frames)).await;
+    let refusal = answer.expect_err("the original must refuse the hello");
+    assert!(refusal.message().contains("different copies"), "{refusal}");
+    assert!(!original.stats()[&N1].connected);
+    [original, copy].iter().for_each(Transport::shutdown);
 }
