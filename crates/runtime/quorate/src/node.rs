@@ -283,6 +283,8 @@ impl Node {
             path: dir.clone(),
             source,
         };
+        // An unclear file must stop the start before a repair changes the directory.
+        identity::acceptance(&dir)?;
         let files = copies::repair(&dir).map_err(failed)?;
         identity::open(&options)?;
         data_loss::check(&dir)?;

@@ -119,8 +119,8 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
         path: dir.join(FILE),
         source,
     };
-    if options.accepts_older_copy() {
-        let accepted = accept(dir, identity)?.started(address);
+    if let Some(acceptance) = acceptance(dir)? {
+        let accepted = accept(dir, identity, acceptance)?.started(address);
         write(dir, &accepted).map_err(failed)?;
         disk::remove(&dir.join(ACCEPT_FILE)).map_err(failed)?;
         return Ok(accepted);
@@ -141,38 +141,68 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
     }
 }
 
-/// The identity that [`ACCEPT_FILE`] asks for. Release 0.7 did not read the file, so any other content than [`REHEARSAL`]
-/// means a real recovery, and so does a file that cannot be read.
-fn accept(dir: &Path, identity: Identity) -> Result<Identity, OpenError> {
-    let content = fs::read_to_string(dir.join(ACCEPT_FILE));
-    match content.as_deref().map(str::trim) {
-        Ok(word) if word.eq_ignore_ascii_case(REHEARSAL) => {
-            let accepted = identity.accepted_for_rehearsal();
-            let accepted = accepted.ok_or_else(|| OpenError::Identity {
-                dir: dir.to_owned(),
-                problem: "has been through too many rehearsals: take a new copy of the original"
-                    .to_owned(),
-            })?;
-            tracing::warn!(
-                "because of the file `{ACCEPT_FILE}`, this data directory is now part of a REHEARSAL. Delete it afterwards"
-            );
-            return Ok(accepted);
+/// The purpose for which an operator has created [`ACCEPT_FILE`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Acceptance {
+    Recovery,
+    Rehearsal,
+}
+
+/// Reads [`ACCEPT_FILE`] in `dir`; `None` if there is no such file.
+///
+/// Release 0.7 did not read the file, so any text means a real recovery, unless it resembles [`REHEARSAL`]. A file that may be
+/// meant for a rehearsal is an error, because a real recovery can end the original members.
+pub(super) fn acceptance(dir: &Path) -> Result<Option<Acceptance>, OpenError> {
+    let file = dir.join(ACCEPT_FILE);
+    // Not `OpenError::Io`, which a collector may take for damage that it should repair.
+    let unclear = |problem: &str| OpenError::Identity {
+        dir: dir.to_owned(),
+        problem: format!(
+            "has a file `{ACCEPT_FILE}` that {problem}. For a rehearsal, write only the word `{REHEARSAL}` into it. For a real \
+             recovery, leave it empty"
+        ),
+    };
+    let text = match fs::metadata(&file) {
+        Err(_) => return Ok(None),
+        // An empty file needs no read permission, so root can create it for a member that runs as another user.
+        Ok(metadata) if metadata.len() == 0 => return Ok(Some(Acceptance::Recovery)),
+        Ok(_) => fs::read_to_string(&file),
+    };
+    let text = text.map_err(|error| unclear(&format!("cannot be read: {error}")))?;
+    match text.trim().to_ascii_lowercase().as_str() {
+        REHEARSAL => Ok(Some(Acceptance::Rehearsal)),
+        other if other.contains("reh") => {
+            Err(unclear("looks like a misspelled mark of a rehearsal"))
         }
-        Ok("") => {}
-        Ok(_) => tracing::warn!(
-            "the file `{ACCEPT_FILE}` is not empty, but its content is not the word `{REHEARSAL}`. If this is a rehearsal, stop \
-             this member now, and take a new copy"
-        ),
-        Err(error) => tracing::warn!(
-            %error,
-            "cannot read the file `{ACCEPT_FILE}`. If this is a rehearsal, stop this member now, and take a new copy"
-        ),
+        _ => Ok(Some(Acceptance::Recovery)),
     }
+}
+
+/// The identity of the copy in `dir` once it is accepted.
+fn accept(dir: &Path, identity: Identity, acceptance: Acceptance) -> Result<Identity, OpenError> {
+    if acceptance == Acceptance::Recovery {
+        tracing::warn!(
+            "because of the file `{ACCEPT_FILE}`, this data directory now counts as the member's latest. This is a REAL RECOVERY, \
+             and acknowledged writes may be lost"
+        );
+        return Ok(identity.accepted_as_latest());
+    }
+    let refused = |problem: &str| OpenError::Identity {
+        dir: dir.to_owned(),
+        problem: format!("{problem}: take a new copy of the original"),
+    };
+    // The mark is a start number, and only the members of a founded cluster have one.
+    if !matches!(identity.stage, Stage::Founded(_)) {
+        return Err(refused(
+            "cannot be part of a rehearsal, because it does not belong to a founded cluster",
+        ));
+    }
+    let accepted = identity.accepted_for_rehearsal();
+    let accepted = accepted.ok_or_else(|| refused("has been through too many rehearsals"))?;
     tracing::warn!(
-        "because of the file `{ACCEPT_FILE}`, this data directory now counts as the member's latest. This is a REAL RECOVERY, \
-         and acknowledged writes may be lost"
+        "because of the file `{ACCEPT_FILE}`, this data directory is now part of a REHEARSAL. Delete it afterwards"
     );
-    Ok(identity.accepted_as_latest())
+    Ok(accepted)
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -410,28 +440,56 @@ mod tests {
     #[test]
     fn only_the_word_in_the_file_marks_a_rehearsal() {
         let dir = tempfile::tempdir().unwrap();
-        let accepted_from = |number, content: &[u8]| {
+        assert_eq!(acceptance(dir.path()).unwrap(), None);
+        let read = |content: &[u8]| {
+            fs::write(dir.path().join(ACCEPT_FILE), content).unwrap();
+            acceptance(dir.path())
+        };
+        for content in [&b""[..], b"\n", b"ticket 4711"] {
+            assert_eq!(read(content).unwrap(), Some(Acceptance::Recovery));
+        }
+        for content in [&b"rehearsal"[..], b" Rehearsal\r\n"] {
+            assert_eq!(read(content).unwrap(), Some(Acceptance::Rehearsal));
+        }
+        for (content, problem) in [
+            (&b"REHERSAL"[..], "misspelled"),
+            (b"no rehearsal", "misspelled"),
+            (b"\xff\xfer\0e\0h\0", "cannot be read"),
+        ] {
+            let error = read(content).unwrap_err().to_string();
+            assert!(error.contains(problem), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_rehearsal_needs_a_founded_cluster_and_room_for_its_mark() {
+        let founded = |number| {
             let mut entry = RosterEntry::default();
             entry.start.number = number;
+            Stage::Founded(Roster {
+                cluster_id: 1,
+                seats: [(NodeId(1), entry)].into(),
+            })
+        };
+        let start = |stage, acceptance| {
             let identity = Identity {
                 cluster: "a".to_owned(),
                 member: NodeId(1),
                 incarnation: Incarnation::random(),
-                stage: Stage::Founded(Roster {
-                    cluster_id: 1,
-                    seats: [(NodeId(1), entry)].into(),
-                }),
+                stage,
             };
-            fs::write(dir.path().join(ACCEPT_FILE), content).unwrap();
-            let accepted = accept(dir.path(), identity).ok()?;
-            Some(accepted.stage.roster()?.seats[&NodeId(1)].start.number)
+            let accepted = accept(Path::new("copy"), identity, acceptance);
+            accepted.map(|it| it.stage.roster().unwrap().seats[&NodeId(1)].start.number)
         };
-        for content in [&b""[..], b"\n", b"no rehearsal", b"\xff"] {
-            assert_eq!(accepted_from(0, content), Some(1 << 22), "{content:?}");
-        }
-        for content in [&b"rehearsal"[..], b" Rehearsal\r\n"] {
-            assert_eq!(accepted_from(0, content), Some(1 << 28), "{content:?}");
-            assert_eq!(accepted_from(15 << 28, content), None);
+        assert_eq!(start(founded(0), Acceptance::Recovery).unwrap(), 1 << 22);
+        assert_eq!(start(founded(0), Acceptance::Rehearsal).unwrap(), 1 << 28);
+        for (stage, problem) in [
+            (founded(15 << 28), "too many rehearsals"),
+            (Stage::Fresh, "founded cluster"),
+            (Stage::Existing, "founded cluster"),
+        ] {
+            let error = start(stage, Acceptance::Rehearsal).unwrap_err().to_string();
+            assert!(error.contains(problem), "{error}");
         }
     }
 

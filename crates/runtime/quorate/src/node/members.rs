@@ -121,10 +121,10 @@ impl NodeOptions {
         identity::recorded(self).is_some_and(|own| own.has_joined())
     }
 
-    /// Whether the data directory has the file `accept-older-copy`, which the next start deletes.
+    /// Whether the data directory has a valid file `accept-older-copy`, which the next start deletes.
     #[doc(hidden)]
     pub fn accepts_older_copy(&self) -> bool {
-        self.data.join(identity::ACCEPT_FILE).exists()
+        matches!(identity::acceptance(&self.data), Ok(Some(_)))
     }
 }
 
