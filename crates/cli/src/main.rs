@@ -45,8 +45,8 @@ fn main() -> ExitCode {
     if let Some(commit) = quorate_origin::COMMIT {
         quorate_process::metrics::set_commit(commit);
     }
-    let cli = grammar::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let (export, spans) = spans::export(&cli.command);
+    let mut cli = grammar::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let (export, spans) = spans::export(&mut cli.command);
     start_log(cli.verbose, spans);
     let outcome = cli.command.run(cli.verbose > 0).unwrap_or_else(|failure| {
         tracing::debug!(?failure);

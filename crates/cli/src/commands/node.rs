@@ -33,6 +33,10 @@ pub(crate) struct NodeArgs {
     /// Print an example configuration with comments.
     #[arg(long, conflicts_with = "config")]
     example_config: bool,
+
+    /// The result of reading `config`. That may be a pipe, so it is read only once.
+    #[arg(skip)]
+    read: Option<Box<Result<Config, quorate_server::Error>>>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -72,8 +76,15 @@ Examples:
   quorate node --config node1.toml";
 
 impl NodeArgs {
+    /// The member's configuration, if there is a valid one. [`NodeArgs::run`] reports the error.
+    pub(crate) fn read_config(&mut self) -> Option<&Config> {
+        let path = self.config.as_ref()?;
+        let read = self.read.get_or_insert_with(|| Config::read(path).into());
+        (**read).as_ref().ok()
+    }
+
     /// Runs the member until it is stopped.
-    pub(crate) fn run(self) -> Result<Outcome, Failure> {
+    pub(crate) fn run(mut self) -> Result<Outcome, Failure> {
         if let Some(Action::Config(ConfigAction::Check { file })) = self.action {
             let config = Config::read(&file)?;
             config.check_files()?;
@@ -83,12 +94,13 @@ impl NodeArgs {
             log::line(format_args!("quorate: {} is in order", file.display()));
             return Ok(Outcome::Holds);
         }
-        let Some(path) = self.config else {
+        self.read_config();
+        let Some(read) = self.read else {
             write(Config::EXAMPLE.as_bytes())?;
             return Ok(Outcome::Holds);
         };
         log::start_queue();
-        let config = Config::read(path)?;
+        let config = (*read)?;
         let start = match self.found_without.as_slice() {
             _ if self.join => Start::Join,
             [] => Start::Normal,
