@@ -1,8 +1,11 @@
 //! The connection to the backend. OpenTelemetry's exporter reads most of its variables itself, but has no TLS settings.
+//!
+//! It also takes an empty `OTEL_EXPORTER_OTLP_TRACES_HEADERS` or `OTEL_EXPORTER_OTLP_TRACES_INSECURE` for a value, which hides the
+//! variable for all signals. So it is given these two settings.
 
-use crate::variables::setting;
+use crate::variables::{headers, setting};
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use opentelemetry_otlp::{
     Protocol, RetryPolicy, WithExportConfig, WithHttpConfig, WithTonicConfig,
 };
@@ -10,6 +13,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkError;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use percent_encoding::percent_decode_str;
 use prost::Message;
 use quorate_http_client::HttpClient;
 use std::sync::{Arc, Mutex};
@@ -21,6 +25,7 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tonic::metadata::MetadataMap;
 use tonic::transport::{ClientTlsConfig, Identity};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -90,12 +95,16 @@ impl Exporter {
         );
         let otlp = match protocol.map(|it| it.to_lowercase()).as_deref() {
             Some("grpc") => {
-                let mut builder = builder.with_tonic().with_protocol(Protocol::Grpc);
-                if let Some(endpoint) = grpc_endpoint {
-                    builder = builder.with_endpoint(endpoint);
-                }
+                let builder = builder.with_tonic().with_protocol(Protocol::Grpc);
+                let mut builder = builder.with_metadata(grpc_headers());
                 let is_insecure =
                     setting("INSECURE").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+                if let Some(endpoint) = endpoint {
+                    builder = builder.with_endpoint(match scheme {
+                        Some(None) if is_insecure => format!("http://{endpoint}"),
+                        _ => endpoint,
+                    });
+                }
                 // An address without a scheme has TLS by default.
                 if scheme.is_some_and(|it| it.map_or(!is_insecure, |it| it == "https")) {
                     builder = builder.with_tls_config(grpc_tls()?);
@@ -112,6 +121,7 @@ impl Exporter {
                 };
                 let builder = builder.with_http().with_protocol(Protocol::HttpBinary);
                 builder
+                    .with_headers(headers())
                     .with_retry_policy(retries)
                     .with_http_client(Http(client, last_request.clone()))
                     .build()?
@@ -168,6 +178,17 @@ fn check_endpoint(endpoint: &str) -> Result<()> {
         ),
         false => Ok(()),
     }
+}
+
+/// OpenTelemetry's exporter decodes the values that it is given only for HTTP.
+fn grpc_headers() -> MetadataMap {
+    let decode = |(name, value): (String, String)| {
+        let value = HeaderValue::try_from(Vec::from_iter(percent_decode_str(&value)));
+        Some((HeaderName::try_from(name).ok()?, value.ok()?))
+    };
+    MetadataMap::from_headers(HeaderMap::from_iter(
+        headers().into_iter().filter_map(decode),
+    ))
 }
 
 /// The CAs of the variable `CERTIFICATE`, or else those of the system.

@@ -15,7 +15,7 @@ mod variables;
 
 use counted::Counted;
 use opentelemetry::trace::TracerProvider;
-use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider, ShouldSample};
+use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
 use propagation::{Ids, OpenTelemetry, UnlessDecided};
 use quorate_process::spans::set_propagator;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Passes the context of your own `tracing-opentelemetry` layer on to members and from clients. Returns false if the process
 /// already has a [propagator](quorate_process::spans::Propagator).
 pub fn propagate() -> bool {
-    let sampler = Box::new(Sampler::ParentBased(Box::new(Sampler::AlwaysOn)));
+    let sampler = Sampler::ParentBased(Box::new(Sampler::AlwaysOn));
     set_propagator(OpenTelemetry { sampler })
 }
 
@@ -46,7 +46,7 @@ pub struct Options {
     pub attributes: Vec<(&'static str, String)>,
     /// The URL of a backend that takes OTLP over gRPC.
     pub grpc_endpoint: Option<String>,
-    /// The share of the requests without a parent that are sampled. The others follow their parent.
+    /// The share of the requests without a parent that are sampled. The others follow their parent. Elections are always kept.
     pub sampled_share: Option<f64>,
 }
 
@@ -94,15 +94,21 @@ impl Export {
         }
         let exporter = exporter::Exporter::new(options.grpc_endpoint.as_deref());
         let exporter = exporter.map_err(|error| StartError(error.to_string()))?;
-        let sampler: Box<dyn ShouldSample> = match options.sampled_share {
-            Some(share) => Box::new(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(
-                share,
-            )))),
-            None => Box::new(variables::sampler().map_err(StartError)?),
+        let (for_roots, follows_parent) = match options.sampled_share {
+            Some(share) => (Sampler::TraceIdRatioBased(share), true),
+            None => variables::sampler().map_err(StartError)?,
+        };
+        let keeps_elections = !matches!(for_roots, Sampler::AlwaysOff);
+        let sampler = match follows_parent {
+            true => Sampler::ParentBased(Box::new(for_roots)),
+            false => for_roots,
         };
         let provider = SdkTracerProvider::builder()
             .with_span_processor(Counted::new(exporter))
-            .with_sampler(UnlessDecided(sampler.clone()))
+            .with_sampler(UnlessDecided {
+                sampler: sampler.clone(),
+                keeps_elections,
+            })
             .with_id_generator(Ids)
             .with_resource(resource::resource(options))
             .build();

@@ -38,7 +38,7 @@ impl IdGenerator for Ids {
 }
 
 pub(crate) struct OpenTelemetry {
-    pub(crate) sampler: Box<dyn ShouldSample>,
+    pub(crate) sampler: Sampler,
 }
 
 /// A malformed context gives an empty one.
@@ -82,9 +82,12 @@ impl Propagator for OpenTelemetry {
     }
 }
 
-/// A sampler that does not decide a second time, which would square the share of the samples.
+/// A sampler that does not decide a second time, which would square the share of the samples, and that keeps elections.
 #[derive(Clone, Debug)]
-pub(crate) struct UnlessDecided(pub(crate) Box<dyn ShouldSample>);
+pub(crate) struct UnlessDecided {
+    pub(crate) sampler: Sampler,
+    pub(crate) keeps_elections: bool,
+}
 
 impl ShouldSample for UnlessDecided {
     fn should_sample(
@@ -96,9 +99,13 @@ impl ShouldSample for UnlessDecided {
         attributes: &[KeyValue],
         links: &[Link],
     ) -> SamplingResult {
+        // The program may have a span of its own with this name.
+        let is_ours = |it: &KeyValue| it.key.as_str() == "quorate.candidate";
+        let is_election = name == "election" && attributes.iter().any(is_ours);
         let sampler = match parent.and_then(Context::get::<Sampled>) {
             Some(Sampled) => &Sampler::AlwaysOn,
-            None => &*self.0,
+            None if is_election && self.keeps_elections => &Sampler::AlwaysOn,
+            None => &self.sampler,
         };
         sampler.should_sample(parent, trace, name, kind, attributes, links)
     }

@@ -1,6 +1,7 @@
 //! OpenTelemetry's variables. Its SDK silently replaces a value that it cannot use by a default, such as sampling every request.
 
 use opentelemetry_sdk::trace::Sampler;
+use std::collections::HashMap;
 
 /// An empty variable counts as unset, as OpenTelemetry's specification says.
 pub(crate) fn variable(name: &str) -> Option<String> {
@@ -28,7 +29,16 @@ pub(crate) fn check_exporter() -> Result<(), String> {
     })
 }
 
-pub(crate) fn sampler() -> Result<Sampler, String> {
+/// The headers for the backend. Their values are percent-encoded.
+pub(crate) fn headers() -> HashMap<String, String> {
+    let listed = setting("HEADERS").unwrap_or_default();
+    let pairs = listed.split(',').filter_map(|pair| pair.split_once('='));
+    let pairs = pairs.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned()));
+    pairs.filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// The sampler of the requests without a parent, and whether the others follow their parent.
+pub(crate) fn sampler() -> Result<(Sampler, bool), String> {
     let (name, argument) = ("OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG");
     let chosen = match (variable(name), variable(argument)) {
         (Some(chosen), _) => chosen.to_ascii_lowercase(),
@@ -53,10 +63,7 @@ pub(crate) fn sampler() -> Result<Sampler, String> {
             ));
         }
     };
-    Ok(match for_roots {
-        Some(_) => Sampler::ParentBased(Box::new(sampler)),
-        None => sampler,
-    })
+    Ok((sampler, for_roots.is_some()))
 }
 
 pub(crate) fn check_export() -> Result<(), String> {
