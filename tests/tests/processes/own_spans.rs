@@ -6,6 +6,8 @@ mod backends;
 mod failures;
 mod python;
 mod root_causes;
+mod services;
+mod waits;
 
 use quorate::spans::{TARGET, TraceContext};
 use quorate_coordination::Session;
@@ -17,8 +19,8 @@ use quorate_tests::wait::{DEADLINE, eventually};
 use quorate_tests::{http, simulated};
 use quorate_transactions::{Mode, Operation, Outcome, Share};
 use serde_json::Value;
-use std::fs;
 use std::time::Duration;
+use std::{fmt, fs};
 use tracing::{Instrument, Level};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
@@ -84,6 +86,11 @@ impl Trace {
     /// A trace in which a call may lack its server's span.
     async fn sealed(collector: &Collector, id: &str) -> Self {
         collector.sealed(id).await;
+        Trace::received(collector, id)
+    }
+
+    /// The spans that have arrived. A trace whose call has found no server is sealed only after minutes.
+    fn received(collector: &Collector, id: &str) -> Self {
         let answer = collector.json(&format!("/api/traces/{id}")).unwrap();
         assert!(!answer.to_string().contains("secret"), "{answer:#}");
         Trace::of(&answer["data"][0])
@@ -104,14 +111,32 @@ impl Trace {
         Trace(spans.iter().map(path).collect())
     }
 
-    /// The values of `attribute` in the spans whose path ends with `path`. There must be such a span.
+    /// The spans whose path ends with `path`.
+    fn spans(&self, path: &str) -> impl Iterator<Item = &(String, Value)> {
+        let ending = format!(" > {path}");
+        self.0.iter().filter(move |(it, _)| it.ends_with(&ending))
+    }
+
+    /// The sum of the durations of those [spans](Trace::spans) that have no children.
+    fn time_without_children(&self, path: &str) -> Duration {
+        let parents = Vec::from_iter(self.0.iter().map(|(_, it)| &it["references"][0]["spanID"]));
+        let leaves = (self.spans(path)).filter(|(_, it)| !parents.contains(&&it["spanID"]));
+        Duration::from_micros(leaves.map(|(_, it)| it["duration"].as_u64().unwrap()).sum())
+    }
+
+    /// Like [`Trace::tags`], but there must be such a span.
     #[track_caller]
     fn values(&self, path: &str, attribute: &str) -> Vec<String> {
-        let ending = format!(" > {path}");
-        let found = Vec::from_iter(self.0.iter().filter(|(it, _)| it.ends_with(&ending)));
-        let all = Vec::from_iter(self.0.iter().map(|(it, _)| it));
-        assert!(!found.is_empty(), "no span {path} in {all:#?}");
-        let tags = (found.into_iter()).flat_map(|(_, span)| span["tags"].as_array().unwrap());
+        assert!(
+            self.spans(path).next().is_some(),
+            "no span {path} in\n{self}"
+        );
+        self.tags(path, attribute)
+    }
+
+    /// The values of `attribute` in the spans whose path ends with `path`.
+    fn tags(&self, path: &str, attribute: &str) -> Vec<String> {
+        let tags = (self.spans(path)).flat_map(|(_, span)| span["tags"].as_array().unwrap());
         let values = tags.filter(|tag| tag["key"] == attribute);
         values
             .map(|tag| tag["value"].to_string().replace('"', ""))
@@ -126,6 +151,17 @@ impl Trace {
         }
         let members = self.values(&format!("{parent} > write > majority"), "quorate.members");
         assert_eq!(members[0].split(',').count(), 2, "{members:?}");
+    }
+}
+
+impl fmt::Display for Trace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(path, span)| {
+            let mut tags = span["tags"].as_array().into_iter().flatten();
+            let error = tags.find(|tag| tag["key"] == "error.type");
+            let error = error.and_then(|tag| tag["value"].as_str()).unwrap_or("");
+            writeln!(f, "{path}: {} µs {error}", span["duration"])
+        })
     }
 }
 
@@ -173,7 +209,20 @@ async fn each_service_shows_its_stages_below_the_span_of_its_client() {
         let trace = Trace::complete(&collector, &id).await;
         let call = "test > call > quorate.kv.v1.Kv/Write";
         trace.assert_stages_of_write(call);
-        assert_eq!(trace.values(call, "rpc.method"), ["Write"]);
+        // The client may also have opened a session.
+        for path in ["test > call", call] {
+            for (attribute, value) in [
+                ("rpc.system.name", "grpc"),
+                ("rpc.method", "quorate.kv.v1.Kv/Write"),
+                ("rpc.status_code", "OK"),
+                ("rpc.system", "grpc"),
+            ] {
+                let values = trace.values(path, attribute);
+                assert_eq!(values.len(), trace.spans(path).count(), "{attribute}");
+                assert!(values.iter().any(|it| it == value), "{path}: {values:?}");
+            }
+        }
+        assert_eq!(trace.values(call, "rpc.service"), ["quorate.kv.v1.Kv"]);
         assert_eq!(trace.values(call, "rpc.grpc.status_code"), ["0"]);
         assert_eq!(trace.values(call, "span.kind"), ["server"]);
         let members = trace.values(&format!("{call} > write"), "quorate.member");
@@ -233,12 +282,13 @@ async fn a_saga_passes_its_context_to_each_step_and_compensation() {
 
     let trace = Trace::complete(&collector, parents[0][1]).await;
     assert_eq!(trace.values("saga > step", "error.type"), ["refused"]);
+    assert_eq!(trace.values("step > attempt", "error.type"), ["refused"]);
     assert_eq!(trace.values("saga", "error.type"), ["undone"]);
     assert_eq!(trace.values("compensation", "error.type"), [""; 0]);
-    for (parent, path) in parents
-        .iter()
-        .zip([" > saga > step", " > saga > compensation"])
-    {
+    for (parent, path) in parents.iter().zip([
+        " > saga > step > attempt",
+        " > saga > compensation > attempt",
+    ]) {
         let named = trace.0.iter().find(|(_, span)| span["spanID"] == parent[2]);
         assert_eq!(named.unwrap().0, path);
     }
@@ -307,6 +357,84 @@ async fn the_caller_decides_on_sampling_and_a_bad_header_or_backend_costs_only_s
     assert_eq!(count("exported"), 3);
     let reason = format!("accepts them again: {}/v1/traces: ", collector.http);
     cluster.says(leader, &reason).await;
+    cluster.finish().await;
+}
+
+#[simulated]
+async fn elections_are_kept_and_name_their_member_although_no_request_is_sampled() {
+    let collector = collector().await;
+    let mut variables = variables(&collector.grpc, "grpc").to_vec();
+    variables.push(("OTEL_TRACES_SAMPLER", "parentbased_traceidratio".to_owned()));
+    variables.push(("OTEL_TRACES_SAMPLER_ARG", "0".to_owned()));
+    let cluster = exporting_members(&variables);
+    let leader = cluster.leader().await.id;
+    get(&cluster, leader, "").await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let found = collector
+        .json("/api/traces?service=quorate&limit=50")
+        .unwrap();
+    let mut winners = Vec::new();
+    for found in found["data"].as_array().unwrap() {
+        let trace = Trace::of(found);
+        let candidate = trace.values("election", "quorate.candidate").concat();
+        assert_eq!(instances(found), [format!("test/{candidate}")]);
+        if trace.values("election", "quorate.result") == ["won"] {
+            winners.push(candidate);
+        }
+    }
+    assert!(winners.contains(&leader.to_string()), "{found:#}");
+    cluster.finish().await;
+}
+
+/// The values of `service.instance.id` in a trace in Jaeger's format.
+fn instances(trace: &Value) -> Vec<&str> {
+    let processes = trace["processes"].as_object().unwrap().values();
+    let tags = processes.flat_map(|it| it["tags"].as_array().unwrap());
+    let ids = tags.filter(|tag| tag["key"] == "service.instance.id");
+    ids.map(|tag| tag["value"].as_str().unwrap()).collect()
+}
+
+#[simulated]
+async fn each_member_has_an_identity_and_an_unknown_method_names_no_span() {
+    let collector = collector().await;
+    let cluster = exporting_members(&variables(&collector.grpc, "grpc"));
+    cluster.leader().await;
+    let methods = ["shop.Cart/user-17", "quorate.kv.v1.Kv/user-17", "user-17"];
+    for (id, method) in (1..).zip(methods) {
+        let address = format!("http://{}", cluster.client_address(id));
+        let channel = tonic::transport::Endpoint::from_shared(address).unwrap();
+        let mut member = tonic::client::Grpc::new(channel.connect_lazy());
+        let mut request = tonic::Request::new(());
+        let parent = format!("00-{TRACE}-00f067aa0ba902b7-01").parse().unwrap();
+        request.metadata_mut().insert("traceparent", parent);
+        member.ready().await.unwrap();
+        let (path, codec) = (
+            format!("/{method}"),
+            tonic_prost::ProstCodec::<(), ()>::default(),
+        );
+        let answer = member.unary(request, path.parse().unwrap(), codec).await;
+        assert_eq!(answer.unwrap_err().code(), tonic::Code::Unimplemented);
+    }
+    let found = || async {
+        let found = collector.json(&format!("/api/traces/{TRACE}"))?["data"][0].take();
+        (found["spans"].as_array()?.len() == 3).then_some(found)
+    };
+    let found = eventually("the three spans arrive", found).await;
+    let mut members = instances(&found);
+    members.sort();
+    assert_eq!(members, ["test/1", "test/2", "test/3"]);
+    let trace = Trace::of(&found);
+    assert_eq!(trace.values("grpc", "rpc.method"), ["_OTHER"; 3]);
+    assert_eq!(
+        trace.values("grpc", "rpc.status_code"),
+        ["UNIMPLEMENTED"; 3]
+    );
+    assert_eq!(trace.values("grpc", "rpc.service"), [""; 0]);
+    let originals = trace.values("grpc", "rpc.method_original");
+    assert!(
+        methods.iter().all(|it| originals.contains(&it.to_string())),
+        "{originals:?}"
+    );
     cluster.finish().await;
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `QUORATE_TEST_SCALE=100` runs more than 1 000 sagas.
 
-mod requests;
+pub(super) mod requests;
 
 use axum::extract::State;
 use axum::{Json, Router, routing};

@@ -23,6 +23,7 @@ use crate::peers::Peers;
 use crate::role::Role;
 use bytes::Bytes;
 use quorate::NodeId;
+use quorate::spans::{TIMED_OUT, end_as, wait_span};
 use quorate::stored::StoredReplica;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Accounts, Caller, Command, Outcome, Refusal, Summary, Sweep};
@@ -335,7 +336,9 @@ impl Server {
                 if is_linearizable {
                     self.catch_up().await?;
                 }
-                let turn = deadline::wait(&self.config, self.scans.acquire()).await?;
+                let span = wait_span!("wait for turn");
+                let turn = deadline::wait(&self.config, self.scans.acquire()).await;
+                let turn = end_as(span, turn, |_| TIMED_OUT)?;
                 (turn.map_err(|_| stopped())?, false)
             }
         };

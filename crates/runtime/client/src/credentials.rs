@@ -210,7 +210,11 @@ impl Service<Request<Body>> for Channel {
             let header = token.latest_header();
             request.headers_mut().insert(AUTHORIZATION, header);
         }
-        if let Some(context) = TraceContext::of(&spans::caller()) {
+        let caller = spans::caller();
+        if !caller.is_disabled() {
+            crate::note_method(request.uri().path());
+        }
+        if let Some(context) = TraceContext::of(&caller) {
             for (name, value) in context.headers() {
                 // A context has only printable characters. One that the caller has set itself stays.
                 if let Ok(value) = HeaderValue::from_str(value) {

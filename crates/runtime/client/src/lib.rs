@@ -13,6 +13,7 @@ mod error;
 mod members;
 #[doc(hidden)]
 pub mod reason;
+mod spans;
 
 #[allow(deprecated)]
 pub use compat::words;
@@ -23,6 +24,8 @@ pub use members::{Members, address, describe, silence};
 #[doc(hidden)]
 pub use quorate_process::deadline::Deadline;
 pub use quorate_tls::{ClientConfig, KeyPair, Tls, TlsError};
+#[doc(hidden)]
+pub use spans::note_method;
 
 use std::time::Duration;
 use tonic::Status;

@@ -6,7 +6,9 @@ mod discovery;
 use crate::{Channel, ClientError, Credentials, Failed, Tried, named_leader, reason};
 use attempts::Attempts;
 use parking_lot::Mutex;
+use quorate_process::child_span;
 use quorate_process::deadline::Deadline;
+use quorate_process::spans::{self, CANCELLED, Fallible};
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls};
 use rand::Rng;
 use std::collections::BTreeSet;
@@ -16,6 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::{self, Endpoint};
 use tonic::{Code, ConnectError, Response, Status};
+use tracing::Instrument;
 
 /// More members than a cluster has; leaders that are hinted at beyond it are not believed.
 const MEMBERS_MAX: usize = 64;
@@ -413,6 +416,8 @@ struct Journey {
     unknown: bool,
     hints: u32,
     pauses: u32,
+    /// One span from the first pause to the end of the last, because an election takes dozens of them.
+    wait: Option<Fallible>,
 }
 
 impl Journey {
@@ -441,7 +446,16 @@ impl Journey {
             .min(PAUSE_MAX)
             .mul_f64(rand::rng().random_range(0.5..=1.0));
         self.pauses += 1;
-        Deadline::from(deadline).pause(pause).await
+        let create = || Fallible::new(child_span!(spans::caller(), "wait for member"));
+        let (wait, deadline) = (
+            self.wait.get_or_insert_with(create),
+            Deadline::from(deadline),
+        );
+        wait.failure = Some(CANCELLED);
+        // OpenTelemetry's layer ends a span at its last exit.
+        let has_time = deadline.pause(pause).instrument(wait.clone()).await;
+        wait.failure = (!has_time).then_some("timed out");
+        has_time
     }
 
     fn end(self, code: Option<Code>) -> Failed {
@@ -509,7 +523,7 @@ impl Verdict {
 }
 
 /// Whether the connection could not even be made.
-fn never_connected(status: &Status) -> bool {
+pub(crate) fn never_connected(status: &Status) -> bool {
     causes(status).any(|cause| cause.is::<ConnectError>())
 }
 

@@ -8,7 +8,10 @@
 
 #[doc(hidden)]
 pub mod rpc;
+mod waits;
 
+#[doc(hidden)]
+pub use crate::wait_span;
 #[doc(hidden)]
 pub use quorate_process::spans::{
     CANCELLED, Fallible, Followed, Following, begin, caller, export_counters, fail, is_enabled,
@@ -16,3 +19,5 @@ pub use quorate_process::spans::{
 pub use quorate_process::spans::{Propagator, TARGET, TraceContext, set_propagator};
 #[doc(hidden)]
 pub use quorate_process::{child_span, root_span};
+#[doc(hidden)]
+pub use waits::{TIMED_OUT, back_off, during, end_as, until};

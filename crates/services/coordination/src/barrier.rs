@@ -4,13 +4,14 @@ use crate::session::passes;
 use crate::waiting::{Outage, warn_if_long};
 use crate::{Error, Session};
 use bytes::Bytes;
+use quorate::spans::back_off;
 use quorate_claims::{Answer, Command, Outcome, Place};
 use quorate_kv::proto::Party;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_process::task;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// A party with a time limit waits at least this long for the confirmations of a round that is full.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(2);
@@ -187,7 +188,7 @@ impl Barrier {
                 Ok(_) => return Ok(Place::None),
                 Err(error) if passes(&error) => {
                     outage.failed(&error);
-                    sleep(Duration::from_millis(50)).await;
+                    back_off(Duration::from_millis(50)).await;
                 }
                 Err(error) => return Err(error.into()),
             }

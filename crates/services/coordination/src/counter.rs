@@ -3,11 +3,11 @@
 use crate::Error;
 use crate::waiting::warn_if_long;
 use bytes::Bytes;
+use quorate::spans::back_off;
 use quorate_claims::counter::{Addition, Reading, Swap};
 use quorate_kv::{Client, ClientError, Expected};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
-use tokio::time::sleep;
 
 /// The longest backoff after a conflict with another client.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
@@ -67,7 +67,7 @@ impl Counter {
                         Ok(swapped) if swapped.revision.is_some() => Swap::Applied,
                         Ok(_) => {
                             let jitter_percent = (RandomState::new().hash_one(()) % 100) as u32;
-                            sleep(backoff * jitter_percent / 100).await;
+                            back_off(backoff * jitter_percent / 100).await;
                             backoff = BACKOFF_MAX.min(backoff * 2);
                             Swap::Conflict
                         }

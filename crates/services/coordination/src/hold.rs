@@ -4,6 +4,7 @@ use crate::session::passes;
 use crate::waiting::Outage;
 use crate::{Error, Session};
 use bytes::Bytes;
+use quorate::spans::back_off;
 use quorate_claims::{ALONE, Answer, ClaimId, ClaimStatus, Command, TOGETHER};
 use quorate_kv::client::Client;
 use quorate_kv::proto::await_request::Subject;
@@ -13,7 +14,7 @@ use quorate_process::task::{self, Boxed};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The time for withdrawing a claim whose wait has timed out. After that the withdrawal continues in the background.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
@@ -259,7 +260,7 @@ async fn wait(session: &Session, id: ClaimId) -> Result<ClaimStatus, Error> {
             Ok(_) => return Ok(ClaimStatus::None),
             Err(error) if passes(&error) => {
                 outage.failed(&error);
-                sleep(Duration::from_millis(50)).await;
+                back_off(Duration::from_millis(50)).await;
             }
             Err(error) => return Err(error.into()),
         }

@@ -13,6 +13,7 @@ pub(crate) mod request;
 pub(crate) mod retries;
 mod secrets;
 pub(crate) mod slots;
+mod spans;
 #[cfg(feature = "worker")]
 mod step_program;
 #[cfg(feature = "worker")]
@@ -95,7 +96,7 @@ pub trait Participants {
     #[doc(hidden)]
     fn attempt(&self, attempt: Attempt<'_>) -> impl Future<Output = Reply> {
         let asked = self.ask(attempt.key, attempt.step, attempt.next);
-        async { Reply::Plain(asked.await) }
+        spans::attempt(asked)
     }
 }
 

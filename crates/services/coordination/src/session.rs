@@ -4,11 +4,11 @@ use crate::waiting::Outage;
 use crate::{Error, Hold, LockRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate::spans::{self, child_span};
 use quorate_claims::{Answer, ClaimId, Command, LeaseId};
 use quorate_kv::client::{Client, ClientError, is_denied};
 use quorate_process::clock::continuous as now;
 use quorate_process::task::{self, Boxed};
-use quorate_process::{child_span, spans};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -220,7 +220,7 @@ impl Session {
                 Ok(answer) => return Ok(answer),
                 Err(error) if passes(&error) => {
                     outage.failed(&error);
-                    sleep(AGAIN).await;
+                    spans::back_off(AGAIN).await;
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -21,6 +21,7 @@ use crate::{MESSAGE_BYTES_MAX, proto};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
+use quorate::spans::{during, wait_span};
 use quorate::task::Boxed;
 use quorate_broadcast::Clock;
 use quorate_client::{Channel, Deadline, Failed, Members, cluster_id};
@@ -176,7 +177,10 @@ impl Client {
             strangers = if stranger { strangers + 1 } else { 0 };
             tried.retain(|old| failed.tried.iter().all(|new| new.endpoint != old.endpoint));
             tried.extend(failed.tried);
-            if strangers >= homes.len() || !Deadline::from(deadline).pause(PAUSE).await {
+            let deadline = Deadline::from(deadline);
+            if strangers >= homes.len()
+                || !during(wait_span!("back off"), deadline.pause(PAUSE)).await
+            {
                 return Err(ClientError::Unavailable { tried });
             }
             // Nothing has happened. It was too long ago that this member was heard of, or it is somebody else's

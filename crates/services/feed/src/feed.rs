@@ -10,7 +10,7 @@ use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
-use quorate::spans::{Fallible, caller, child_span};
+use quorate::spans::{Fallible, caller, child_span, end_as, wait_span};
 use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, Rejected, View, views};
 use quorate_broadcast::{Broadcast, Clock, Command, Config, ConfigError};
@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tracing::Instrument;
 
 /// The machine that broadcasts.
 pub type Machine = Broadcast<Post>;
@@ -122,6 +123,22 @@ pub enum PublishError {
     /// The group has stopped. Nothing happened.
     #[error("the group has stopped")]
     Stopped,
+}
+
+impl PublishError {
+    /// The `error.type` of a request's spans.
+    fn error_type(&self) -> &'static str {
+        match self {
+            PublishError::Invalid(_) | PublishError::Stranger(_) => "invalid",
+            PublishError::Away => "away",
+            PublishError::Busy => "busy",
+            PublishError::Full { .. } => "full",
+            PublishError::Behind => "behind",
+            PublishError::Forgotten => "forgotten",
+            PublishError::Unknown => "outcome unknown",
+            PublishError::Stopped => "stopped",
+        }
+    }
 }
 
 impl std::convert::From<Rejected> for PublishError {
@@ -336,7 +353,9 @@ impl Feed {
             quorate.member = i64::from(self.0.node.id().0),
             quorate.messages = bodies.len() as i64
         ));
-        span.end(self.broadcast(request, author, bodies).await)
+        let published = self.broadcast(request, author, bodies);
+        let published = published.instrument(span.clone()).await;
+        end_as(span, published, PublishError::error_type)
     }
 
     async fn broadcast(
@@ -353,15 +372,16 @@ impl Feed {
                 Asked::Before(published) => return Ok(published),
                 Asked::Now(waiting) => waiting,
             };
-            match waiting.await {
-                Ok(Some(answer)) => {
+            let span = wait_span!("sync");
+            // Without an answer, the group has stopped, or the same request was made again and waits in this one's place.
+            let answer = waiting.await.unwrap_or(Some(Err(PublishError::Unknown)));
+            match end_as(span, answer.transpose(), PublishError::error_type)? {
+                Some(first) => {
                     let member = self.0.shared.state.lock().name();
-                    return answer.map(|first| Published { member, first });
+                    return Ok(Published { member, first });
                 }
                 // The members have changed meanwhile, and the machine has not taken it.
-                Ok(None) => posts = Post::of_request(request.origin, author, bodies)?,
-                // The group has stopped, or the same request was made again and waits in this one's place.
-                Err(_) => return Err(PublishError::Unknown),
+                None => posts = Post::of_request(request.origin, author, bodies)?,
             }
         }
     }
@@ -417,9 +437,12 @@ impl Feed {
             return Err(PublishError::Stranger(stranger));
         }
         let behind = || ahead(after, shared.state.lock().kept.delivered()) > 0;
-        let mut position = shared.position.clone();
+        if !behind() {
+            return Ok(());
+        }
+        let (span, mut position) = (wait_span!("catch up"), shared.position.clone());
         let caught_up = position.wait_for(|_| !behind());
-        match timeout(self.0.catch_up, caught_up).await {
+        let result = match timeout(self.0.catch_up, caught_up).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(PublishError::Stopped),
             Err(_) => {
@@ -430,7 +453,8 @@ impl Feed {
                 });
                 missing.next().map_or(Ok(()), |_| Err(PublishError::Behind))
             }
-        }
+        };
+        end_as(span, result, PublishError::error_type)
     }
 
     /// The messages of all members, in this member's order.

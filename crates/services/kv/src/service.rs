@@ -23,6 +23,7 @@ use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
 use quorate::replica::HandOverError;
+use quorate::spans::{until, wait_span};
 use quorate::{Change, Index, NodeId, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::reason::{NO_ROOM, NOT_HELD, NOT_POSSIBLE};
@@ -33,7 +34,7 @@ use std::iter::Peekable;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::error::Elapsed;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -146,9 +147,19 @@ impl KvService {
         quorate_client::check_founded(self.replica.node().check_founded())?;
         // Without a leader this member may not know yet what the log ends in.
         let max_wait = 2 * self.replica.election_timeout();
-        let known = timeout(max_wait, self.replica.knows_leader()).await;
+        let known = self.wait_for_leader(max_wait).await;
         known.map_err(|_| elsewhere(Ended::NoLeader(max_wait).to_string(), ""))?;
         self.last_revision().await
+    }
+
+    async fn wait_for_leader(&self, max_wait: Duration) -> Result<(), Elapsed> {
+        let (span, deadline) = (
+            wait_span!("wait for leader"),
+            tokio::time::Instant::now() + max_wait,
+        );
+        until(span, deadline, self.replica.knows_leader())
+            .await
+            .map(drop)
     }
 
     /// A watcher may come from a store that has gone further, and since been replaced by a backup: it would miss what changes
@@ -412,7 +423,7 @@ impl Kv for KvService {
         }
         let max_wait = self.replica.election_timeout();
         // Without a leader by then the answer says so.
-        let _ = timeout(max_wait, self.replica.knows_leader()).await;
+        let _ = self.wait_for_leader(max_wait).await;
         let leader = self.replica.status().leader.map_or(0, |leader| leader.0);
         Ok(Response::new(proto::HandOverResponse { leader }))
     }

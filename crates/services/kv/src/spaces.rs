@@ -34,6 +34,7 @@ use compared::ComparedSpaces;
 use keeper::Keeper;
 use probes::Probes;
 use quorate::checksums::Checksums;
+use quorate::spans::{until, wait_span};
 use quorate::{Comparison, GroupError, GroupId, NodeId, Replica, RoleName};
 use quorate_client::elsewhere;
 use quorate_client::reason::REFUSED;
@@ -226,7 +227,9 @@ impl Demands<'_> {
         let written = timeout_at(deadline, write).await.map_err(|_| late())??;
         if let Some(quorum) = self.quorum {
             let applied = probes.wait_for_applied(replica.status().applied, quorum);
-            timeout_at(deadline, applied).await.map_err(|_| late())?;
+            until(wait_span!("wait for quorum"), deadline, applied)
+                .await
+                .map_err(|_| late())?;
         }
         Ok(written)
     }

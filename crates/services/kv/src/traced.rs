@@ -1,11 +1,24 @@
 //! A request of a shared stream with its trace context, which the `.proto` files declare as the fields 14 and 15.
 
+use crate::proto::PipelineRequest;
+use crate::proto::pipeline_request::Kind;
 use bytes::{Buf, BufMut};
 use prost::encoding::{self, DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use quorate::spans::{self, TraceContext};
 
 const TAGS: [u32; 2] = [14, 15];
+
+/// The call that a request of the stream `PipelineAvailable` stands for.
+pub(crate) const WRITE_AVAILABLE: &str = "/quorate.kv.v1.Levels/WriteAvailable";
+
+/// The call that a request of the stream `Pipeline` stands for.
+pub(crate) fn path_of(request: &PipelineRequest) -> &'static str {
+    match request.kind {
+        Some(Kind::Write(_)) => "/quorate.kv.v1.Kv/Write",
+        _ => "/quorate.kv.v1.Kv/Get",
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traced<R> {
@@ -20,9 +33,13 @@ impl<R> Traced<R> {
         Traced { request, fields }
     }
 
-    /// `request` with the context of the caller's span.
-    pub(crate) fn of_caller(request: R) -> Self {
-        let context = TraceContext::of(&spans::caller());
+    /// `request` with the context of the caller's span, as if it were a call of `path`.
+    pub(crate) fn of_caller(request: R, path: &str) -> Self {
+        let caller = spans::caller();
+        if !caller.is_disabled() {
+            quorate_client::note_method(path);
+        }
+        let context = TraceContext::of(&caller);
         let fields = context.map(|it| Box::new([it.traceparent.into(), it.tracestate.into()]));
         Traced { request, fields }
     }

@@ -13,6 +13,7 @@ mod compared;
 
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
+use quorate::spans::{Fallible, child_span, end_as};
 use quorate::task;
 use quorate::views;
 use quorate::{GroupError, GroupId, MembersListener, Node, NodeId, Pending, Rejected, View};
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tracing::Span;
 
 use crate::polls::{Polled, Polls};
+use crate::spans::error_type;
 use crate::{Invalid, Key, Member, Value, listing, proto};
 
 /// Requests that may wait at a member.
@@ -233,7 +235,7 @@ impl Registers {
         };
         let span = crate::spans::paxos(self.id());
         let verdict = self.submit(&key, command, bytes, &span).await;
-        match span.end(verdict)? {
+        match end_as(span, verdict, error_type)? {
             Some(held) if held == proposed => Ok(Held::Proposed),
             Some(held) => Ok(Held::Other(held.into())),
             // Only a read is answered so.
@@ -254,12 +256,13 @@ impl Registers {
         let key = Key::new(key.as_ref())?;
         let span = crate::spans::paxos(self.id());
         let value = self.learn(key, &span).await;
-        span.end(value)
+        end_as(span, value, error_type)
     }
 
     /// Polls the members for the value of `key`, and runs a ballot only if their answers are inconclusive.
     async fn learn(&self, key: Key, span: &Span) -> Result<Option<Bytes>, RegisterError> {
-        match self.0.polls.poll(&key).await? {
+        let poll = Fallible::new(child_span!(span, "poll"));
+        match end_as(poll, self.0.polls.poll(&key).await, error_type)? {
             Polled::Decided(value) => return Ok(Some(value.into())),
             Polled::Undecided => return Ok(None),
             Polled::Inconclusive => {}
@@ -280,7 +283,7 @@ impl Registers {
         self.0.handle.look(page).await.ok().flatten()
     }
 
-    /// A request ends without an answer when the members change, and is made again: what was decided stays decided.
+    /// Runs a request, with its stages below `span`.
     async fn submit(
         &self,
         key: &Key,
@@ -288,7 +291,16 @@ impl Registers {
         bytes: usize,
         span: &Span,
     ) -> Verdict {
-        let _spans = crate::spans::follow(&self.0.traced, key, span);
+        let stages = crate::spans::follow(&self.0.traced, key, span);
+        let verdict = self.settle(command, bytes).await;
+        if let Some(stages) = stages {
+            stages.update(|it| it.end(verdict.as_ref().err()));
+        }
+        verdict
+    }
+
+    /// A request ends without an answer when the members change, and is made again: what was decided stays decided.
+    async fn settle(&self, command: impl Fn(u64) -> Command<Key, Value>, bytes: usize) -> Verdict {
         let waiting = &self.0.shared.waiting;
         let mut was_made = false;
         loop {

@@ -1,6 +1,6 @@
 //! The spans of Paxos: each phase of each ballot that a traced request waits for.
 
-use crate::{Key, Member};
+use crate::{Key, Member, RegisterError};
 use quorate::NodeId;
 use quorate::spans::{Fallible, Followed, Following, caller, child_span};
 use quorate_paxos::{Ballot, Phase};
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use tracing::Span;
 
 pub(crate) struct Request {
-    /// The span of the present phase.
-    span: Span,
+    /// The span of the present phase, or of the wait until the decision is on this member's disk.
+    span: Fallible,
     phase: Option<(Discriminant<Phase<crate::Value>>, Option<Ballot>)>,
     parent: Span,
     key: Key,
@@ -31,15 +31,34 @@ pub(crate) fn follow(
     key: &Key,
     parent: &Span,
 ) -> Option<Following<Request>> {
-    let (span, phase, parent, key) = (Span::none(), None, parent.clone(), key.clone());
     (!parent.is_disabled()).then(|| {
         requests.add(Request {
-            span,
-            phase,
-            parent,
-            key,
+            span: Fallible::new(Span::none()),
+            phase: None,
+            parent: parent.clone(),
+            key: key.clone(),
         })
     })
+}
+
+impl Request {
+    /// The open stage shares the request's failure. Without this call, it ends as cancelled.
+    pub(crate) fn end(&mut self, error: Option<&RegisterError>) {
+        self.span.failure = error.map(error_type);
+        // A later step must not begin another stage.
+        (self.span, self.parent) = (Fallible::new(Span::none()), Span::none());
+    }
+}
+
+/// The `error.type` of a request's spans.
+pub(crate) fn error_type(error: &RegisterError) -> &'static str {
+    match error {
+        RegisterError::Invalid(_) => "invalid",
+        RegisterError::Busy => "busy",
+        RegisterError::Full => "full",
+        RegisterError::Unknown => "outcome unknown",
+        RegisterError::Stopped => "stopped",
+    }
 }
 
 /// Looks at the machine's attempts after a step.
@@ -52,8 +71,11 @@ pub(crate) fn after_step(requests: &Followed<Request>, member: &Member) {
         if std::mem::replace(&mut request.phase, phase) == phase {
             return;
         }
-        request.span = Span::none();
-        request.span = match attempt.map(|it| it.phase()) {
+        // The stages must not overlap, so one ends before the next is created.
+        request.span.failure = None;
+        request.span = Fallible::new(Span::none());
+        let decided = member.machine().and_then(|it| it.decided(&request.key));
+        request.span = Fallible::new(match attempt.map(|it| it.phase()) {
             Some(Phase::Preparing { ballot, .. }) => {
                 child_span!(&request.parent, "prepare", quorate.ballot = %ballot)
             }
@@ -61,7 +83,8 @@ pub(crate) fn after_step(requests: &Followed<Request>, member: &Member) {
                 child_span!(&request.parent, "accept", quorate.ballot = %proposal.ballot)
             }
             Some(Phase::SetBack { .. }) => child_span!(&request.parent, "back off"),
+            None if decided.is_some() => child_span!(&request.parent, "sync"),
             None => Span::none(),
-        };
+        });
     });
 }

@@ -3,20 +3,24 @@
 use crate::callers::{Outcome, RunError};
 use crate::members::Members;
 use crate::participant::Running;
-use quorate::spans::{Fallible, Followed, Following, caller, child_span};
+use quorate::spans::{Fallible, Followed, Following, TIMED_OUT, caller, child_span};
 use quorate::{Event, NodeId, views};
-use quorate_commit::{Message, Mode, RequestId, Stage, TxnId, Vote};
+use quorate_commit::{Message, Mode, RequestId, Stage, Timer, TxnId, Vote};
 use std::sync::Arc;
 use tracing::Span;
 use tracing::field::Empty;
 
 pub(crate) struct Transaction {
     /// The spans of the votes that are missing, by the names of their participants.
-    votes: Vec<(NodeId, Span)>,
-    decision: Span,
+    votes: Vec<(NodeId, Fallible)>,
+    decision: Fallible,
     parent: Fallible,
     request: RequestId,
     txn: Option<TxnId>,
+    /// The `error.type` if the transaction is aborted. An abort that a participant has asked for is no failure.
+    abort_failure: Option<&'static str>,
+    /// The caller can get the outcome before the step is observed, and no stage may begin after that.
+    has_ended: bool,
 }
 
 /// Follows a transaction until the result is dropped, if the caller has a span.
@@ -36,7 +40,7 @@ pub(crate) fn follow(
         quorate.member = i64::from(coordinator.0),
         quorate.mode = mode
     ));
-    let (votes, decision, txn) = (Vec::new(), Span::none(), None);
+    let (votes, decision, txn) = (Vec::new(), Fallible::new(Span::none()), None);
     (!parent.is_disabled()).then(|| {
         all.add(Transaction {
             votes,
@@ -44,6 +48,8 @@ pub(crate) fn follow(
             parent,
             request,
             txn,
+            abort_failure: None,
+            has_ended: false,
         })
     })
 }
@@ -66,13 +72,16 @@ pub(crate) fn observer(
             let name = members.name(*from);
             all.for_each(|it| {
                 if it.txn == Some(*txn) {
-                    it.end_votes(
-                        |voter| voter == name,
-                        if *vote == Vote::Yes { "yes" } else { "no" },
-                    );
+                    it.voted(name, *vote);
                 }
             });
         }
+        Some(Event::Timeout(views::Timer::Part(Timer::Votes(txn)))) => all.for_each(|it| {
+            if it.txn == Some(*txn) && !it.votes.is_empty() {
+                it.abort_failure = Some(TIMED_OUT);
+                it.end_missing_votes();
+            }
+        }),
         Some(_) => {}
         None => all.for_each(|it| it.after_step(member, &members)),
     }
@@ -80,7 +89,8 @@ pub(crate) fn observer(
 
 impl Transaction {
     fn after_step(&mut self, member: &Running, members: &Members) {
-        let Some(coordinator) = member.machine().map(|it| it.commit().coordinator()) else {
+        let machine = member.machine().filter(|_| !self.has_ended);
+        let Some(coordinator) = machine.map(|it| it.commit().coordinator()) else {
             return;
         };
         if self.txn.is_none() {
@@ -90,7 +100,8 @@ impl Transaction {
             else {
                 return;
             };
-            self.txn = Some(txn);
+            // A change of the members, or another member's proposal, can abort the transaction too.
+            (self.txn, self.abort_failure) = (Some(txn), Some("aborted"));
             for name in &open.participants {
                 let id = members.member(*name).unwrap_or(*name);
                 let span = child_span!(
@@ -99,33 +110,71 @@ impl Transaction {
                     quorate.member = i64::from(id.0),
                     quorate.vote = Empty
                 );
-                self.votes.push((*name, span));
+                self.votes.push((*name, Fallible::new(span)));
             }
         }
         match self.txn.and_then(|txn| coordinator.stage(txn)) {
             Some(Stage::Voting(missing)) => {
-                return self.end_votes(|name| !missing.contains(&name), "yes");
+                return self.end_votes(|name| !missing.contains(&name), "yes", None);
             }
-            Some(_) => self.end_votes(|_| true, "yes"),
-            None => self.end_votes(|_| true, "none"),
+            Some(_) => self.end_votes(|_| true, "yes", None),
+            None => self.end_missing_votes(),
         }
         if self.decision.is_disabled() {
-            self.decision = child_span!(&self.parent, "decision", quorate.decision = Empty);
+            self.decision = Fallible::new(child_span!(
+                &self.parent,
+                "decision",
+                quorate.decision = Empty
+            ));
         }
     }
 
-    fn end_votes(&mut self, has_ended: impl Fn(NodeId) -> bool, vote: &str) {
-        for (_, span) in self.votes.extract_if(.., |(name, _)| has_ended(*name)) {
+    fn voted(&mut self, voter: NodeId, vote: Vote) {
+        let is_awaited = self.votes.iter().any(|(name, _)| *name == voter);
+        if is_awaited && vote == Vote::No {
+            self.abort_failure = None;
+        }
+        let vote = if vote == Vote::Yes { "yes" } else { "no" };
+        self.end_votes(|name| name == voter, vote, None);
+    }
+
+    fn end_missing_votes(&mut self) {
+        self.end_votes(|_| true, "none", self.abort_failure);
+    }
+
+    fn end_votes(
+        &mut self,
+        has_ended: impl Fn(NodeId) -> bool,
+        vote: &str,
+        failure: Option<&'static str>,
+    ) {
+        for (_, mut span) in self.votes.extract_if(.., |(name, _)| has_ended(*name)) {
             span.record("quorate.vote", vote);
+            span.failure = failure;
         }
     }
 
+    /// Records the outcome. Without this call, the transaction and its open stages end as cancelled.
     pub(crate) fn end(&mut self, outcome: &Result<Outcome, RunError>) {
-        self.parent.failure = outcome.is_err().then_some("failed");
-        match outcome {
-            Ok(Outcome::Committed) => _ = self.decision.record("quorate.decision", "commit"),
-            Ok(_) => _ = self.decision.record("quorate.decision", "abort"),
-            Err(_) => {}
-        }
+        let (decision, failure) = match outcome {
+            Ok(Outcome::Committed) => (Some("commit"), None),
+            Ok(Outcome::Aborted { .. }) => (Some("abort"), self.abort_failure),
+            Err(error) => (None, Some(error_type(error))),
+        };
+        self.end_votes(|_| true, "none", failure);
+        self.decision.record("quorate.decision", decision);
+        self.decision.failure = outcome.as_ref().err().map(error_type);
+        self.parent.failure = failure;
+        self.has_ended = true;
+    }
+}
+
+fn error_type(error: &RunError) -> &'static str {
+    match error {
+        RunError::Busy => "busy",
+        RunError::Invalid | RunError::NotMine => "invalid",
+        RunError::Forgotten => "forgotten",
+        RunError::Unknown => "outcome unknown",
+        RunError::Away => "away",
     }
 }

@@ -35,6 +35,7 @@ use bytes::Bytes;
 use fjall::{Database, Keyspace, PersistMode};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
+use quorate::spans::{self, wait_span};
 use quorate::storage::lsm::{self, keyspace_options};
 use quorate::storage::{AppendError, HintFile, ReadError, RecordLog};
 use quorate::{DiskFull, GroupId, Malformed, Node, NodeId};
@@ -49,7 +50,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
-use tokio::time::timeout_at;
 
 /// Records are handed to the log at the latest when there are so many bytes of them.
 const BATCH_BYTES: usize = 4 << 20;
@@ -267,7 +267,7 @@ impl Store {
             let unlocked = self.0.unlocked.notified();
             let read = self.get(key)?;
             let waited = match read.locked_by {
-                Some(_) => timeout_at(until, unlocked).await,
+                Some(_) => spans::until(wait_span!("wait for lock"), until, unlocked).await,
                 None => return Ok(read),
             };
             if waited.is_err() {

@@ -1,13 +1,13 @@
 //! The export to a backend that restarts or rejects spans, and the resource that it receives.
 
-use super::{TRACE, collector, exporting_members, get, spans_of, variables};
+use super::{TRACE, collector, exporting_members, get, instances, spans_of, variables};
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTracePartialSuccess, ExportTraceServiceResponse,
 };
 use prost::Message;
 use quorate_tests::cluster::Cluster;
 use quorate_tests::simulated;
-use quorate_tests::wait::eventually;
+use quorate_tests::wait::{DEADLINE, eventually};
 use std::time::Duration;
 use tokio::net::TcpListener;
 
@@ -74,13 +74,39 @@ async fn the_rejected_spans_of_a_partial_success_count_as_dropped() {
 }
 
 #[simulated]
+async fn an_empty_variable_for_traces_does_not_hide_the_one_for_all_signals() {
+    for (protocol, scheme) in [("grpc", ""), ("http/protobuf", "http://")] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
+        let keep = async move |headers: http::HeaderMap| _ = sender.send(headers);
+        let backend = axum::Router::new().fallback(keep);
+        quorate::task::spawn_in_test(axum::serve(listener, backend).into_future());
+        let endpoint = format!("{scheme}{address}");
+        let variables = [
+            ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &*endpoint),
+            ("OTEL_EXPORTER_OTLP_HEADERS", "x-api-key = made%20up%2541"),
+            ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", ""),
+            ("OTEL_EXPORTER_OTLP_INSECURE", "true"),
+            ("OTEL_EXPORTER_OTLP_TRACES_INSECURE", ""),
+        ];
+        let (cluster, _) = read_once(&address, protocol, &variables).await;
+        let headers = tokio::time::timeout(DEADLINE, requests.recv()).await;
+        let headers = headers.expect(protocol).unwrap();
+        let keys = Vec::from_iter(headers.get_all("x-api-key"));
+        assert_eq!(keys, ["made up%41"], "{protocol}");
+        cluster.finish().await;
+    }
+}
+
+#[simulated]
 async fn the_service_name_overrides_the_attributes_and_those_are_decoded() {
     let collector = collector().await;
     let resource = [
         ("OTEL_SERVICE_NAME", "store"),
         (
             "OTEL_RESOURCE_ATTRIBUTES",
-            "service.name=shop, service.version=one%2C%20two",
+            "service.name=shop, service.version=one%2C%20two, service.instance.id=pod",
         ),
     ];
     let (cluster, _) = read_once(&collector.grpc, "grpc", &resource).await;
@@ -91,6 +117,7 @@ async fn the_service_name_overrides_the_attributes_and_those_are_decoded() {
     let mut tags = process["tags"].as_array().unwrap().iter();
     let version = tags.find(|tag| tag["key"] == "service.version");
     assert_eq!(version.unwrap()["value"], "one, two");
+    assert_eq!(instances(&answer["data"][0]), ["pod"]);
     cluster.finish().await;
 }
 

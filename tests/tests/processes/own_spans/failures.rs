@@ -1,16 +1,250 @@
-//! The spans of requests that are refused, or whose callers stop waiting.
+//! The spans of requests that fail, or whose callers stop waiting.
 
 use super::root_causes::replicas;
+use super::services::{AT_ALL, AVAILABLE, Case, Services, case};
 use super::{Trace, collector, export_to, exporting_members, traced, variables};
+use crate::levels::client_at;
+use crate::sagas::requests::participant;
 use quorate_client::ClientOptions;
 use quorate_coordination::Session;
+use quorate_tests::process::free_addresses;
 use quorate_tests::simulated;
+use quorate_transactions::{Operation, Outcome};
 use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 /// Waits for less than the time after which a leader without a majority steps down.
 async fn abandon(request: impl Future) {
     let result = tokio::time::timeout(Duration::from_millis(100), request).await;
     assert!(result.is_err(), "the request was answered");
+}
+
+/// The paths of the spans that must fail, their `error.type`, and the case. Without a type, they must not fail.
+type Row<'a> = (&'static [&'static str], Option<&'static str>, Case<'a>);
+
+/// Traces a request that must not succeed, for longer than a member waits for a session's writes or for a quorum.
+async fn refused<T, E>(request: impl Future<Output = Result<T, E>>) -> String {
+    traced(async {
+        let result = tokio::time::timeout(SECOND * 5 / 4, request).await;
+        assert!(!matches!(result, Ok(Ok(_))), "the request has succeeded");
+    })
+    .await
+}
+
+fn of_one_member(it: &Services) -> Vec<Row<'_>> {
+    let abort = move |near, far| {
+        traced(async move { assert_ne!(it.transact(near, far).await, Outcome::Committed) })
+    };
+    let add = || Operation::add("secret", 1);
+    let cut_off = || it.cluster.partition(it.far, true);
+    vec![
+        (
+            &["transaction", "transaction > vote"],
+            Some("timed out"),
+            case(async move {
+                cut_off();
+                abort(add(), add()).await
+            }),
+        ),
+        // The "no" of one member makes the other's vote needless.
+        (
+            &[
+                "transaction",
+                "transaction > vote",
+                "transaction > decision",
+            ],
+            None,
+            case(async move {
+                cut_off();
+                abort(Operation::expect("secret", "other secret"), add()).await
+            }),
+        ),
+        (
+            &["wait for quorum"],
+            Some("timed out"),
+            case(async move {
+                cut_off();
+                refused(it.store.put(AT_ALL, "secret")).await
+            }),
+        ),
+        (
+            &["quorate.kv.v1.Levels/WriteAvailable > catch up"],
+            Some("UNAVAILABLE"),
+            case(async move {
+                cut_off();
+                refused(it.after_write(AVAILABLE).await.put(AVAILABLE, "secret")).await
+            }),
+        ),
+        (
+            &["read", "read > catch up"],
+            Some("UNAVAILABLE"),
+            case(async move {
+                cut_off();
+                refused(it.after_write(AVAILABLE).await.get(AVAILABLE)).await
+            }),
+        ),
+        (
+            &["read", "read > catch up"],
+            Some("UNAVAILABLE"),
+            case(async move {
+                cut_off();
+                refused(it.after_write("secret").await.get("secret")).await
+            }),
+        ),
+    ]
+}
+
+fn of_abandoned_requests(it: &Services) -> Vec<Row<'_>> {
+    let slow_links = || it.slow_links(it.leader, SECOND / 10);
+    vec![
+        (
+            &["paxos > prepare"],
+            Some("cancelled"),
+            case(async move {
+                slow_links();
+                traced(abandon(it.registers.propose("secret", "secret"))).await
+            }),
+        ),
+        (
+            &["paxos > poll"],
+            Some("cancelled"),
+            case(async move {
+                slow_links();
+                traced(abandon(it.registers.read("other secret"))).await
+            }),
+        ),
+        (
+            &["transaction", "transaction > vote"],
+            Some("cancelled"),
+            case(async move {
+                slow_links();
+                traced(abandon(it.add())).await
+            }),
+        ),
+        (
+            &["broadcast", "broadcast > sync"],
+            Some("cancelled"),
+            case(async {
+                it.slow_disks(&[it.leader], SECOND / 5);
+                traced(abandon(it.feed.publish("secret", ["secret"]))).await
+            }),
+        ),
+        (
+            &["wait for lock", "wait for turn"],
+            Some("cancelled"),
+            case(async {
+                let _hold = it.sessions[0].lock("secret").await.unwrap();
+                traced(abandon(it.sessions[1].lock("secret"))).await
+            }),
+        ),
+    ]
+}
+
+fn of_sagas(it: &Services) -> Vec<Row<'_>> {
+    let saga = move |address: String, responses: &'static str| async move {
+        traced(it.saga(&format!("http://{address}/{responses}"), SECOND)).await
+    };
+    let answered = move |responses| async move { saga(participant().await.0, responses).await };
+    let [[unused, _]] = free_addresses();
+    vec![
+        (&["step > attempt"], Some("503"), case(answered("503,200"))),
+        (
+            &["step > attempt"],
+            Some("timed out"),
+            case(answered("never,200")),
+        ),
+        (
+            &["step > attempt"],
+            Some("unreachable"),
+            case(saga(unused, "200")),
+        ),
+    ]
+}
+
+#[simulated]
+async fn each_failure_of_a_service_has_an_error_type() {
+    let collector = collector().await;
+    let it = &Services::start(&collector).await;
+    let mut rows = of_one_member(it);
+    rows.extend(of_abandoned_requests(it));
+    rows.extend(of_sagas(it));
+    rows.push((
+        &["write", "write > majority"],
+        Some("outcome unknown"),
+        case(async {
+            let store = client_at(&it.cluster, it.leader, 2 * SECOND);
+            store.put("secret", "secret").await.unwrap();
+            it.cluster.partition(it.leader, true);
+            traced(async { drop(store.put("secret", "secret").await) }).await
+        }),
+    ));
+    rows.push((
+        &["wait for member"],
+        Some("timed out"),
+        case(async {
+            let [[unused, _]] = free_addresses();
+            let options = ClientOptions {
+                timeout: SECOND,
+                attempt_timeout: SECOND,
+            };
+            let registers = quorate_register::Client::new([unused], options).unwrap();
+            traced(async { drop(registers.read("secret").await.unwrap_err()) }).await
+        }),
+    ));
+
+    let export = export_to(&collector);
+    let mut ids = Vec::new();
+    for (paths, expected, case) in rows {
+        ids.push((paths, expected, case.await));
+        it.heal().await;
+    }
+    drop(export);
+    tokio::time::sleep(SECOND).await;
+    let mut wrong = Vec::new();
+    for (row, (paths, expected, id)) in ids.into_iter().enumerate() {
+        let trace = Trace::received(&collector, &id);
+        for path in paths {
+            let types = trace.tags(path, "error.type");
+            let is_right = match expected {
+                Some(expected) => types.iter().any(|it| it == expected),
+                None => types.is_empty() && trace.spans(path).next().is_some(),
+            };
+            if !is_right || trace.tags(path, "error").len() != types.len() {
+                wrong.push(format!(
+                    "row {row}: {path} should have {expected:?}:\n{trace}"
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[simulated]
+async fn each_attempt_of_a_saga_names_its_participant_and_its_result() {
+    let collector = collector().await;
+    let it = Services::start(&collector).await;
+    let (address, requests) = participant().await;
+    let export = export_to(&collector);
+    let url = format!("http://user:secret@{address}/503,503,503,200?secret");
+    let id = traced(it.saga(&url, SECOND)).await;
+    drop(export);
+    tokio::time::sleep(SECOND).await;
+
+    let trace = Trace::received(&collector, &id);
+    let values = |attribute| trace.values("saga > step > attempt", attribute);
+    let (host, port) = address.split_once(':').unwrap();
+    assert_eq!(values("server.address"), [host; 4]);
+    assert_eq!(values("server.port"), [port; 4]);
+    assert_eq!(values("span.kind"), ["client"; 4]);
+    assert_eq!(values("error.type"), ["503"; 3]);
+    assert!(values("http.response.status_code").contains(&"200".to_owned()));
+    assert_eq!(trace.values("saga > step", "error.type"), [""; 0]);
+    for (_, span) in trace.spans("attempt") {
+        let parent = format!("00-{id}-{}-01", span["spanID"].as_str().unwrap());
+        let has_it = |(_, headers, _): &(_, http::HeaderMap, _)| headers["traceparent"] == parent;
+        assert!(requests.lock().iter().any(has_it), "{parent}");
+    }
 }
 
 #[simulated]
@@ -100,6 +334,14 @@ async fn a_call_fails_at_the_member_when_its_client_stops_waiting() {
             assert_eq!(trace.values(path, "error.type"), ["cancelled"], "{path}");
         }
         assert_eq!(trace.values(&call, "rpc.grpc.status_code"), ["1"]);
+        for path in ["call", &call] {
+            assert_eq!(trace.values(path, "rpc.method"), [call.as_str()], "{path}");
+            assert_eq!(
+                trace.values(path, "rpc.status_code"),
+                ["CANCELLED"],
+                "{path}"
+            );
+        }
         assert_eq!(
             trace.values("paxos", "quorate.member"),
             [leader.to_string()]

@@ -88,6 +88,7 @@ async fn a_write_is_slowed_by_the_disks_the_links_and_apply() {
     let trace = Trace::complete(&collector, &forwarded).await;
     trace.assert_stages_of_write("test > write > forward");
     trace.values("test > write > forward > apply", "");
+    trace.values("test > write > forward > sync", "");
 
     ids.extend(expected.iter().map(|(id, _)| id.clone()));
     let otlp = |id| collector.json(&format!("/api/quorate/traces/{id}/otlp"));

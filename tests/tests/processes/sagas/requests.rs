@@ -25,7 +25,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, version};
 
-type Requests = Arc<Mutex<Vec<(String, HeaderMap, Instant)>>>;
+pub(crate) type Requests = Arc<Mutex<Vec<(String, HeaderMap, Instant)>>>;
 
 /// Answers with the responses that the path lists, one for each request, and then repeats the last one. `429+2` has
 /// `Retry-After: 2`, and `never` is no response.
@@ -62,7 +62,7 @@ struct Scene {
 }
 
 /// Starts a participant. Returns its address and its requests.
-async fn participant() -> (String, Requests) {
+pub(crate) async fn participant() -> (String, Requests) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let requests = Requests::default();

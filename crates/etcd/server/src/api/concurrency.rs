@@ -12,6 +12,7 @@ use crate::services::lock_server::Lock;
 use axum::http;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use quorate::spans::{end_as, rpc, wait_span};
 use quorate::task;
 use quorate_etcd_core::Revision;
 use quorate_etcd_core::log::Caller;
@@ -216,10 +217,12 @@ impl Server {
             };
             let [mut own, mut before] =
                 [own, before].map(|it| Follower::new(self, caller, get(&it.key), revision));
-            tokio::select! {
-                ended = own.until_deletion() => ended?,
-                ended = before.until_deletion() => ended?,
-            }
+            let span = wait_span!("wait for lock");
+            let ended = tokio::select! {
+                ended = own.until_deletion() => ended,
+                ended = before.until_deletion() => ended,
+            };
+            end_as(span, ended, rpc::error_type)?;
         }
     }
 

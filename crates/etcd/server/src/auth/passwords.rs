@@ -2,6 +2,7 @@
 
 use crate::errors::{Reply, etcd_error};
 use bytes::Bytes;
+use quorate::spans::wait_span;
 use quorate::task;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
@@ -24,10 +25,12 @@ static RUNNING: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
 async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Reply<T> {
     let busy = |_| etcd_error(Code::ResourceExhausted, "too many requests");
     let _place = WAITING.try_acquire().map_err(busy)?;
+    let span = wait_span!("hash password");
     let turn = RUNNING.clone().acquire_owned().await;
     // The turn lasts as long as the work, also if the caller goes.
     let result = task::spawn_blocking(move || (work(), drop(turn)).0).await;
-    result.map_err(|error| Status::internal(error.to_string()))
+    span.end(result)
+        .map_err(|error| Status::internal(error.to_string()))
 }
 
 pub(crate) async fn hash(password: String, cost: u32) -> Reply<Bytes> {

@@ -8,6 +8,7 @@ use quorate::testing::simulate;
 use quorate_tests::uses_simulation;
 use serde_json::json;
 use std::process::Stdio;
+use std::time::Duration;
 use tokio::net::TcpListener;
 
 static RECEIVED: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -60,7 +61,9 @@ fn a_put_at_a_follower_continues_its_callers_trace_at_the_leader() {
         ];
         let have_arrived = async || names.iter().all(|name| occurrences(name) > 0);
         eventually("both members export their spans", have_arrived).await;
-        assert_eq!(names.map(occurrences), [1; 4]);
+        // The method is both the name of the server's span and its `rpc.method`.
+        assert_eq!(names.map(occurrences), [2, 1, 1, 1]);
+        assert!(occurrences("election") > 0, "elections are kept by default");
         assert!(occurrences(&"T".repeat(16)) >= 10 && occurrences("our-store") >= 2);
         assert!(occurrences("our-pod") >= 2 && occurrences("a=1,b=2") >= 10);
 
@@ -70,8 +73,26 @@ fn a_put_at_a_follower_continues_its_callers_trace_at_the_leader() {
             .await;
         let lock = json!({ "name": base64("secret"), "lease": 1 });
         follower.send("POST", "/v3/lock/lock", &header, lock).await;
-        let has_write = async || occurrences("Lock/Lock") == 1 && occurrences("majority") == 2;
+        let has_write = async || occurrences("Lock/Lock") == 2 && occurrences("majority") == 2;
         eventually("the write of the lock is exported", has_write).await;
+
+        // A second contender waits until the lease of the holder is revoked.
+        follower
+            .call("lease/grant", json!({ "ID": 2, "TTL": 60 }))
+            .await;
+        let lock = json!({ "name": base64("secret"), "lease": 2 });
+        let revoke = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            follower.call("lease/revoke", json!({ "ID": 1 })).await;
+        };
+        tokio::join!(
+            follower.send("POST", "/v3/lock/lock", &header, lock),
+            revoke
+        );
+        eventually("the wait is exported", async || {
+            occurrences("wait for lock") == 1
+        })
+        .await;
 
         let before = occurrences("local");
         let range = json!({ "key": base64("secret"), "serializable": true });

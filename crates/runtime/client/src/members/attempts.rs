@@ -8,15 +8,13 @@
 //! The timeout of the whole operation must be long enough for the transfer. Uploads may occupy a connection for 5 to 10
 //! seconds without any answer, which is one value of 1 MiB at 1 Mbit/s.
 
-use super::{named_leader, never_connected};
-use quorate_process::child_span;
-use quorate_process::spans::{self, Fallible};
+use crate::spans::CallSpan;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// A member that has not answered for so many attempt timeouts gets the request again, in case it has dropped it.
 const REPEAT_TIMEOUTS: u32 = 5;
@@ -25,6 +23,8 @@ const REPEAT_TIMEOUTS: u32 = 5;
 pub(super) struct Attempts<F> {
     attempts: Vec<Attempt<F>>,
     repeat_after: Duration,
+    /// The gRPC method, once a traced attempt has sent its request.
+    method: Option<String>,
 }
 
 struct Attempt<F> {
@@ -38,12 +38,13 @@ impl<T, F: Future<Output = Result<T, Status>>> Attempts<F> {
         Attempts {
             attempts: Vec::new(),
             repeat_after: attempt_timeout.saturating_mul(REPEAT_TIMEOUTS),
+            method: None,
         }
     }
 
     /// Makes an attempt at `member`, unless a recent one is still unanswered.
     pub(super) fn ask(&mut self, member: &str, attempt: impl FnOnce() -> F) {
-        if let Some(latest) = self.latest(member) {
+        if let Some(latest) = latest(&self.attempts, member) {
             if self.attempts[latest].began.elapsed() < self.repeat_after {
                 return;
             }
@@ -61,55 +62,34 @@ impl<T, F: Future<Output = Result<T, Status>>> Attempts<F> {
     /// Waits for the success of any attempt, which it returns with its member, or for the failure of the latest
     /// attempt at `member`. Other failures are dropped: those attempts already count as having timed out.
     pub(super) async fn answer(&mut self, member: &str) -> Result<(String, T), Status> {
-        let mut span = call_span(member);
-        let answer = poll_fn(|cx| {
-            let _entered = span.enter();
-            let mut at = 0;
-            while at < self.attempts.len() {
-                let Poll::Ready(answer) = self.attempts[at].answer.as_mut().poll(cx) else {
-                    at += 1;
-                    continue;
-                };
-                let is_awaited = self.latest(member) == Some(at);
-                let ended = self.attempts.remove(at);
-                if answer.is_ok() || is_awaited {
-                    return Poll::Ready(answer.map(|answer| (ended.member, answer)));
-                }
-            }
-            Poll::Pending
-        })
-        .await;
-        span.failure = answer.as_ref().err().map(error_type);
+        let mut span = CallSpan::new(member, &mut self.method);
+        let attempts = &mut self.attempts;
+        let answer = poll_fn(|cx| span.in_scope(|| poll_all(attempts, member, cx))).await;
+        span.end(answer.as_ref().err());
         answer
     }
+}
 
-    fn latest(&self, member: &str) -> Option<usize> {
-        self.attempts.iter().rposition(|it| it.member == member)
+fn poll_all<T, F: Future<Output = Result<T, Status>>>(
+    attempts: &mut Vec<Attempt<F>>,
+    member: &str,
+    cx: &mut Context<'_>,
+) -> Poll<Result<(String, T), Status>> {
+    let mut at = 0;
+    while at < attempts.len() {
+        let Poll::Ready(answer) = attempts[at].answer.as_mut().poll(cx) else {
+            at += 1;
+            continue;
+        };
+        let is_awaited = latest(attempts, member) == Some(at);
+        let ended = attempts.remove(at);
+        if answer.is_ok() || is_awaited {
+            return Poll::Ready(answer.map(|answer| (ended.member, answer)));
+        }
     }
+    Poll::Pending
 }
 
-/// The span of the wait for one member. Its requests carry the span's context.
-fn call_span(member: &str) -> Fallible {
-    Fallible::new(child_span!(
-        spans::caller(),
-        "call",
-        otel.kind = "client",
-        rpc.system = "grpc",
-        server.address = address(member).0,
-        server.port = address(member).1
-    ))
-}
-
-fn error_type(status: &Status) -> &'static str {
-    match status.code() {
-        Code::Unavailable if named_leader(status).is_some() => "redirected",
-        Code::Unavailable if never_connected(status) => "unreachable",
-        _ => "failed",
-    }
-}
-
-/// The host and the port.
-fn address(member: &str) -> (&str, Option<i64>) {
-    let (host, port) = member.rsplit_once(':').unwrap_or((member, ""));
-    (host, port.parse().ok())
+fn latest<F>(attempts: &[Attempt<F>], member: &str) -> Option<usize> {
+    attempts.iter().rposition(|it| it.member == member)
 }

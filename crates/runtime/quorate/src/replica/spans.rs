@@ -9,7 +9,11 @@
 //!       majority            the rest of the wait for a majority
 //!       apply               the entries that are committed together with it
 //!     apply                 at the follower, which computes the response itself
+//!     sync                  the rest of the wait for the follower's disk
 //! ```
+//!
+//! A response waits for all records that its member has written before `apply`. So a leader that has appended later entries
+//! meanwhile has a second `sync` at the end.
 //!
 //! The machines know nothing of spans. An observer of the driver looks at each message before its step, and at the log after it.
 
@@ -52,7 +56,10 @@ struct Attempt {
     index: Option<Index>,
     /// The members that have the entry on their disks.
     durable_at: Vec<NodeId>,
+    /// The end of the log on this member's disk, if that is the leader.
+    synced: Index,
     is_committed: bool,
+    is_applied: bool,
 }
 
 /// The span of a write. It ends as cancelled unless [`WriteSpan::answered`] was called.
@@ -194,6 +201,12 @@ impl WriteSpan {
         Fallible::new(child_span!(&write.span, "wait for leader"))
     }
 
+    /// The span of the wait until this member accepts commands again.
+    pub(crate) fn wait_for_backlog(&self) -> Fallible {
+        let span = |write: &OpenWrite| child_span!(&write.span, "wait for backlog");
+        Fallible::new(self.0.as_deref().map_or_else(Span::none, span))
+    }
+
     /// Records `error`, and returns it.
     #[cold]
     pub(crate) fn refused(&mut self, error: SubmitError) -> SubmitError {
@@ -254,7 +267,9 @@ impl OpenWrite {
                 is_leader,
                 index: None,
                 durable_at: Vec::new(),
+                synced: Index(0),
                 is_committed: false,
+                is_applied: false,
             })
         });
         TraceContext::of(&self.forward)
@@ -288,8 +303,8 @@ impl Stages {
                 (EntryProgress::Durable(last), Some(index))
                     if attempt.is_leader && index <= last =>
                 {
-                    if from == self.member {
-                        attempt.sync = Span::none();
+                    if from == self.member && !attempt.is_applied {
+                        (attempt.sync, attempt.synced) = (Span::none(), last);
                     }
                     if attempt.is_committed || attempt.durable_at.contains(&from) {
                         return;
@@ -328,18 +343,17 @@ impl Stages {
                 appended.insert(key, index);
             }
         }
-        self.attempts.for_each(|attempt| match attempt.index {
-            Some(index) if index <= applied => {
-                (attempt.stage, attempt.is_committed) = (Span::none(), true)
-            }
-            Some(_) => {}
-            None => {
+        self.attempts.for_each(|attempt| {
+            if attempt.index.is_none() {
                 attempt.index = appended.get(&attempt.key).copied();
                 if let (Some(index), true) = (attempt.index, attempt.is_leader) {
                     attempt.parent.record("quorate.index", index.0 as i64);
                     attempt.stage = Span::none();
                     attempt.sync = child_span!(&attempt.parent, "sync");
                 }
+            }
+            if !attempt.is_applied && attempt.index.is_some_and(|index| index <= applied) {
+                attempt.end_apply(last);
             }
         });
     }
@@ -349,6 +363,14 @@ impl Attempt {
     fn begin_apply(&mut self) {
         (self.stage, self.is_committed) = (Span::none(), true);
         self.stage = child_span!(&self.parent, "apply");
+    }
+
+    /// The response now waits until the log up to `last` is on this member's disk. Its arrival ends the `sync`.
+    fn end_apply(&mut self, last: Index) {
+        (self.stage, self.is_committed, self.is_applied) = (Span::none(), true, true);
+        if self.sync.is_disabled() && self.synced < last {
+            self.sync = child_span!(&self.parent, "sync");
+        }
     }
 }
 
@@ -384,16 +406,15 @@ impl Election {
             (None, _) => {}
         }
         if matches!(role, RoleName::PreCandidate | RoleName::Candidate) {
-            let span = begin(None, &|| {
-                root_span!(
-                    "election",
-                    quorate.candidate = i64::from(writes.member.0),
-                    quorate.group = writes.group.0 as i64,
-                    quorate.term = Empty,
-                    quorate.result = Empty,
-                    quorate.leader = Empty
-                )
-            });
+            // Elections are rare and explain the slowest writes, so the propagator's decision on requests does not apply.
+            let span = root_span!(
+                "election",
+                quorate.candidate = i64::from(writes.member.0),
+                quorate.group = writes.group.0 as i64,
+                quorate.term = Empty,
+                quorate.result = Empty,
+                quorate.leader = Empty
+            );
             self.0 = Some((span, term, role));
         }
     }
@@ -407,9 +428,4 @@ pub(crate) fn error_type(error: &SubmitError) -> &'static str {
         SubmitError::Unknown => "outcome unknown",
         SubmitError::Stopped => "stopped",
     }
-}
-
-/// The span of the wait until a store on disk has applied an entry.
-pub(crate) fn apply_in_store() -> Fallible {
-    Fallible::new(child_span!(crate::spans::caller(), "apply in store"))
 }

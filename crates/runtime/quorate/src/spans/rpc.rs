@@ -1,4 +1,4 @@
-//! A server's span for a gRPC call, by OpenTelemetry's conventions for RPC.
+//! A server's span for a gRPC call, by OpenTelemetry's stable conventions for RPC (version 1.45).
 
 use super::{CANCELLED, TraceContext, begin, fail, is_enabled, root_span};
 use std::convert::Infallible;
@@ -13,76 +13,150 @@ use tracing::{Instrument, Span};
 /// Any client can call a method that does not exist. One with a longer path gets no span.
 const PATH_BYTES_MAX: usize = 200;
 
-/// The span of a call of `path`, which has the form `/package.Service/Method`.
+/// The span of a call of a method that the server has. `path` has the form `/package.Service/Method`.
 pub fn begin_call(path: &str, parent: Option<&TraceContext>) -> Span {
-    let name = path.trim_start_matches('/');
-    let (service, method) = name.split_once('/').unwrap_or_default();
+    let span = begin_unchecked(path, parent);
+    if !span.is_disabled() {
+        record_method(&span, path);
+    }
+    span
+}
+
+/// [`begin_call`] for a request with these headers.
+pub fn begin_request(path: &str, headers: &HeaderMap) -> Span {
+    match is_enabled() {
+        true => begin_call(path, parent_in(headers).as_ref()),
+        false => Span::none(),
+    }
+}
+
+/// The span of a call, without its method. The attributes `rpc.system`, `rpc.service` and `rpc.grpc.status_code` are
+/// deprecated, and are kept for users' queries.
+fn begin_unchecked(path: &str, parent: Option<&TraceContext>) -> Span {
     begin(parent, &|| {
         root_span!(
             "call",
-            otel.name = name,
+            otel.name = path.trim_start_matches('/'),
             otel.kind = "server",
+            rpc.system.name = "grpc",
+            rpc.method = Empty,
+            rpc.method_original = Empty,
+            rpc.status_code = Empty,
             rpc.system = "grpc",
-            rpc.service = service,
-            rpc.method = method,
+            rpc.service = Empty,
             rpc.grpc.status_code = Empty
         )
     })
 }
 
-/// [`begin_call`] for a request with these headers.
-pub fn begin_request(path: &str, headers: &HeaderMap) -> Span {
-    if !is_enabled() || path.len() > PATH_BYTES_MAX {
-        return Span::none();
-    }
+fn parent_in(headers: &HeaderMap) -> Option<TraceContext> {
     let values = |name| Vec::from_iter(headers.get_all(name).iter().map(|it| it.as_bytes()));
     // The standard joins several `tracestate` headers, and several `traceparent` headers are malformed.
-    let parent = match values("traceparent")[..] {
+    match values("traceparent")[..] {
         [traceparent] => TraceContext::new(traceparent, &values("tracestate").join(&b',')),
         _ => None,
-    };
-    begin_call(path, parent.as_ref())
+    }
+}
+
+fn record_method(span: &Span, path: &str) {
+    let method = path.trim_start_matches('/');
+    span.record("rpc.method", method);
+    span.record("rpc.service", method.split_once('/').unwrap_or_default().0);
 }
 
 /// Records the status of a call in its span. A call that is dropped without one has timed out, or its client has left.
-pub struct CallStatus(Option<Span>);
+pub struct CallStatus(Option<Box<OpenCall>>);
+
+struct OpenCall {
+    span: Span,
+    /// The path, if only the answer shows whether the server has this method.
+    unchecked: Option<String>,
+}
 
 impl CallStatus {
     /// The status of the call that runs in `span`.
     pub fn of(span: &Span) -> Self {
-        CallStatus((!span.is_disabled()).then(|| span.clone()))
+        Self::new(span, None)
+    }
+
+    fn new(span: &Span, unchecked: Option<&str>) -> Self {
+        CallStatus((!span.is_disabled()).then(|| {
+            let (span, unchecked) = (span.clone(), unchecked.map(str::to_owned));
+            Box::new(OpenCall { span, unchecked })
+        }))
     }
 
     /// Records that the call was answered with `code`.
     pub fn end(mut self, code: Code) {
-        if let Some(span) = self.0.take() {
-            record(&span, code);
+        if let Some(call) = self.0.take() {
+            call.record(code);
         }
     }
 }
 
 impl Drop for CallStatus {
     fn drop(&mut self) {
-        if let Some(span) = &self.0 {
-            record(span, Code::Cancelled);
-            fail(span, CANCELLED);
+        if let Some(call) = &self.0 {
+            call.record(Code::Cancelled);
+            fail(&call.span, CANCELLED);
         }
     }
 }
 
-/// Of the answers, only a server's own faults are errors.
-fn record(span: &Span, code: Code) {
-    span.record("rpc.grpc.status_code", code as i32);
-    let kind = match code {
+impl OpenCall {
+    fn record(&self, code: Code) {
+        let span = &self.span;
+        match (&self.unchecked, code) {
+            (None, _) => {}
+            // Access rules refuse a call before it reaches the service, so its method may not exist either. The number of
+            // values must be bounded. A span cannot be renamed through `tracing`, so `quorate-otlp` does that.
+            (Some(path), Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied) => {
+                span.record("rpc.method", "_OTHER");
+                span.record("rpc.method_original", path.trim_start_matches('/'));
+            }
+            (Some(path), _) => record_method(span, path),
+        }
+        span.record("rpc.status_code", status_name(code));
+        span.record("rpc.grpc.status_code", code as i32);
+        // Of the answers, only a server's own faults are errors.
+        if let Code::Unknown
+        | Code::DeadlineExceeded
+        | Code::Unimplemented
+        | Code::Internal
+        | Code::Unavailable
+        | Code::DataLoss = code
+        {
+            fail(span, status_name(code));
+        }
+    }
+}
+
+/// The `error.type` of a stage that has ended with `status`.
+pub fn error_type(status: &Status) -> &'static str {
+    status_name(status.code())
+}
+
+/// The name of `code` in gRPC's specification.
+fn status_name(code: Code) -> &'static str {
+    match code {
+        Code::Ok => "OK",
+        Code::Cancelled => "CANCELLED",
         Code::Unknown => "UNKNOWN",
+        Code::InvalidArgument => "INVALID_ARGUMENT",
         Code::DeadlineExceeded => "DEADLINE_EXCEEDED",
+        Code::NotFound => "NOT_FOUND",
+        Code::AlreadyExists => "ALREADY_EXISTS",
+        Code::PermissionDenied => "PERMISSION_DENIED",
+        Code::ResourceExhausted => "RESOURCE_EXHAUSTED",
+        Code::FailedPrecondition => "FAILED_PRECONDITION",
+        Code::Aborted => "ABORTED",
+        Code::OutOfRange => "OUT_OF_RANGE",
         Code::Unimplemented => "UNIMPLEMENTED",
         Code::Internal => "INTERNAL",
         Code::Unavailable => "UNAVAILABLE",
         Code::DataLoss => "DATA_LOSS",
-        _ => return,
-    };
-    fail(span, kind);
+        Code::Unauthenticated => "UNAUTHENTICATED",
+    }
 }
 
 /// Runs a call in `span`. That ends with the head of the response, so it covers only the opening of a stream.
@@ -90,10 +164,17 @@ pub fn in_span<B: 'static>(
     span: Span,
     call: BoxFuture<Response<B>, Infallible>,
 ) -> BoxFuture<Response<B>, Infallible> {
+    with_status(CallStatus::of(&span), span, call)
+}
+
+fn with_status<B: 'static>(
+    status: CallStatus,
+    span: Span,
+    call: BoxFuture<Response<B>, Infallible>,
+) -> BoxFuture<Response<B>, Infallible> {
     if span.is_disabled() {
         return call;
     }
-    let status = CallStatus::of(&span);
     let call = async move {
         let response = call.await?;
         let code = response.headers().get(Status::GRPC_STATUS);
@@ -130,10 +211,13 @@ where
             request.headers().get(header::CONTENT_TYPE),
         );
         let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-        let span = match is_grpc && !SKIPPED.iter().any(|it| path.starts_with(it)) {
-            true => begin_request(path, request.headers()),
+        let is_skipped =
+            path.len() > PATH_BYTES_MAX || SKIPPED.iter().any(|it| path.starts_with(it));
+        let span = match is_grpc && !is_skipped {
+            true => begin_unchecked(path, parent_in(request.headers()).as_ref()),
             false => Span::none(),
         };
-        in_span(span, Box::pin(self.0.call(request)))
+        let status = CallStatus::new(&span, Some(path));
+        with_status(status, span, Box::pin(self.0.call(request)))
     }
 }

@@ -1,15 +1,19 @@
 //! Calls to the participants of a saga file: programs and HTTP services.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate::spans::Fallible;
 use quorate_http_client::HttpClient;
 use quorate_kv::Tls;
 use tokio::sync::{Mutex, RwLock};
+use tracing::Instrument;
 
 use super::execution::Attempt;
 use super::retries::Reply;
 use super::secrets::public_url;
+use super::spans;
 use super::steps::{Allowed, Call, Origin, Step};
 use super::{Next, Participants, StepResult, request, step_program};
 
@@ -101,25 +105,32 @@ impl Caller {
     }
 
     async fn post(&self, url: &str, step: &Step, key: &str, next: Next) -> Reply {
-        let failed = |why: &str| later(&format!("{}: {why}", public_url(url)));
-        let request = match request::build(url, key, next, step.input()) {
-            Ok(request) => request,
-            Err(error) => return failed(&error.to_string()),
+        let mut span = spans::attempt_span();
+        let failed = |span: &mut Fallible, why: &str| {
+            span.failure = Some("invalid");
+            Reply::Plain(later(&format!("{}: {why}", public_url(url))))
         };
+        let request = match span.in_scope(|| request::build(url, key, next, step.input())) {
+            Ok(request) => request,
+            Err(error) => return failed(&mut span, &error.to_string()),
+        };
+        request::record_target(&span, request.uri());
         let client = match request.uri().scheme_str() {
             Some("https") => self.https().await,
             _ => Some(self.http.clone()),
         };
         let Some(client) = client else {
-            return failed("--participant-ca is missing");
+            return failed(&mut span, "--participant-ca is missing");
         };
         let response = client.send_truncating(request, request::BODY_BYTES_MAX);
-        request::interpret(url, response.await, step.accepted)
+        let response = response.instrument(span.clone()).await;
+        request::record_response(span, &response);
+        request::interpret(url, response, step.accepted)
     }
 }
 
-fn later(why: &str) -> Reply {
-    Reply::Plain(StepResult::Later(why.to_owned()))
+fn later(why: &str) -> StepResult {
+    StepResult::Later(why.to_owned())
 }
 
 impl Participants for Caller {
@@ -142,18 +153,21 @@ impl Participants for Caller {
     }
 
     async fn attempt(&self, attempt: Attempt<'_>) -> Reply {
+        let refuse = |why| spans::attempt(ready(later(why)));
         let Ok(step) = serde_json::from_str::<Step>(attempt.step) else {
-            return later("the step names neither a program nor a URL");
+            return refuse("the step names neither a program nor a URL").await;
         };
         let call = match attempt.next {
             Next::Do(_) => &step.act,
             Next::Undo(_) => &step.undo,
         };
         match call {
-            _ if !self.allowed.allows(call) => later("this worker may not call that participant"),
+            _ if !self.allowed.allows(call) => {
+                refuse("this worker may not call that participant").await
+            }
             Call::Program(words) => {
                 let running = Arc::clone(&self.programs).read_owned().await;
-                Reply::Plain(step_program::run(words, &step, attempt, running).await)
+                spans::attempt(step_program::run(words, &step, attempt, running)).await
             }
             Call::Url(url) => self.post(url, &step, attempt.key, attempt.next).await,
         }

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use quorate::spans::{Fallible, back_off, child_span, during, wait_span};
 use quorate_kv::Expected;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::is_denied;
-use quorate_process::spans::{self, Fallible};
-use quorate_process::{child_span, root_span};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use super::retries::{Decision, Retries};
 use super::slots::Slot;
+use super::spans::{saga_span, step_span};
 use super::{End, Next, Participants, RunResult, StoredSaga, encoded, place, read};
 use crate::hold::Retained;
 use crate::{Error, Hold};
@@ -92,37 +92,15 @@ pub(super) async fn execute(
             return result;
         }
         is_new = false;
-        tokio::select! {
+        let wait = Fallible::new(child_span!(&*span, "wait for restore"));
+        let waited = tokio::select! {
             biased;
-            () = hold.lost() => return Err(hold.why_lost()),
-            waited = wait_for_restore(hold, name) => waited?,
+            () = hold.lost() => Err(hold.why_lost()),
+            waited = wait_for_restore(hold, name) => waited,
+        };
+        if let Err(error) = wait.end(waited) {
+            return span.end(Err(error));
         }
-    }
-}
-
-/// A worker's saga is a trace of its own, because the context of the client that has started it is not stored.
-fn saga_span() -> Span {
-    match spans::caller() {
-        caller if caller.is_disabled() => spans::begin(None, &|| root_span!("saga")),
-        caller => child_span!(caller, "saga"),
-    }
-}
-
-/// The span of all attempts at a step or its compensation. Their requests carry its context.
-fn step_span(next: Next) -> Span {
-    match next {
-        Next::Do(number) => child_span!(
-            spans::caller(),
-            "step",
-            otel.kind = "client",
-            quorate.step = i64::from(number)
-        ),
-        Next::Undo(number) => child_span!(
-            spans::caller(),
-            "compensation",
-            otel.kind = "client",
-            quorate.step = i64::from(number)
-        ),
     }
 }
 
@@ -181,8 +159,12 @@ impl Place<'_> {
     /// Waits for `pause` and then for `slot`. Returns `false` if a restore has begun or the key was replaced.
     async fn wait(&self, pause: Duration, slot: &mut Slot) -> Result<bool, Error> {
         let waited = async {
-            sleep(pause).await;
-            slot.acquire().await;
+            if !pause.is_zero() {
+                back_off(pause).await;
+            }
+            if !slot.try_acquire() {
+                during(wait_span!("wait for slot"), slot.acquire()).await;
+            }
         };
         tokio::select! {
             () = waited => Ok(!self.is_replaced().await? && !is_restoring(self.hold).await?),

@@ -5,9 +5,10 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, Uri, header};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use quorate::spans::{self, Fallible, TIMED_OUT, TraceContext};
 use quorate_http_client::{Answer, HttpError};
-use quorate_process::spans::{self, TraceContext};
 use serde_json::{Value, json};
+use tracing::Span;
 
 use super::retries::Reply;
 use super::secrets::public_url;
@@ -54,6 +55,37 @@ pub fn build(
         .header(header::CONTENT_TYPE, "application/json")
         .header(IDEMPOTENCY_KEY, format!("\"{encoded_key}/{action}\""))
         .body(body.to_string().into())
+}
+
+/// Names the participant in the span of an attempt.
+pub(super) fn record_target(span: &Span, uri: &Uri) {
+    let default_port = if uri.scheme_str() == Some("https") {
+        443
+    } else {
+        80
+    };
+    span.record("http.request.method", "POST");
+    span.record("server.address", uri.host());
+    span.record(
+        "server.port",
+        i64::from(uri.port_u16().unwrap_or(default_port)),
+    );
+}
+
+/// Ends the span of an attempt. The type of an error response is its status code, as the conventions for HTTP say.
+pub(super) fn record_response(mut span: Fallible, response: &Result<Answer, HttpError>) {
+    span.failure = match response {
+        Ok(Answer { status, .. }) => {
+            span.record("http.response.status_code", i64::from(status.as_u16()));
+            if !status.is_success() {
+                spans::fail(&span, status.as_str());
+            }
+            None
+        }
+        Err(HttpError::Unreachable(_)) => Some("unreachable"),
+        Err(HttpError::Slow(_)) => Some(TIMED_OUT),
+        Err(_) => Some("unanswered"),
+    };
 }
 
 /// The `user:password` of a URL, as it is written there.

@@ -16,7 +16,7 @@ use crate::proto::{
     WriteRequest, WriteResponse,
 };
 use crate::spaces::SIBLINGS_BYTES_MAX;
-use crate::traced::Traced;
+use crate::traced::{Traced, path_of};
 use crate::{MESSAGE_BYTES_MAX, PIPELINE};
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -172,7 +172,8 @@ impl Stub {
             any_member,
         };
         let (caller, answer) = oneshot::channel();
-        self.enqueue((Traced::of_caller(request), caller), cluster);
+        let path = path_of(&request);
+        self.enqueue((Traced::of_caller(request, path), caller), cluster);
         match answer.await {
             Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
             Ok(answer) => answer.map(Some),

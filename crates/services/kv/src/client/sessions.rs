@@ -1,6 +1,7 @@
 //! The pool of sessions: each is used for one write at a time.
 
 use parking_lot::Mutex;
+use quorate::spans::{during, wait_span};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -30,8 +31,13 @@ impl Sessions {
 
     /// Waits for the right to use a session; it ends when what is returned is dropped.
     pub(super) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        // Fails only when the semaphore is closed, which nobody does.
-        self.turns.acquire().await.ok()
+        if let Ok(turn) = self.turns.try_acquire() {
+            return Some(turn);
+        }
+        // This fails only if the semaphore is closed, which never happens.
+        during(wait_span!("wait for session"), self.turns.acquire())
+            .await
+            .ok()
     }
 
     /// A session that is not in use. The one used last comes first, so that those which a burst needed

@@ -8,11 +8,12 @@ use crate::proto::logged_extension::Kind as Logged;
 use crate::state::{Map, Response as Answer, WriteOptions};
 use crate::wire::{self, Invalid};
 use crate::{MESSAGE_BYTES_MAX, proto};
+use quorate::spans::back_off;
 use quorate::{NodeId, Replica, RoleName, SubmitError};
 use quorate_claims::{NAME_BYTES_MAX, NUMBER_MAX, RESTORE_GAP, first_token};
 use quorate_client::reason::NOT_UPGRADED;
 use std::time::{Duration, SystemTime};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 
 /// How long a cluster's first lease waits for members that have not connected yet.
@@ -63,7 +64,7 @@ impl KvService {
             if !map.claims().is_empty() || Instant::now() >= deadline {
                 return Ok(());
             }
-            sleep(CONNECT_WAIT / 20).await;
+            back_off(CONNECT_WAIT / 20).await;
         }
     }
 

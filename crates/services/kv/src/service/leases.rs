@@ -11,6 +11,7 @@ use crate::waiters::Waiter;
 use crate::wire::claim_id;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate::spans::{back_off, during, wait_span};
 use quorate::{Replica, RoleName, SubmitError, Term};
 use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
@@ -19,7 +20,7 @@ use quorate_process::task;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::{MissedTickBehavior, interval, timeout_at};
 use tonic::Status;
 
 /// How often the leader looks whose time is up.
@@ -249,7 +250,7 @@ impl KvService {
             if Instant::now() > deadline {
                 return Err(self.refusal(SubmitError::NotLeader { leader: None }));
             }
-            sleep(LOOK / 10).await;
+            back_off(LOOK / 10).await;
         }
     }
 
@@ -284,7 +285,12 @@ impl KvService {
             let told = waiter.told();
             self.check_not_stalled()?;
             let (kind, is_due) = awaited.look(self.map().await?.claims());
-            if !is_due && timeout_at(deadline, told).await.is_ok() {
+            // The client repeats a request whose time is over, so that is no failure.
+            if !is_due
+                && during(wait_span!("wait for turn"), timeout_at(deadline, told))
+                    .await
+                    .is_ok()
+            {
                 continue;
             }
             if confirmed || is_grant(&kind) {

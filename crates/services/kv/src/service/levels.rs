@@ -25,7 +25,8 @@ use crate::token::{Context, SessionToken};
 use crate::wire::{self, Invalid};
 use bytes::Bytes;
 use futures_util::future::join;
-use quorate::spans::{self, Fallible, child_span};
+use quorate::spans::rpc::error_type;
+use quorate::spans::{self, Fallible, child_span, end_as, wait_span};
 use quorate::{NodeId, Replica, StateMachine};
 use quorate_client::StatusDetails;
 use quorate_client::reason::NOT_POSSIBLE;
@@ -109,14 +110,15 @@ impl LevelsService {
         F: Future<Output = Result<Option<T>, Status>>,
     {
         let (deadline, mut pause) = (Instant::now() + TOKEN_WAIT, PAUSE);
-        let span = Fallible::new(child_span!(spans::caller(), "catch up"));
+        let span = wait_span!("catch up");
         loop {
             if let Some(result) = attempt().await.transpose() {
-                return span.end(result);
+                return end_as(span, result, error_type);
             }
             if Instant::now() >= deadline {
                 let caught_up = self.spaces.check_caught_up();
-                return span.end(caught_up.and(Err(behind(self.kv.replica.id()))));
+                let refusal = caught_up.and(Err(behind(self.kv.replica.id())));
+                return end_as(span, refusal, error_type);
             }
             sleep(pause).await;
             pause = PAUSE_MAX.min(2 * pause);
@@ -154,7 +156,7 @@ impl LevelsService {
                 };
                 let span = read_span(self.kv.replica.id(), level);
                 let state = self.wait_until(caught_up).instrument(span.clone()).await;
-                let (map, revision) = span.end(state)?;
+                let (map, revision) = end_as(span, state, error_type)?;
                 // The map and the durable catalog differ for a moment after a definition has changed.
                 let answer = unless_refused(map.query(&query));
                 let answer = answer.map_err(|_| self.lacks_definitions())?;
@@ -196,14 +198,16 @@ impl LevelsService {
         check_level(space, level)?;
         self.spaces.check_serves(space).await?;
         let (available, after) = (self.spaces.available(), token.before_read(level).vector);
+        let span = available.wait_span(&after).await;
         let (entries, more, vector, keys) = match query {
             Query::Get { key } => {
-                let (entry, vector) = available.get(stored_key(space.id, &key), after).await?;
+                let got = available.get(stored_key(space.id, &key), after).await;
+                let (entry, vector) = end_as(span, got, error_type)?;
                 let entry = resolved(key.clone(), space.policy().resolve(&entry));
                 (entry.into_iter().collect(), false, vector, (key, None))
             }
             Query::Range { start, end, limit } => {
-                let snapshot = available.snapshot(after).await?;
+                let snapshot = end_as(span, available.snapshot(after).await, error_type)?;
                 let (entries, more) = range(&snapshot, space, &start, &end, limit);
                 let last = entries.last().filter(|_| more);
                 let end = last.map_or(end, |last| key_after(&last.key));
@@ -300,7 +304,9 @@ impl Levels for LevelsService {
         let mut response = match available {
             Some(space) => {
                 let span = read_span(self.kv.replica.id(), level);
-                span.end(self.read_available(space, query, level, &mut token).await)?
+                let read = self.read_available(space, query, level, &mut token);
+                let read = read.instrument(span.clone()).await;
+                end_as(span, read, error_type)?
             }
             None => self.read_ordered(query, level, &mut token).await?,
         };
@@ -359,13 +365,17 @@ impl Levels for LevelsService {
             write.max_lag = max_lag;
         }
         let available = self.spaces.available();
+        let span = available.wait_span(&write.after).await;
         let (bytes, before) = (
             key.len() + value_bytes,
             available.get(key, write.after.clone()),
         );
         let (before, written) = join(before, available.write(write, bytes)).await;
         token.spaces = token.spaces.max(space.id);
-        token.written.vector.merge(&written?);
+        token
+            .written
+            .vector
+            .merge(&end_as(span, written, error_type)?);
         Ok(Response::new(proto::WriteAvailableResponse {
             token: Some((&token).into()),
             existed: before.is_ok_and(|(entry, _)| !policy.resolve(&entry).is_empty()),

@@ -11,7 +11,7 @@ use crate::proto::{
     Failure, PipelineAvailableRequest, PipelineAvailableResponse, PipelineRequest,
     PipelineResponse, WriteAvailableRequest, WriteAvailableResponse,
 };
-use crate::traced::Traced;
+use crate::traced::{Traced, WRITE_AVAILABLE, path_of};
 use crate::wire::Invalid;
 use crate::{MESSAGE_BYTES_MAX, PIPELINE, PIPELINE_AVAILABLE};
 use bytes::Bytes;
@@ -152,7 +152,7 @@ impl LevelsService {
         let requests = request.into_inner();
         let (service, replica) = (Arc::new(self.clone()), self.kv.replica.clone());
         let respond = move |traced: Traced<PipelineAvailableRequest>| {
-            let span = traced.begin_call("/quorate.kv.v1.Levels/WriteAvailable");
+            let span = traced.begin_call(WRITE_AVAILABLE);
             let PipelineAvailableRequest { id, write } = traced.request;
             let (service, filter) = (service.clone(), filter.clone());
             async move {
@@ -209,10 +209,7 @@ impl KvService {
         let requests = request.into_inner();
         let (service, replica) = (Arc::new(self.clone()), self.replica.clone());
         let respond = move |traced: Traced<PipelineRequest>| {
-            let span = traced.begin_call(match traced.request.kind {
-                Some(Asked::Write(_)) => "/quorate.kv.v1.Kv/Write",
-                _ => "/quorate.kv.v1.Kv/Get",
-            });
+            let span = traced.begin_call(path_of(&traced.request));
             let request = traced.request;
             let (id, service) = (request.id, service.clone());
             let admission = filter.as_ref().and_then(|filter| (filter.0)(&request));

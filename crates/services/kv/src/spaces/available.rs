@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate::driver::Handle;
+use quorate::spans::{self, Fallible, child_span};
 use quorate::storage::{ReadError, RecordLog};
 use quorate::{GroupError, GroupId, Machine, Node, NodeId, Pending, Wire};
 use quorate_client::elsewhere;
@@ -215,6 +216,19 @@ impl Available {
             }
             _ => refused_for_now(format!("member {}: {reason}", self.me.0)),
         }
+    }
+
+    /// The span of a request's wait for its output: `catch up` if this member lacks writes that `after` names, or else `sync`.
+    pub(crate) async fn wait_span(&self, after: &Vector) -> Fallible {
+        let caller = spans::caller();
+        if !caller.is_disabled() && !after.is_empty() {
+            let after = after.clone();
+            let covers = move |it: &Gossip| it.store().data().token().covers(&after);
+            if Box::pin(self.handle.look(covers)).await == Ok(false) {
+                return Fallible::new(child_span!(caller, "catch up"));
+            }
+        }
+        Fallible::new(child_span!(caller, "sync"))
     }
 
     /// The versions of `key` and the member's vector, once that covers `after`.

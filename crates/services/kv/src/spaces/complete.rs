@@ -8,6 +8,7 @@
 //! This module only collects the members' reports. [`Gossip::has_caught_up`](quorate_gossip::Gossip::has_caught_up) decides.
 
 use super::{Defined, Inner, Spaces, TOKEN_WAIT, refused_for_now};
+use quorate::spans::{until, wait_span};
 use quorate_gossip::Token as Vector;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -42,7 +43,8 @@ impl Spaces {
         let me = self.0.replica.id().0;
         if self.0.keeper.copied() < space.id {
             let mut kept = self.0.keeper.watch();
-            let copied = timeout(TOKEN_WAIT, kept.wait_for(|kept| kept.copied >= space.id));
+            let copied = kept.wait_for(|kept| kept.copied >= space.id);
+            let copied = until(wait_span!("catch up"), Instant::now() + TOKEN_WAIT, copied);
             if copied.await.is_err() {
                 return Err(refused_for_now(format!(
                     "member {me} has not received the keys of the key space {} yet",

@@ -4,6 +4,7 @@ use crate::RequestError;
 use crate::replica::outputs::Answer;
 use crate::replica::spans::{ReadSpan, error_type};
 use crate::replica::{Replica, SubmitError, WriteError, checked_length};
+use crate::spans::wait_span;
 use crate::{Index, Outcome, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 
@@ -90,7 +91,13 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             let _ = self.0.require_version(needed, self.0).await;
         }
         if self.0.0.relay.delays_commands() {
-            Box::pin(self.0.0.relay.wait_out_delay()).await;
+            Box::pin(
+                self.0
+                    .0
+                    .relay
+                    .wait_out_delay(wait_span!("wait for backlog")),
+            )
+            .await;
         }
         Ok(self.begin_write(session, sequence, command)?.await?)
     }

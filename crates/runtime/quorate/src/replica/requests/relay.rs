@@ -25,9 +25,9 @@ mod format;
 use super::reminders::{Timer, timeout};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
-use crate::replica::spans::WriteSpan;
+use crate::replica::spans::{WriteSpan, error_type};
 use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
-use crate::spans::{Fallible, TraceContext};
+use crate::spans::{Fallible, TraceContext, end_as};
 use crate::{
     Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, SessionId,
     StateMachine, Wire,
@@ -227,7 +227,7 @@ where
         };
         let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
         if bytes > 0 && self.delays_commands() {
-            Box::pin(self.wait_out_delay()).await;
+            Box::pin(self.wait_out_delay(span.wait_for_backlog())).await;
         }
         let mut retrying = None;
         loop {
@@ -307,10 +307,11 @@ where
     }
 
     /// A command that is abandoned during this wait never reaches the log.
-    pub(super) async fn wait_out_delay(&self) {
+    pub(super) async fn wait_out_delay(&self, mut span: Fallible) {
         while self.delays_commands() {
             sleep(PAUSE).await;
         }
+        span.failure = None;
     }
 
     /// Waits until a leader is known.
@@ -319,7 +320,11 @@ where
         tokio::task::yield_now().await;
         let mut leadership = self.0.shared.leadership();
         let known = leadership.wait_for(|known| known.leader.is_some()).await;
-        span.end(known.map(drop).map_err(|_| SubmitError::Stopped))
+        end_as(
+            span,
+            known.map(drop).map_err(|_| SubmitError::Stopped),
+            error_type,
+        )
     }
 
     /// Returns an index that covers every write that was answered before this call. If the leader needs a query for

@@ -4,6 +4,7 @@ use super::Store;
 use super::progress::Progress;
 use super::readers::Readers;
 use super::store::decode_response;
+use crate::spans::{TIMED_OUT, end_as, wait_span};
 use crate::{Index, NodeId, NotReady, RequestError, SessionId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,9 +69,11 @@ impl<S: Store> LocalCopy<S> {
     }
 
     pub(super) async fn reach(&self, index: Index) -> Result<(), NotReady> {
-        let span = crate::replica::spans::apply_in_store();
-        let reached = timeout(self.max_wait, self.progress.reach(index)).await;
-        span.end(reached.unwrap_or_else(|_| Err(self.behind(index))))
+        let span = wait_span!("apply in store");
+        match timeout(self.max_wait, self.progress.reach(index)).await {
+            Ok(reached) => span.end(reached),
+            Err(_) => end_as(span, Err(self.behind(index)), |_| TIMED_OUT),
+        }
     }
 
     /// The response to the committed command of `session` at `index`.

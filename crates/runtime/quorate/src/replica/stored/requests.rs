@@ -5,6 +5,7 @@ use super::{Encoded, Store, StoreError, StoredReplica, image};
 use crate::replica::outputs::Answer;
 use crate::replica::requests::reminders::{Timer, timeout};
 use crate::replica::spans::ReadSpan;
+use crate::spans::{back_off, wait_span};
 use crate::{Index, Outcome, RequestError, SessionId, SubmitError};
 use quorate_raft::Command;
 use quorate_stored::Measured;
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// The pause before a command is submitted again that a congested member has refused.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -160,7 +161,7 @@ impl<S: Store> StoredReplica<S> {
             if !is_busy || began.elapsed() >= copy.max_wait || copy.progress.is_stopping() {
                 break error;
             }
-            Box::pin(sleep(PAUSE)).await;
+            Box::pin(back_off(PAUSE)).await;
         };
         Err(match (log.explain(error), self.check_store()) {
             (RequestError::Unknown(_), Err(why)) => RequestError::Unknown(Some(why)),
@@ -181,7 +182,8 @@ impl<S: Store> StoredReplica<S> {
     ) -> Result<T, RequestError> {
         self.catch_up().await?;
         self.check_majority().map_err(refusal)?;
-        self.0.copy.read(read).await
+        let span = wait_span!("read store");
+        span.end(self.0.copy.read(read).await)
     }
 
     /// Waits until this member's store reflects every command that was answered before this call.

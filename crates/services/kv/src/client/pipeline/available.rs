@@ -7,7 +7,7 @@ use crate::proto::{
     PipelineAvailableRequest, PipelineAvailableResponse, WriteAvailableRequest,
     WriteAvailableResponse,
 };
-use crate::traced::Traced;
+use crate::traced::{Traced, WRITE_AVAILABLE};
 use prost::Message;
 use quorate_client::Channel;
 use quorate_process::task::SpawnBoxed;
@@ -42,7 +42,7 @@ impl Stub {
             return Box::pin(self.levels().write_available(write)).await;
         }
         let (write, (caller, answer)) = (Some(write), oneshot::channel());
-        let request = Traced::of_caller(PipelineAvailableRequest { id: 0, write });
+        let request = Traced::of_caller(PipelineAvailableRequest { id: 0, write }, WRITE_AVAILABLE);
         self.enqueue_available((request, caller));
         match answer.await {
             Ok(answer) => answer.map(Response::new),
