@@ -372,10 +372,8 @@ impl Levels for LevelsService {
         );
         let (before, written) = join(before, available.write(write, bytes)).await;
         token.spaces = token.spaces.max(space.id);
-        token
-            .written
-            .vector
-            .merge(&end_as(span, written, error_type)?);
+        let written = end_as(span, written, error_type)?;
+        token.written.vector.merge(&written);
         Ok(Response::new(proto::WriteAvailableResponse {
             token: Some((&token).into()),
             existed: before.is_ok_and(|(entry, _)| !policy.resolve(&entry).is_empty()),

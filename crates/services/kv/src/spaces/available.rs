@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -36,6 +37,10 @@ pub(crate) const SIBLINGS_BYTES_MAX: usize = 256 << 20;
 /// Limits on the requests that wait for the machine.
 const WAITING_MAX: usize = 16 << 10;
 const WAITING_BYTES_MAX: usize = 64 << 20;
+
+/// The limit on the traced requests that look at the machine to name their span. Looks wait for room in the driver's inbox, so
+/// many of them would leave none for commands, which do not wait.
+const TRACED_LOOKS_MAX: usize = 64;
 
 /// The keys of removed spaces that are deleted with one sync.
 const SWEPT_AT_ONCE: usize = 512;
@@ -95,6 +100,7 @@ struct Shared {
     pending: Pending<u64, Output>,
     next_id: AtomicU64,
     writes: Mutex<Writes>,
+    traced_looks: Semaphore,
 }
 
 #[derive(Default)]
@@ -139,6 +145,7 @@ impl Available {
             pending: Pending::new(WAITING_MAX, WAITING_BYTES_MAX),
             next_id: AtomicU64::new(0),
             writes: Mutex::default(),
+            traced_looks: Semaphore::new(TRACED_LOOKS_MAX),
         });
         let outputs = Outputs(shared.clone());
         let take = move |output: Output| {
@@ -221,7 +228,10 @@ impl Available {
     /// The span of a request's wait for its output: `catch up` if this member lacks writes that `after` names, or else `sync`.
     pub(crate) async fn wait_span(&self, after: &Vector) -> Fallible {
         let caller = spans::caller();
-        if !caller.is_disabled() && !after.is_empty() {
+        if !caller.is_disabled()
+            && !after.is_empty()
+            && let Ok(_turn) = self.shared.traced_looks.try_acquire()
+        {
             let after = after.clone();
             let covers = move |it: &Gossip| it.store().data().token().covers(&after);
             if Box::pin(self.handle.look(covers)).await == Ok(false) {
