@@ -35,7 +35,7 @@ use bytes::Bytes;
 use fjall::{Database, Keyspace, PersistMode};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
-use quorate::spans::{self, wait_span};
+use quorate::spans::{CANCELLED, TIMED_OUT, wait_span};
 use quorate::storage::lsm::{self, keyspace_options};
 use quorate::storage::{AppendError, HintFile, ReadError, RecordLog};
 use quorate::{DiskFull, GroupId, Malformed, Node, NodeId};
@@ -50,6 +50,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
 /// Records are handed to the log at the latest when there are so many bytes of them.
 const BATCH_BYTES: usize = 4 << 20;
@@ -263,13 +264,18 @@ impl Store {
     /// If the files cannot be read.
     pub async fn read(&self, key: &Bytes, max_wait: Duration) -> Result<Read, StoreError> {
         let until = tokio::time::Instant::now() + max_wait;
+        // The unlocking of any key wakes this read, so one span covers all rounds.
+        let mut wait = None;
         loop {
             let unlocked = self.0.unlocked.notified();
             let read = self.get(key)?;
-            let waited = match read.locked_by {
-                Some(_) => spans::until(wait_span!("wait for lock"), until, unlocked).await,
-                None => return Ok(read),
-            };
+            if read.locked_by.is_none() {
+                return Ok(read);
+            }
+            let span = wait.get_or_insert_with(|| wait_span!("wait for lock"));
+            span.failure = Some(CANCELLED);
+            let waited = timeout_at(until, unlocked).await;
+            span.failure = waited.is_err().then_some(TIMED_OUT);
             if waited.is_err() {
                 return Ok(read);
             }
