@@ -114,7 +114,7 @@ impl Caller {
             Ok(request) => request,
             Err(error) => return failed(&mut span, &error.to_string()),
         };
-        request::record_target(&span, request.uri());
+        request::record_target(&span, url, request.uri());
         let client = match request.uri().scheme_str() {
             Some("https") => self.https().await,
             _ => Some(self.http.clone()),

@@ -57,15 +57,19 @@ pub fn build(
         .body(body.to_string().into())
 }
 
-/// Names the participant in the span of an attempt.
-pub(super) fn record_target(span: &Span, uri: &Uri) {
+/// Names the participant in the span of an attempt. `uri` is that of the request that was built for `url`.
+pub(super) fn record_target(span: &Span, url: &str, uri: &Uri) {
+    span.record("http.request.method", "POST");
+    // The start of a secret that has a `/` without percent-encoding is parsed as the host.
+    let Some(host) = uri.host().filter(|host| public_url(url).contains(host)) else {
+        return;
+    };
     let default_port = if uri.scheme_str() == Some("https") {
         443
     } else {
         80
     };
-    span.record("http.request.method", "POST");
-    span.record("server.address", uri.host());
+    span.record("server.address", host);
     span.record(
         "server.port",
         i64::from(uri.port_u16().unwrap_or(default_port)),
