@@ -49,9 +49,10 @@ impl<'a> CallSpan<'a> {
         if self.span.is_disabled() {
             return poll();
         }
-        METHOD.set(self.method.take());
+        // An attempt of another operation may be polling this one.
+        let outer = METHOD.replace(self.method.take());
         let polled = self.span.in_scope(poll);
-        *self.method = METHOD.take();
+        *self.method = METHOD.replace(outer);
         polled
     }
 

@@ -213,7 +213,7 @@ where
         let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let is_skipped =
             path.len() > PATH_BYTES_MAX || SKIPPED.iter().any(|it| path.starts_with(it));
-        let span = match is_grpc && !is_skipped {
+        let span = match is_grpc && !is_skipped && is_enabled() {
             true => begin_unchecked(path, parent_in(request.headers()).as_ref()),
             false => Span::none(),
         };

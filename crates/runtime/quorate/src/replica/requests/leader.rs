@@ -91,13 +91,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             let _ = self.0.require_version(needed, self.0).await;
         }
         if self.0.0.relay.delays_commands() {
-            Box::pin(
-                self.0
-                    .0
-                    .relay
-                    .wait_out_delay(wait_span!("wait for backlog")),
-            )
-            .await;
+            let span = wait_span!("wait for backlog");
+            Box::pin(self.0.0.relay.wait_out_delay(span)).await;
         }
         Ok(self.begin_write(session, sequence, command)?.await?)
     }
