@@ -259,8 +259,8 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         origins.collect()
     }
 
-    /// Merges the origins of equal attempts into the one whose faults weigh most, or else the earliest. Also returns the weight
-    /// of the faults of the others.
+    /// Merges the origins of equal attempts into the one whose error propagated furthest, then the one whose faults weigh
+    /// most, then the earliest. Also returns the weight of the faults of the others.
     fn merge_attempts(
         &self,
         trace: &TraceFaults<'_, '_, '_>,
@@ -276,6 +276,7 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         }
         errors.sort_by_key(|origin| {
             (
+                self.blames[0].depth(origin.top),
                 Reverse(origin.weight),
                 trace.timeline.adjusted[origin.span as usize],
             )

@@ -125,3 +125,22 @@ fn many_handled_failures_do_not_outrank_the_one_that_failed_the_request() {
     let services = Vec::from_iter(causes(&trace).into_iter().map(|cause| cause.service));
     assert_eq!(services, ["payments", "ads"]);
 }
+
+#[test]
+fn the_attempt_that_failed_the_request_is_kept_in_a_retry_storm() {
+    let mut trace = Trace::new(1);
+    trace.span("shop", (1, 0), Server, "GET /", (0, 100));
+    trace.span("shop", (2, 1), Internal, "charge", (5, 95));
+    for number in 3..8 {
+        trace.span(
+            "shop",
+            (number, 2),
+            Client,
+            "POST",
+            (10 * number, 10 * number + 9),
+        );
+    }
+    trace.fail(&[1, 2, 3, 4, 5, 6, 7], "refused");
+    let cause = &causes(&trace)[0];
+    assert_eq!(cause.path, [1, 2, 7].map(id), "{cause:?}");
+}
