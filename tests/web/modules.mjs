@@ -91,3 +91,16 @@ export async function alignments() {
   const cycle = buildTrace({ spans: [span("a", "b", "a", 0, 1), span("b", "a", "b", 0, 1)] });
   return align(cycle, cycle).length === 2 ? null : "a cycle";
 }
+
+/** Which failed calls share a row. */
+export async function folds() {
+  const { buildTrace, visibleRows } = await import("./model.js");
+  const call = (spanId, more) => ({ spanId, parentId: "r", service: "s", name: "GET", status: "error", failure: "HTTP status 503", ...more });
+  const build = (calls, causes = []) => buildTrace({ spans: [{ spanId: "r" }, ...calls], rootCauses: causes.map((spanId) => ({ spanId })) });
+  const ids = (nodes) => [...nodes].map((node) => node.id).join("");
+  const rows = (...given) => ids(visibleRows(build(...given).nodes, new Set()));
+  const get = (spanId, url) => call(spanId, { request: [url, null] });
+  if (rows([get("a", "/a"), get("b", "/b"), get("c", "/a")]) !== "rab") return "calls of two URLs share a row";
+  if (rows([call("a"), call("b"), call("c")], ["c", "b"]) !== "rbc") return "a root cause is folded";
+  return null;
+}

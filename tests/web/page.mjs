@@ -14,7 +14,7 @@ import { join } from "node:path";
 
 import { chromium } from "playwright-core";
 
-import { alignments, layouts, texts, trees } from "./modules.mjs";
+import { alignments, folds, layouts, texts, trees } from "./modules.mjs";
 import { imported, makeTraces, post, send, unfinished } from "./traces.mjs";
 
 const SEALED_WITHIN_MS = 120_000;
@@ -406,7 +406,7 @@ walk("a trace that is not there", async (page) => {
   await seen(page, "#view", "No such trace", "00000000000000000000000000000abc");
 }, { refused: true });
 
-for (const compute of [trees, layouts, texts, alignments]) {
+for (const compute of [trees, layouts, texts, alignments, folds]) {
   walk(`modules: ${compute.name}`, async (page) => {
     await page.goto(`${base}/`);
     // A function given as a text is evaluated where the page's own address is the base of imports.

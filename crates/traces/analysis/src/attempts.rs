@@ -4,10 +4,10 @@
 //! the same error. This also covers retries at several levels, and calls in parallel that fail alike.
 
 use hashbrown::HashMap;
-use quorate_trace::wire::{Span, SpanKind};
+use quorate_trace::wire::SpanKind;
 
 use crate::Graph;
-use crate::conventions::{self, Key, Known};
+use crate::conventions::{self, request};
 use crate::failures::Failures;
 
 /// For each of `spans`, the position in `spans` of the first attempt that equals it.
@@ -26,12 +26,6 @@ pub(crate) fn first_equal(graph: &Graph<'_, '_>, failures: &Failures, spans: &[u
         *firsts.entry(key).or_insert(position)
     };
     spans.iter().enumerate().map(first).collect()
-}
-
-/// The URL and the query of a call. HTTP clients name their spans after the method only.
-pub(crate) fn request<'s>(span: &Span<'s>) -> [Option<&'s str>; 2] {
-    let known = Known::of(span);
-    [Key::Url, Key::DatabaseQuery].map(|key| known.text(key))
 }
 
 /// Per span: a number that it shares with the spans to which the same operations lead from the same top.

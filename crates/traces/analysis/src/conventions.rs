@@ -305,6 +305,12 @@ pub fn callee(span: &Span<'_>) -> Option<String> {
     }
 }
 
+/// The URL and the query of a call. HTTP clients name their spans after the method only.
+pub fn request<'s>(span: &Span<'s>) -> [Option<&'s str>; 2] {
+    let known = Known::of(span);
+    [Key::Url, Key::DatabaseQuery].map(|key| known.text(key))
+}
+
 /// The place where a span was recorded, from the attributes of its resource.
 #[derive(Debug, Default)]
 #[non_exhaustive]

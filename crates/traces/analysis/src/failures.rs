@@ -12,9 +12,8 @@
 
 use quorate_trace::wire::{Span, SpanKind, StatusCode};
 
-use crate::attempts::request;
 use crate::causality::is_detached;
-use crate::conventions::{self, Key, Known, RpcStatus};
+use crate::conventions::{self, Key, Known, RpcStatus, request};
 use crate::graph::NONE;
 use crate::{Graph, times};
 

@@ -95,6 +95,9 @@ pub(crate) struct SpanView<'a> {
     /// The callee that a failed call names.
     #[serde(skip_serializing_if = "Option::is_none")]
     callee: Option<String>,
+    /// The URL and the query of a failed span that has either. The page folds only attempts of one request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<[Option<&'a str>; 2]>,
     #[serde(serialize_with = "as_text")]
     start_ns: u64,
     #[serde(serialize_with = "as_text")]
@@ -152,6 +155,7 @@ impl<'a> SpanView<'a> {
             status_message: span.status_message(),
             failure: failed.and_then(conventions::failure),
             callee: failed_call.and_then(conventions::callee),
+            request: (failed.map(conventions::request)).filter(|request| *request != [None; 2]),
             start_ns: span.start,
             end_ns: span.end,
             adjusted_start_ns: adjusted.0,

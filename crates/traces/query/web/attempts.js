@@ -1,10 +1,10 @@
 // Equal attempts: siblings that failed in the same way. The waterfall shows one of them, and folds the others into its row.
 
 /**
- * Groups the failed siblings that have the same operation, callee and error, and the same failures below them.
+ * Groups the failed siblings that have the same operation, callee, request and error, and the same failures below them.
  *
  * `nodes` is in tree order. The attempt that is shown gets `attempts`, the whole group in the order of its starts, and each
- * other attempt gets `foldedInto`.
+ * other attempt gets `foldedInto`. An attempt that contains a root cause is never folded.
  */
 export function groupAttempts(nodes) {
   const numbers = new Map();
@@ -14,12 +14,14 @@ export function groupAttempts(nodes) {
     const failing = node.children.filter((child) => shapes.has(child));
     if (node.causeRank > 0 || node.children.some((child) => withCause.has(child))) withCause.add(node);
     if (!node.error && failing.length === 0) continue;
-    const shape = JSON.stringify([node.service, node.name, node.error, node.callee, node.failure, failing.map((child) => shapes.get(child))]);
+    const own = [node.service, node.name, node.error, node.callee, node.span?.request, node.failure];
+    const shape = JSON.stringify([own, failing.map((child) => shapes.get(child))]);
     if (!numbers.has(shape)) numbers.set(shape, numbers.size);
     shapes.set(node, numbers.get(shape));
-    for (const attempts of Map.groupBy(failing.filter((child) => child.error), (child) => shapes.get(child)).values()) {
+    for (const equal of Map.groupBy(failing.filter((child) => child.error), (child) => shapes.get(child)).values()) {
+      const shown = equal.find((attempt) => withCause.has(attempt)) ?? equal[0];
+      const attempts = equal.filter((attempt) => attempt === shown || !withCause.has(attempt));
       if (attempts.length < 2) continue;
-      const shown = attempts.find((attempt) => withCause.has(attempt)) ?? attempts[0];
       shown.attempts = attempts;
       for (const attempt of attempts) if (attempt !== shown) attempt.foldedInto = shown;
     }

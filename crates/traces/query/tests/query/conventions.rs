@@ -148,6 +148,19 @@ async fn the_failed_call_of_the_recording_is_its_root_cause() {
     assert_eq!(answers["incident"]["suspects"][0]["service"], "payments");
 }
 
+#[tokio::test]
+async fn the_page_gets_the_request_of_a_failed_call() {
+    let trace = trace_of_calls("http.url=http://stock/a | db.statement=b");
+    let upload = Request::post(format!("/api/quorate/files?trace={TRACE_ID}"));
+    let upload = upload.body(Body::from(trace.to_string())).unwrap();
+    let page = ask(Double::new(), upload).await.json();
+    let requests = [0, 1, 2].map(|at| &page["spans"][at]["request"]);
+    assert_eq!(
+        json!(requests),
+        json!([null, ["http://stock/a", null], [null, "b"]])
+    );
+}
+
 #[test]
 fn the_manual_lists_every_name_that_is_read() {
     let (table, _) = READER.split_once("fn stable_database_system").unwrap();
