@@ -89,7 +89,7 @@ fn meaning(name: &[u8]) -> Option<(Key, u8)> {
 }
 
 /// The values of `db.system` that were renamed in `db.system.name`.
-fn stable_database_system(name: &str) -> &str {
+pub fn stable_database_system(name: &str) -> &str {
     match name {
         "adabas" => "softwareag.adabas",
         "cache" | "intersystems_cache" => "intersystems.cache",

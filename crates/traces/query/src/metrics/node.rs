@@ -16,7 +16,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_analysis::conventions::{Key, Known, Place};
+use quorate_analysis::conventions::{Key, Known, Place, stable_database_system};
 use quorate_trace::wire::Span;
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,19 @@ impl<'a> Node<'a> {
             port: self.port,
             origin: owned(&self.origin),
         }
+    }
+
+    /// Gives a database's product its current name. Release 0.7 saved the name that the span had, such as `mssql`.
+    pub(super) fn with_stable_product(mut self) -> Self {
+        if self.kind == Kind::Database {
+            let product = stable_database_system(&self.group).to_owned();
+            // A database without a name is named after its product.
+            if self.name == self.group {
+                self.name = product.clone().into();
+            }
+            self.group = product.into();
+        }
+        self
     }
 
     /// Whether `other` can be the same thing, described with more qualifiers.

@@ -87,7 +87,7 @@ impl From<Record> for SavedEdge {
         });
         SavedEdge {
             caller,
-            callee,
+            callee: callee.with_stable_product(),
             counts: record.counts,
             used: record.used,
         }

@@ -162,6 +162,21 @@ async fn the_page_gets_the_request_of_a_failed_call() {
 }
 
 #[test]
+fn a_database_saved_with_the_earlier_name_of_its_product_stays_one_node() {
+    for call in ["db.system=mssql", "db.system=mssql db.name=stock"] {
+        let file = TraceFile::parse(trace_of_calls(call).to_string().into()).unwrap();
+        let graph = ServiceGraph::default();
+        graph.observe(&Vec::from_iter(file.batch.spans()), 0);
+        let saved = serde_json::to_string(&graph.saved()).unwrap();
+        let earlier = saved.replace("microsoft.sql_server", "mssql");
+        assert_ne!(earlier, saved);
+        graph.restore(serde_json::from_str(&earlier).unwrap());
+        let calls = Vec::from_iter(graph.report().edges.iter().map(|edge| edge.calls));
+        assert_eq!(calls, [2], "{call}");
+    }
+}
+
+#[test]
 fn the_manual_lists_every_name_that_is_read() {
     let (table, _) = READER.split_once("fn stable_database_system").unwrap();
     let mut read = Vec::from_iter(table.split('"').skip(1).step_by(2));
