@@ -101,6 +101,7 @@ export async function folds() {
   const rows = (...given) => ids(visibleRows(build(...given).nodes, new Set()));
   const get = (spanId, url) => call(spanId, { request: [url, null] });
   if (rows([get("a", "/a"), get("b", "/b"), get("c", "/a")]) !== "rab") return "calls of two URLs share a row";
+  if (rows([call("a", { statusMessage: "x" }), call("b", { statusMessage: "y" })]) !== "rab") return "two errors share a row";
   if (rows([call("a"), call("b"), call("c")], ["c", "b"]) !== "rbc") return "a root cause is folded";
   return null;
 }

@@ -19,7 +19,14 @@ pub(crate) fn first_equal(graph: &Graph<'_, '_>, failures: &Failures, spans: &[u
     let mut firsts = HashMap::<_, _, ahash::RandomState>::default();
     let first = |(position, at): (usize, &u32)| {
         let span = graph.span(*at);
-        let failure = failures.has_failed(*at).then(|| conventions::failure(span));
+        // The text of a failure is shortened, and omits the exception if the status has a message.
+        let failure = failures.has_failed(*at).then(|| {
+            (
+                conventions::failure(span),
+                span.status_message(),
+                conventions::exception(span),
+            )
+        });
         // The address in a server's span is its own, and retries often reach different instances.
         let callee = (span.kind == SpanKind::Client).then(|| conventions::callee(span));
         let key = (paths[*at as usize], failure, callee, request(span));

@@ -14,7 +14,7 @@ export function groupAttempts(nodes) {
     const failing = node.children.filter((child) => shapes.has(child));
     if (node.causeRank > 0 || node.children.some((child) => withCause.has(child))) withCause.add(node);
     if (!node.error && failing.length === 0) continue;
-    const own = [node.service, node.name, node.error, node.callee, node.span?.request, node.failure];
+    const own = [node.service, node.name, node.error, node.callee, node.span?.request, node.failure, node.span?.statusMessage];
     const shape = JSON.stringify([own, failing.map((child) => shapes.get(child))]);
     if (!numbers.has(shape)) numbers.set(shape, numbers.size);
     shapes.set(node, numbers.get(shape));

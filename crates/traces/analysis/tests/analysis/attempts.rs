@@ -1,5 +1,6 @@
 //! Attempts that fail in the same way are one root cause.
 
+use opentelemetry_proto::tonic::trace::v1::span::Event;
 use quorate_analysis::{History, Patterns, RootCause, analyse};
 use quorate_trace::wire::SpanKind::{Client, Internal, Server};
 
@@ -143,4 +144,23 @@ fn the_attempt_that_failed_the_request_is_kept_in_a_retry_storm() {
     trace.fail(&[1, 2, 3, 4, 5, 6, 7], "refused");
     let cause = &causes(&trace)[0];
     assert_eq!(cause.path, [1, 2, 7].map(id), "{cause:?}");
+}
+
+#[test]
+fn errors_that_differ_beyond_their_shown_text_are_other_causes() {
+    let mut trace = retried(2);
+    for number in [12, 22] {
+        trace.fail(&[number], &format!("{} {number}", "x".repeat(200)));
+    }
+    assert_eq!(causes(&trace).len(), 2);
+
+    let mut trace = retried(2);
+    for (number, kind) in [(12, "DiskFull"), (22, "Corrupt")] {
+        trace.get(number).events.push(Event {
+            name: "exception".to_owned(),
+            attributes: vec![text("exception.type", kind)],
+            ..Event::default()
+        });
+    }
+    assert_eq!(causes(&trace).len(), 2);
 }
