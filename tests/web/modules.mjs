@@ -94,7 +94,7 @@ export async function alignments() {
 
 /** Which failed calls share a row. */
 export async function folds() {
-  const { buildTrace, visibleRows } = await import("./model.js");
+  const { buildTrace, foundRows, visibleRows } = await import("./model.js");
   const call = (spanId, more) => ({ spanId, parentId: "r", service: "s", name: "GET", status: "error", failure: "HTTP status 503", ...more });
   const build = (calls, causes = []) => buildTrace({ spans: [{ spanId: "r" }, ...calls], rootCauses: causes.map((spanId) => ({ spanId })) });
   const ids = (nodes) => [...nodes].map((node) => node.id).join("");
@@ -103,5 +103,8 @@ export async function folds() {
   if (rows([get("a", "/a"), get("b", "/b"), get("c", "/a")]) !== "rab") return "calls of two URLs share a row";
   if (rows([call("a", { statusMessage: "x" }), call("b", { statusMessage: "y" })]) !== "rab") return "two errors share a row";
   if (rows([call("a"), call("b"), call("c")], ["c", "b"]) !== "rbc") return "a root cause is folded";
+  const { nodes, byId } = build([call("a"), call("b"), { spanId: "c", parentId: "b" }, { spanId: "d", parentId: "r" }]);
+  const marked = (hit, unfolded) => ids(foundRows(nodes, new Set([byId.get(hit)]), new Set(unfolded)));
+  if (marked("b") + marked("c") + marked("d") + marked("c", ["a"]) !== "aadc") return "a search hit marks the wrong row";
   return null;
 }

@@ -224,6 +224,17 @@ export function visibleRows(nodes, collapsed, unfolded = new Set()) {
   return rows;
 }
 
+/** The rows to mark for the search hits in `found`. A hit within a folded attempt marks the row that it is folded into. */
+export function foundRows(nodes, found, unfolded) {
+  const rows = new Set();
+  let folded; // The outermost folded attempt that contains the node.
+  for (const node of nodes) {
+    if (!folded || node.index >= folded.end) folded = node.foldedInto && !unfolded.has(node.foldedInto.key) ? node : undefined;
+    if (found.has(node)) rows.add(folded?.foldedInto ?? node);
+  }
+  return rows;
+}
+
 /** The nodes above a node, nearest first. */
 export function ancestors(node) {
   const above = [];

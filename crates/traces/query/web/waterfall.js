@@ -5,7 +5,7 @@
 import { coloured, drag, h, perFrame, tone, weight } from "./dom.js";
 import { duration, nanos, offset, plural, ticks } from "./format.js";
 import { Minimap } from "./minimap.js";
-import { ancestors, bounds, segmentsOn, visibleRows } from "./model.js";
+import { ancestors, bounds, foundRows, segmentsOn, visibleRows } from "./model.js";
 
 const ROW = 24;
 const SPARE = 12;
@@ -61,6 +61,7 @@ export class Waterfall {
   refresh() {
     if (!this.trace) return;
     this.rows = visibleRows(this.trace.nodes, this.state.collapsed, this.state.unfolded);
+    this.found = this.state.found && foundRows(this.trace.nodes, this.state.found, this.state.unfolded);
     this.position = new Map(this.rows.map((node, at) => [node, at]));
     this.scroller.setAttribute("aria-rowcount", this.rows.length);
     this.space.style.setProperty("height", `${this.rows.length * ROW}px`);
@@ -95,7 +96,7 @@ export class Waterfall {
     const { state } = this;
     const open = !state.collapsed.has(node);
     const classes = ["row", node.ghost && "is-ghost", node.error && "is-error", at % 2 && "odd", state.selected === node.key && "selected",
-      state.found?.has(node) && "found", state.focus && state.focus !== node.service && "dim"];
+      this.found?.has(node) && "found", state.focus && state.focus !== node.service && "dim"];
     return h("div", {
       class: classes.filter(Boolean).join(" "), role: "row", id: `row-${node.index}`, "aria-rowindex": at + 1, "aria-level": node.depth + 1,
       "aria-selected": state.selected === node.key ? "true" : "false", "aria-expanded": node.children.length > 0 ? String(open) : undefined,
