@@ -426,18 +426,18 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         failure.into_iter().chain(own).collect()
     }
 
-    /// The origin of an error in a part of the trace whose parent is missing, if that part ran and failed during the
-    /// failed span `origin`. Spans get lost when a service crashes or is sampled differently.
+    /// The origin of an error in a part of the trace whose parent is missing, if that part ran and failed during
+    /// one of the attempts of `origin`. Spans get lost when a service crashes or is sampled differently.
     fn behind_lost_spans<'o>(&self, origin: &Origin, all: &'o [Origin]) -> Option<&'o Origin> {
         let TraceFaults {
             graph, timeline, ..
         } = self.traces[origin.trace];
-        let (start, end) = timeline.adjusted[origin.span as usize];
-        let is_within = |other: &&Origin| {
+        let is_within = |other: &Origin, attempt: u32| {
+            let (start, end) = timeline.adjusted[attempt as usize];
             let top = graph.span(other.top);
             let is_orphan = top.parent.is_some() && graph.parent(other.top).is_none();
             let (from, to) = timeline.adjusted[other.top as usize];
-            let tolerance = times::tolerance(graph.span(origin.span), top);
+            let tolerance = times::tolerance(graph.span(attempt), top);
             is_orphan
                 && !is_detached(top)
                 && start <= from.saturating_add(tolerance)
@@ -447,7 +447,7 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         let others = all.iter().filter(|other| origin.is_error && other.is_error);
         let within = others
             .filter(|other| other.top != origin.top)
-            .filter(is_within);
+            .filter(|other| origin.attempts.iter().any(|at| is_within(other, *at)));
         within.max_by_key(|other| timeline.adjusted[other.top as usize].1)
     }
 

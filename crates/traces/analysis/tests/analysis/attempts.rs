@@ -164,3 +164,16 @@ fn errors_that_differ_beyond_their_shown_text_are_other_causes() {
     }
     assert_eq!(causes(&trace).len(), 2);
 }
+
+#[test]
+fn an_error_is_followed_across_the_lost_spans_of_any_attempt() {
+    for start in [10, 60] {
+        let mut trace = Trace::new(1);
+        trace.span("shop", (1, 0), Server, "GET /", (0, 100));
+        trace.span("shop", (2, 1), Client, "POST", (5, 45));
+        trace.span("shop", (3, 1), Client, "POST", (55, 95));
+        trace.span("stock", (5, 4), Client, "SELECT", (start, start + 30));
+        trace.fail(&[1, 2, 3, 5], "");
+        assert_eq!(causes(&trace)[0].span_id, id(5), "{start}");
+    }
+}
