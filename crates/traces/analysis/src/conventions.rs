@@ -299,10 +299,22 @@ pub fn callee(span: &Span<'_>) -> Option<String> {
             None => host.into_owned(),
         }
     });
+    let server =
+        server.or_else(|| Some(quoted(host_and_port(known.text(Key::Url)?)?).into_owned()));
     match (name, server) {
         (Some(name), Some(server)) => Some(format!("{name} at {server}")),
         (name, server) => name.map(Cow::into_owned).or(server),
     }
+}
+
+/// The host and the port, if any, in a URL or an address. Credentials are omitted.
+pub(crate) fn host_and_port(text: &str) -> Option<&str> {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let authority = rest.split(['/', '?', '#']).next()?;
+    authority
+        .rsplit('@')
+        .next()
+        .filter(|address| !address.is_empty())
 }
 
 /// The URL and the query of a call. HTTP clients name their spans after the method only.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use hashbrown::HashMap;
 use quorate_trace::wire::{Span, SpanKind};
 
-use crate::conventions::{Key, Known};
+use crate::conventions::{Key, Known, host_and_port};
 use crate::report::quoted;
 use crate::{OPERATIONS_MAX, quota};
 
@@ -137,9 +137,7 @@ fn peer(span: &Span<'_>) -> Option<String> {
 
 /// The host name in a URL or an address. IP addresses change whenever a container restarts, so they are not used.
 fn host(text: &str) -> Option<&str> {
-    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
-    let authority = rest.split(['/', '?', '#']).next()?;
-    let address = authority.rsplit('@').next()?;
+    let address = host_and_port(text)?;
     let is_ipv6 = address.starts_with('[') || address.matches(':').count() > 1;
     let host = address.split(':').next()?;
     (!is_ipv6 && host.contains(char::is_alphabetic)).then_some(host)

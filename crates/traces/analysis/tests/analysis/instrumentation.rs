@@ -152,6 +152,15 @@ fn a_failed_call_names_its_code_and_its_callee() {
             "failed: RPC status 1.",
         ),
         (both, "waited for new,"),
+        (
+            vec![text("http.url", "https://me:secret@cart:8080/a?b")],
+            "waited for cart:8080,",
+        ),
+        (
+            vec![text("url.full", "http://10.0.0.7/a")],
+            "waited for 10.0.0.7,",
+        ),
+        (vec![text("http.url", "/a")], "waited for something"),
         (server("127.0.0.1"), "waited for 127.0.0.1:7001,"),
         (server("::1"), "waited for [::1]:7001,"),
         (
