@@ -44,6 +44,8 @@ pub enum Key {
 const KEYS: usize = Key::ErrorMessage as usize + 1;
 /// The rank of the names of [`Key::RpcStatus`] that always have a code of gRPC.
 const GRPC_RANK: u8 = 2;
+/// The rank of the name of [`Key::RpcStatus`] that always has a code of JSON-RPC.
+const JSON_RPC_RANK: u8 = 4;
 
 /// The meaning of a name, and its rank. Of two names on one span, the one with the lower rank counts.
 fn meaning(name: &[u8]) -> Option<(Key, u8)> {
@@ -64,7 +66,8 @@ fn meaning(name: &[u8]) -> Option<(Key, u8)> {
         b"rpc.status_code" => (Key::RpcStatus, 0),
         b"rpc.response.status_code" => (Key::RpcStatus, 1),
         b"rpc.grpc.status_code" | b"grpc.status_code" => (Key::RpcStatus, GRPC_RANK),
-        b"rpc.connect_rpc.error_code" | b"rpc.jsonrpc.error_code" => (Key::RpcStatus, 3),
+        b"rpc.connect_rpc.error_code" => (Key::RpcStatus, 3),
+        b"rpc.jsonrpc.error_code" => (Key::RpcStatus, JSON_RPC_RANK),
         b"db.namespace" => (Key::Database, 0),
         b"db.name" | b"db.instance" => (Key::Database, 1),
         b"db.redis.database_index" | b"db.elasticsearch.cluster.name" => (Key::Database, 2),
@@ -159,8 +162,11 @@ impl<'a> Known<'a> {
     pub(crate) fn rpc_status(&self) -> Option<RpcStatus<'a>> {
         let text = self.text_or_number(Key::RpcStatus)?;
         // The numbers of other systems, such as JSON-RPC, have other meanings.
-        let is_grpc = matches!(self.0[Key::RpcStatus as usize], Some((GRPC_RANK, _)))
-            || matches!(self.text(Key::RpcSystem), None | Some("grpc"));
+        let is_grpc = match self.0[Key::RpcStatus as usize] {
+            Some((GRPC_RANK, _)) => true,
+            Some((JSON_RPC_RANK, _)) => false,
+            _ => matches!(self.text(Key::RpcSystem), None | Some("grpc")),
+        };
         let number = || text.parse().ok().filter(|_| is_grpc);
         Some(match grpc_code(&text).or_else(number) {
             Some(code) => RpcStatus::Grpc(code),
@@ -211,9 +217,13 @@ impl RpcStatus<'_> {
     pub(crate) const CANCELLED: Self = RpcStatus::Grpc(1);
     pub(crate) const DEADLINE_EXCEEDED: Self = RpcStatus::Grpc(4);
 
-    /// Whether the conventions treat the status as an error of a gRPC server.
+    /// Whether the status reports an error of the server, and not of the request.
     pub(crate) fn is_server_error(&self) -> bool {
-        matches!(self, RpcStatus::Grpc(2 | 4 | 12..=15))
+        match self {
+            RpcStatus::Grpc(code) => matches!(code, 2 | 4 | 12..=15),
+            // JSON-RPC 2.0 reserves these codes for internal errors and server errors.
+            RpcStatus::Other(text) => matches!(text.parse(), Ok(-32_603 | -32_099..=-32_000)),
+        }
     }
 }
 

@@ -151,6 +151,10 @@ fn a_failed_call_names_its_code_and_its_callee() {
             vec![json_rpc, text("rpc.status_code", "1")],
             "failed: RPC status 1.",
         ),
+        (
+            vec![int("rpc.jsonrpc.error_code", 1)],
+            "failed: RPC status 1.",
+        ),
         (both, "waited for new,"),
         (
             vec![text("http.url", "https://me:secret@cart:8080/a?b")],
@@ -508,4 +512,16 @@ fn a_span_that_follows_from_its_parent_neither_delays_nor_fails_it() {
     assert!(!is_on_path(&trace, 2));
     let causes = analysed(&trace, &[]).root_causes;
     assert!(causes.iter().any(|cause| cause.span_id == id(1)));
+}
+
+#[test]
+fn a_server_error_of_json_rpc_without_a_status_is_a_cause() {
+    for (code, cause) in [(-32_603, 2), (-32_000, 2), (-32_602, 1), (2, 1)] {
+        let mut trace = Trace::new(1);
+        trace.span("shop", (1, 0), Server, "GET /", (0, 100));
+        trace.span("shop", (2, 1), Client, "call", (5, 90));
+        trace.get(2).attributes = vec![int("rpc.jsonrpc.error_code", code)];
+        trace.fail(&[1], "");
+        assert_eq!(first_cause(&trace), id(cause), "{code}");
+    }
 }
