@@ -213,7 +213,7 @@ impl Backend {
     }
 }
 
-/// Appends a line for `span`, and those of its children. Failed calls in a row share one line.
+/// Appends a line for `span`, and those of its children. Failed calls come first, and share one line.
 fn draw(spans: &[Span<'_>], span: &Span<'_>, begin: u64, depth: usize, text: &mut String) {
     let line = |start: u64, end: u64, depth: usize, what: String| {
         let [start, time] = [start.saturating_sub(begin), end.saturating_sub(start)]
@@ -226,9 +226,11 @@ fn draw(spans: &[Span<'_>], span: &Span<'_>, begin: u64, depth: usize, text: &mu
         depth,
         format!("{} ({})", span.name, span.service),
     );
-    let children = children(spans, span.span_id);
+    let mut children = children(spans, span.span_id);
     let has_failed =
         |span: &&Span<'_>| span.kind == SpanKind::Client && span.status == StatusCode::Error;
+    // A wait that starts between two failed calls must not split their line.
+    children.sort_by_key(|span| (!has_failed(span), span.start));
     for run in children.chunk_by(|one, next| has_failed(one) && has_failed(next)) {
         match run {
             [only] if !has_failed(only) => draw(spans, only, begin, depth + 1, text),
@@ -249,4 +251,40 @@ fn children<'a, 's>(spans: &'a [Span<'s>], parent: SpanId) -> Vec<&'a Span<'s>> 
 
 fn print(text: &str) -> Result<(), Failure> {
     writeln!(io::stdout(), "{text}").map_err(Failure::local("writing to standard output"))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_trace::json::otlp_from_json;
+    use quorate_trace::wire::Batch;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_wait_between_failed_calls_does_not_split_their_line() {
+        // The name, and OTLP's numbers for the kind and the status.
+        let rows = [
+            ("put", 1, 0),
+            ("call", 3, 2),
+            ("wait", 1, 0),
+            ("call", 3, 2),
+            ("call", 3, 0),
+        ];
+        let spans = Vec::from_iter((1..).zip(rows).map(|(id, (name, kind, code))| {
+            json!({"traceId": "1".repeat(32), "spanId": format!("{id:016x}"), "name": name,
+                "parentSpanId": if id == 1 { "" } else { "0000000000000001" }, "kind": kind,
+                "status": {"code": code}, "startTimeUnixNano": id, "endTimeUnixNano": id + 1})
+        }));
+        let trace = json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]});
+        let otlp = otlp_from_json(trace.to_string().as_bytes()).unwrap();
+        let batch = Batch::scan(otlp, &Default::default()).unwrap();
+        let (spans, mut text) = (Vec::from_iter(batch.spans()), String::new());
+        draw(&spans, &spans[0], 0, 0, &mut text);
+        let expected = ["put (", "no leader: 2", "wait (", "call ("];
+        assert_eq!(text.lines().count(), expected.len(), "{text}");
+        for (line, part) in text.lines().zip(expected) {
+            assert!(line.contains(part), "{text}");
+        }
+    }
 }
