@@ -1,5 +1,6 @@
 //! Attempts that fail in the same way are one root cause.
 
+use opentelemetry_proto::tonic::trace::v1::span::Event;
 use quorate_analysis::{History, Patterns, RootCause, analyse};
 use quorate_trace::wire::SpanKind::{Client, Internal, Server};
 
@@ -124,4 +125,55 @@ fn many_handled_failures_do_not_outrank_the_one_that_failed_the_request() {
     trace.fail(&[1, 4, 5], "declined");
     let services = Vec::from_iter(causes(&trace).into_iter().map(|cause| cause.service));
     assert_eq!(services, ["payments", "ads"]);
+}
+
+#[test]
+fn the_attempt_that_failed_the_request_is_kept_in_a_retry_storm() {
+    let mut trace = Trace::new(1);
+    trace.span("shop", (1, 0), Server, "GET /", (0, 100));
+    trace.span("shop", (2, 1), Internal, "charge", (5, 95));
+    for number in 3..8 {
+        trace.span(
+            "shop",
+            (number, 2),
+            Client,
+            "POST",
+            (10 * number, 10 * number + 9),
+        );
+    }
+    trace.fail(&[1, 2, 3, 4, 5, 6, 7], "refused");
+    let cause = &causes(&trace)[0];
+    assert_eq!(cause.path, [1, 2, 7].map(id), "{cause:?}");
+}
+
+#[test]
+fn errors_that_differ_beyond_their_shown_text_are_other_causes() {
+    let mut trace = retried(2);
+    for number in [12, 22] {
+        trace.fail(&[number], &format!("{} {number}", "x".repeat(200)));
+    }
+    assert_eq!(causes(&trace).len(), 2);
+
+    let mut trace = retried(2);
+    for (number, kind) in [(12, "DiskFull"), (22, "Corrupt")] {
+        trace.get(number).events.push(Event {
+            name: "exception".to_owned(),
+            attributes: vec![text("exception.type", kind)],
+            ..Event::default()
+        });
+    }
+    assert_eq!(causes(&trace).len(), 2);
+}
+
+#[test]
+fn an_error_is_followed_across_the_lost_spans_of_any_attempt() {
+    for start in [10, 60] {
+        let mut trace = Trace::new(1);
+        trace.span("shop", (1, 0), Server, "GET /", (0, 100));
+        trace.span("shop", (2, 1), Client, "POST", (5, 45));
+        trace.span("shop", (3, 1), Client, "POST", (55, 95));
+        trace.span("stock", (5, 4), Client, "SELECT", (start, start + 30));
+        trace.fail(&[1, 2, 3, 5], "");
+        assert_eq!(causes(&trace)[0].span_id, id(5), "{start}");
+    }
 }
