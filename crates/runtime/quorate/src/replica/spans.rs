@@ -13,7 +13,7 @@
 //! ```
 //!
 //! A response waits for all records that its member has written before `apply`. So a leader that has appended later entries
-//! meanwhile has a second `sync` at the end.
+//! meanwhile, or whose followers had quicker disks, has a second `sync` at the end.
 //!
 //! The machines know nothing of spans. An observer of the driver looks at each message before its step, and at the log after it.
 
@@ -360,8 +360,9 @@ impl Stages {
 }
 
 impl Attempt {
+    /// The driver cannot notice the end of a sync while it applies entries, so an open `sync` ends here.
     fn begin_apply(&mut self) {
-        (self.stage, self.is_committed) = (Span::none(), true);
+        (self.stage, self.sync, self.is_committed) = (Span::none(), Span::none(), true);
         self.stage = child_span!(&self.parent, "apply");
     }
 
