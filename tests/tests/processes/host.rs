@@ -8,7 +8,7 @@ use quorate_tests::http;
 use quorate_tests::namespaces::Namespaces;
 use quorate_tests::programs;
 use rustix::process::Signal;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
@@ -70,7 +70,13 @@ fn start_as_service(start: impl FnOnce(&[&str])) {
         .concat(),
     );
     let mut message = [0; 64];
-    let length = manager.recv(&mut message).unwrap();
+    // A signal interrupts a read with a timeout, even if its handler asks for a restart.
+    let length = loop {
+        match manager.recv(&mut message) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            result => break result.unwrap(),
+        }
+    };
     assert_eq!(&message[..length], b"READY=1");
 }
 
