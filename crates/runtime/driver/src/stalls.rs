@@ -6,9 +6,12 @@
 //!
 //! The notices are those of a slow link, and end after 20 seconds; the peers then elect another leader. The node's own timers
 //! that wait for peers are postponed by the length of the turn.
+//!
+//! A notice counts only for the group of the long turn. The node's replica of another group may have stopped, restarted or
+//! stepped down, and its followers must notice that.
 
 use crate::edge::Network;
-use quorate_machine::NodeId;
+use quorate_machine::{GroupId, NodeId};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -49,12 +52,12 @@ pub(crate) struct Stalls {
 }
 
 impl Stalls {
-    pub(crate) fn watch(network: impl Network) -> Self {
+    pub(crate) fn watch(network: impl Network, group: GroupId) -> Self {
         let activity = Arc::new(Activity {
             phase: AtomicU64::new(0),
             peers: Mutex::new(Peers {
                 all: BTreeSet::new(),
-                notify: Box::new(move |peer| network.notify_busy(peer)),
+                notify: Box::new(move |peer| network.notify_busy_in(peer, group)),
             }),
         });
         let mut drivers = lock(&DRIVERS);

@@ -80,6 +80,17 @@ pub(crate) const DELAYED: GroupId = GroupId(u64::MAX);
 /// as for a slow disk.
 pub(crate) const SLOW_LINK: Bytes = Bytes::from_static(&[1]);
 
+/// The first byte of a notice that a machine is in a long step. Its group follows, as eight bytes in little-endian order.
+const BUSY: u8 = 2;
+
+/// The protocol version of the members that know [`BUSY`]. Older ones would take it for a notice of a slow disk.
+pub(crate) const BUSY_SINCE: u32 = 6;
+
+/// The payload of a notice that the machine of `group` is in a long step.
+pub(crate) fn busy_notice(group: GroupId) -> Bytes {
+    [&[BUSY][..], &group.0.to_le_bytes()].concat().into()
+}
+
 /// Notices of a peer after a longer pause are about another delay, which is logged.
 const DELAY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -200,15 +211,23 @@ impl Link {
         if *notice == SLOW_LINK {
             return self.pace.lock().notice(Instant::now());
         }
+        if let [BUSY, group @ ..] = &notice[..]
+            && let Ok(group) = group.try_into()
+        {
+            let group = GroupId(u64::from_le_bytes(group));
+            return self.pace.lock().notice_busy(group, Instant::now());
+        }
         let before = self.latest_delay().replace(Instant::now());
         if before.is_none_or(|before| before.elapsed() > DELAY_PAUSE) {
             tracing::warn!(peer = %self.peer, "the peer's disk is slow: its answers wait for a sync");
         }
     }
 
-    /// Whether a long frame is on its way in either direction.
-    pub(crate) fn is_slow(&self, now: Instant) -> bool {
-        self.pace.lock().is_slow(now) && self.outbox.is_established()
+    /// Whether a long frame is on its way in either direction, or the peer's machine of `group` is in a long step. `None`
+    /// stands for any group.
+    pub(crate) fn is_slow(&self, group: Option<GroupId>, now: Instant) -> bool {
+        let pace = self.pace.lock();
+        (pace.is_slow(now) || pace.is_busy(group, now)) && self.outbox.is_established()
     }
 
     /// Whether the peer has said within the last `valid` that its disk is slow.

@@ -4,6 +4,8 @@
 //! sender sees nothing of this, because the kernel has taken its bytes at once, so the receiver sends it notices. They
 //! also keep the sender's HTTP/2 from sending a ping, which would wait behind the same bytes and time out.
 
+use quorate_machine::GroupId;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// A frame is slow if it arrives for this long. Notices have this interval, too.
@@ -20,6 +22,8 @@ pub(crate) struct Pace {
     /// When a slow frame was last completed, or the peer's notice of one arrived.
     slow: Option<Instant>,
     notified: Option<Instant>,
+    /// When the peer last reported a long step of each group.
+    busy: BTreeMap<GroupId, Instant>,
 }
 
 impl Pace {
@@ -48,6 +52,21 @@ impl Pace {
     /// The peer has reported that a frame of this node arrives slowly.
     pub(crate) fn notice(&mut self, now: Instant) {
         self.slow = Some(now);
+    }
+
+    /// The peer has reported that its machine of `group` is in a long step.
+    pub(crate) fn notice_busy(&mut self, group: GroupId, now: Instant) {
+        self.busy.retain(|_, latest| now < *latest + VALID);
+        self.busy.insert(group, now);
+    }
+
+    /// Whether the peer's machine of `group` is in a long step. `None` stands for any group.
+    pub(crate) fn is_busy(&self, group: Option<GroupId>, now: Instant) -> bool {
+        let latest = match group {
+            Some(group) => self.busy.get(&group),
+            None => self.busy.values().max(),
+        };
+        latest.is_some_and(|latest| now < *latest + VALID)
     }
 
     /// Whether messages in either direction may be waiting behind a frame that is still making progress.

@@ -256,7 +256,7 @@ async fn hellos_that_do_not_fit_are_refused_with_both_values() {
                 newest_version: 9,
                 ..n1_to_n2()
             },
-            "n1 speaks protocol versions 8..=9, n2 speaks 1..=5",
+            "n1 speaks protocol versions 8..=9, n2 speaks 1..=6",
         ),
         (
             proto::Hello {

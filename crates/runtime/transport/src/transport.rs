@@ -3,7 +3,9 @@
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::{Identity, Incarnation, Joiner, Roster, RosterEntry};
-use crate::link::{DELAYED, Link, Links, PeerStats, SLOW_LINK, Traffic, payload_bytes};
+use crate::link::{
+    BUSY_SINCE, DELAYED, Link, Links, PeerStats, SLOW_LINK, Traffic, busy_notice, payload_bytes,
+};
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
 use crate::observe::ObserverService;
 use crate::pieces::Pieces;
@@ -205,6 +207,16 @@ impl Transport {
         }
     }
 
+    /// As [`Transport::notify_busy`], but [only for `group`](Transport::slow_links_for). A member of release 0.7 or earlier
+    /// applies the notice to all groups.
+    #[doc(hidden)]
+    pub fn notify_busy_in(&self, to: NodeId, group: GroupId) {
+        match self.0.announced.below(BUSY_SINCE, [to]).is_empty() {
+            true => self.send(to, DELAYED, busy_notice(group)),
+            false => self.notify_busy(to),
+        }
+    }
+
     /// The peers that have sent a delay notice within the last `valid`.
     pub fn delayed(&self, valid: Duration) -> Vec<NodeId> {
         let links = self.0.links.all();
@@ -215,8 +227,18 @@ impl Transport {
     /// The peers to or from which a long message is on its way, and has made progress within the last second. Other
     /// messages wait behind it.
     pub fn slow_links(&self) -> Vec<NodeId> {
+        self.slow_peers(None)
+    }
+
+    /// As [`Transport::slow_links`], without the peers that have only reported long steps of other groups.
+    #[doc(hidden)]
+    pub fn slow_links_for(&self, group: GroupId) -> Vec<NodeId> {
+        self.slow_peers(Some(group))
+    }
+
+    fn slow_peers(&self, group: Option<GroupId>) -> Vec<NodeId> {
         let (links, now) = (self.0.links.all(), Instant::now());
-        let slow = links.iter().filter(|link| link.is_slow(now));
+        let slow = links.iter().filter(|link| link.is_slow(group, now));
         slow.map(|link| link.peer).collect()
     }
 

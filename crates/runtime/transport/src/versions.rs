@@ -20,8 +20,8 @@ use std::ops::RangeInclusive;
 
 /// The protocol versions that this node speaks. Releases 0.1 and 0.2 speak only version 1, and release 0.3 up to 2.
 /// Version 3 adds checksums of states, and version 4 requests for a read index without a query. Release 0.5 adds
-/// version 5, with probes of links.
-pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=5;
+/// version 5, with probes of links. Release 0.8 adds version 6, whose notices of a long step name their group.
+pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=6;
 
 /// The newest protocol version that each peer has announced since this node started.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! A slow state machine causes no election and no failed request.
 
 use super::{
-    Call, Cluster, Count, DEADLINE, Protocol, QUICK, apply_at_once, on_any_protocol,
+    Call, Cluster, Count, DEADLINE, Member, Protocol, QUICK, apply_at_once, on_any_protocol,
     on_each_protocol,
 };
 use quorate::raft::Raft;
@@ -10,6 +10,7 @@ use quorate::{GroupId, Replica, RoleName, Term, Tuning};
 use quorate_test_macros::simulated;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 /// Longer than the longest election timeout.
 const STALL_MS: u64 = 3_000;
@@ -132,7 +133,7 @@ async fn a_leader_waits_for_its_only_follower_to_load_a_snapshot() {
             .id();
         let returned = cluster.start_member(away, false).await.id();
         while !leader.node().transport().stats()[&returned].connected {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(Duration::from_millis(10)).await;
         }
         cluster.stop_member(other).await;
         assert_eq!(leader.apply(QUICK).await.unwrap(), 14);
@@ -168,7 +169,57 @@ async fn more_slow_groups_than_workers_keep_their_leaders() {
         callers.spawn_boxed(async move { replica.apply(Call::Sleep { ms: STALL_MS }).await });
     }
     assert_eq!(callers.join_all().await, [Ok(1), Ok(1), Ok(1), Ok(1)]);
-    tokio::time::sleep(Duration::from_millis(2 * STALL_MS)).await;
+    sleep(Duration::from_millis(2 * STALL_MS)).await;
     assert_eq!(terms(), before);
+    cluster.stop().await;
+}
+
+/// The notices about a long call must not postpone the elections of other groups.
+#[simulated(flavor = "current_thread")]
+async fn a_stopped_leader_is_replaced_while_another_group_on_its_node_is_in_a_long_call() {
+    const OTHER: GroupId = GroupId(2);
+    const POLL: Duration = Duration::from_millis(50);
+    let start = |member: &Member| {
+        let (_runtime, node) = (member.runtime.enter(), member.replica.node());
+        Replica::start(node, OTHER, Tuning::default(), Count::default()).unwrap()
+    };
+    let leads = |replica: &Replica<Count>| replica.status().role == RoleName::Leader;
+    let mut cluster = Cluster::new(Protocol::of::<Raft<Count>>(), 2).start().await;
+    let mut replicas = Vec::from_iter(cluster.members.iter().map(start));
+    let busy = cluster.with_role(RoleName::Leader).await;
+    let at = replicas.iter().position(|it| it.id() == busy.id()).unwrap();
+    for restarts in [true, false] {
+        let take_over = async {
+            while !leads(&replicas[at]) {
+                if let Some(leader) = replicas.iter().find(|it| leads(it)) {
+                    // The loop repeats a hand-over that fails.
+                    let _ = leader.as_leader().hand_over(Some(busy.id())).await;
+                }
+                sleep(POLL).await;
+            }
+        };
+        timeout(DEADLINE, take_over).await.unwrap();
+        replicas[at].apply(QUICK).await.unwrap();
+        let term = replicas[at].status().term;
+        let replace = async {
+            // The first notices arrive meanwhile.
+            sleep(Duration::from_millis(500)).await;
+            busy.node().stop_group(OTHER).await.unwrap();
+            if restarts {
+                replicas[at] = start(&cluster.members[at]);
+            }
+            // A replica that has stopped keeps its last role.
+            let is_successor = |it: &Replica<Count>| leads(it) && it.status().term > term;
+            while !replicas.iter().any(is_successor) {
+                sleep(POLL).await;
+            }
+        };
+        let (answer, replaced) = tokio::join!(
+            busy.query(Call::Sleep { ms: 3 * STALL_MS }),
+            timeout(Duration::from_millis(3 * STALL_MS), replace),
+        );
+        assert!(replaced.is_ok(), "no new leader; restarts: {restarts}");
+        assert_eq!(answer, Ok(0));
+    }
     cluster.stop().await;
 }
