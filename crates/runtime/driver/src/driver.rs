@@ -368,6 +368,10 @@ where
         {
             sleep.as_mut().reset(earliest);
         }
+        if !tokio::task::coop::has_budget_remaining() {
+            // `select!` would yield here, and a stall meanwhile would not be reported.
+            self.yield_now(workers).await;
+        }
         let room = self.has_room();
         tokio::select! {
             biased;
