@@ -4,7 +4,7 @@
 //! a snapshot. No heartbeat or answer leaves meanwhile. The notices are carried by the network's own tasks, so they need
 //! a runtime with a second worker thread.
 //!
-//! The notices are those of a slow link, and end after 20 seconds; the peers then elect another leader. The node's own timers
+//! The notices act like those of a slow link, and end after 20 seconds; the peers then elect another leader. The node's own timers
 //! that wait for peers are postponed by the length of the turn.
 //!
 //! A notice counts only for the group of the long turn. The node's replica of another group may have stopped, restarted or

@@ -1,7 +1,7 @@
 //! The connection to the backend. OpenTelemetry's exporter reads most of its variables itself, but has no TLS settings.
 //!
-//! It also takes an empty `OTEL_EXPORTER_OTLP_TRACES_HEADERS` or `OTEL_EXPORTER_OTLP_TRACES_INSECURE` for a value, which hides the
-//! variable for all signals. So it is given these two settings.
+//! If `OTEL_EXPORTER_OTLP_TRACES_HEADERS` is set but empty, that exporter ignores `OTEL_EXPORTER_OTLP_HEADERS`. The same holds for
+//! the two `INSECURE` variables. So this module reads both settings itself, and treats an empty variable as unset.
 
 use crate::variables::{headers, setting};
 use bytes::Bytes;

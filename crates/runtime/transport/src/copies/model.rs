@@ -3,7 +3,8 @@
 //! A call, its call back and its answer are one step. Member 1 may write, and a copy may remove member 3 or add member 4. A
 //! process raises its start as soon as any peer confirms it, which is sooner than production does.
 //!
-//! The same processes also model a real recovery. The copies are then the cluster, and the originals are reverted volumes.
+//! The model also covers a real recovery, in which the copies replace the cluster. An original then stands for a member that was
+//! started from an old snapshot of its volume, and that must be refused.
 
 use super::tests::{address, founded, identity, next, view};
 use super::*;
