@@ -99,7 +99,7 @@ class ServicesView {
       return;
     }
     const nodes = all.filter((one) => there.has(one.service)).map(node);
-    const gaps = labelled ? { gapX: this.service ? 380 : 210, gapY: 18 } : { gapX: 52, gapY: 8 };
+    const gaps = labelled ? { gapX: this.service ? 380 : 290, gapY: 18 } : { gapX: 52, gapY: 8 };
     this.graph = new Graph(nodes, drawn, (key) => key !== null && this.choose(key), { ...gaps, name: "Service graph", grows: true });
     this.picture.replaceChildren(all.length > NODES_MAX ? h("p", { class: "note warn" }, `These are ${NODES_MAX} of ${count(all.length)} nodes. Choose a node to see all its calls.`) : "", this.graph.element);
     this.graph.fit();

@@ -13,6 +13,12 @@ const ATTEMPT_BARS_MAX = 200; // More bars would overlap, so they are spread eve
 const INDENT = 10;
 const INDENT_MAX = 20; // Deeper spans are told by their number, or the names would leave the screen.
 
+// Equal spans that all run at the same time are not retries, but a fan-out such as the votes of a transaction.
+function counted(attempts, line) {
+  const isParallel = attempts.at(-1)[line][0] < attempts[0][line][1];
+  return plural(attempts.length, isParallel ? "parallel span" : "attempt");
+}
+
 /** Draws a trace's spans; `state` outlives it, so that a trace that still grows keeps its place. */
 export class Waterfall {
   constructor(state, onSelect) {
@@ -119,10 +125,17 @@ export class Waterfall {
       worst && !node.error && h("span", { class: `mark fault ${tone(worst.severity)}`, title: worst.message }, "▲"),
       node.ghost ? h("em", {}, node.name) : [(node.parent?.service !== node.service || node.cycle) && h("bdi", { class: "service" }, node.service), h("bdi", { class: "operation" }, node.name)],
       node.attempts && h("button", { type: "button", class: "attempts", "data-attempts": true, tabindex: "-1", "aria-expanded": String(!this.isFolded(node)),
-        title: `${this.isFolded(node) ? "Show" : "Fold"} the ${node.attempts.length} attempts that failed in this way` }, `×${node.attempts.length}`),
+        title: `${this.isFolded(node) ? "Show" : "Fold"} the ${counted(node.attempts, this.state.line)} that failed in this way` }, `×${node.attempts.length}`),
       why !== "" && h("bdi", { class: "reason" }, why),
       node.cycle && h("span", { class: "badge bad" }, "cycle"),
-      !open && node.children.length > 0 && h("span", { class: "hidden-count" }, `+${node.end - node.index - 1}`));
+      !open && node.children.length > 0 && this.hiddenCount(node));
+  }
+
+  // The spans below a collapsed row. Their failures are counted, or a row that succeeded would hide them.
+  hiddenCount(node) {
+    const below = this.trace.nodes.slice(node.index + 1, node.end);
+    const failed = below.filter((other) => other.error).length;
+    return h("span", { class: "hidden-count" }, `+${below.length}`, failed > 0 && [", ", h("b", {}, `${failed} failed`)]);
   }
 
   bar(node) {
@@ -159,7 +172,7 @@ export class Waterfall {
       const time = Number(nanos(event.timeNs) - node.absolute[0]) + node[line][0];
       if (time >= low && time <= high) parts.push(h("i", { class: `tick${event.name === "exception" ? " bad" : ""}`, title: event.name, css: { left: `${place(time)}%` } }));
     }
-    const count = attempts.length > 1 ? `${plural(attempts.length, "attempt")} in ` : "";
+    const count = attempts.length > 1 ? `${counted(attempts, line)} in ` : "";
     const text = node.ghost ? `named by ${plural(node.named.length, "span")}` : `${count}${duration(to - from)}${shift === 0 ? "" : ` (moved ${offset(shift)})`}`;
     if (right < 82) parts.push(h("span", { class: "took", css: { left: `${Math.max(0, right)}%` } }, text));
     else if (left > 18) parts.push(h("span", { class: "took before", css: { right: `${100 - Math.min(100, left)}%` } }, text));
