@@ -35,19 +35,25 @@ async fn an_unfinished_file_is_made_again_after_a_restart() {
 
 /// Copies of the queue, as crashes just after a file was put leave it: the queue knows that the file ended
 /// there, and not that it is in its place. The store refuses each file while the copy is made.
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_put_before_a_crash_is_put_again_under_the_same_name() {
     let place = Place::new();
     let archive = place.open(small());
     let partition = place.files().join("date=2026-11-21");
     let aside = tempfile::tempdir().unwrap();
-    let kept = aside.path().join("partition");
-    fs::create_dir(&partition).unwrap();
+    let [folder, file, link] = ["folder", "file", "link"].map(|name| aside.path().join(name));
+    fs::create_dir(&folder).unwrap();
+    fs::write(&file, "").unwrap();
+    // A link is replaced in one step. Between two steps, the archive could create the partition itself.
+    let point_partition_to = |target: &Path| {
+        std::os::unix::fs::symlink(target, &link).unwrap();
+        fs::rename(&link, &partition).unwrap();
+    };
     let mut crashed = Vec::new();
     let mut offered = 0;
     for files in 1..=3 {
-        fs::rename(&partition, &kept).unwrap();
-        fs::write(&partition, "").unwrap();
+        point_partition_to(&file);
         let failures = archive.figures().failures;
         while archive.figures().failures == failures {
             offered += 1;
@@ -56,8 +62,7 @@ async fn what_was_put_before_a_crash_is_put_again_under_the_same_name() {
         let copy = tempfile::tempdir().unwrap();
         copy_dir(&place.queue().join("queue"), &copy.path().join("queue"));
         crashed.push(copy);
-        fs::remove_file(&partition).unwrap();
-        fs::rename(&kept, &partition).unwrap();
+        point_partition_to(&folder);
         until("the file", || archive.figures().files >= files).await;
     }
     archive.close().await;
