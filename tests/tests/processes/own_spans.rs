@@ -7,6 +7,7 @@ mod failures;
 mod python;
 mod root_causes;
 mod services;
+mod stored;
 mod waits;
 
 use quorate::spans::{TARGET, TraceContext};
@@ -41,10 +42,20 @@ fn variables(endpoint: &str, protocol: &str) -> [(&'static str, String); 3] {
 }
 
 fn exporting_members(variables: &[(&'static str, String)]) -> Cluster {
-    let mut cluster = Cluster::create(Setup::default());
+    start_exporting(Cluster::create(Setup::default()), variables, "")
+}
+
+/// `sections` are appended to each member's configuration.
+fn start_exporting(
+    mut cluster: Cluster,
+    variables: &[(&'static str, String)],
+    sections: &str,
+) -> Cluster {
     let metrics = cluster.more_addresses::<3>();
     for (id, [address, _]) in (1..).zip(metrics) {
-        cluster.write_config(id, |text| format!("metrics = {address:?}\n{text}"));
+        cluster.write_config(id, |text| {
+            format!("metrics = {address:?}\n{text}{sections}")
+        });
         for (name, value) in variables {
             cluster.set_variable(id, name, value.clone());
         }
@@ -386,12 +397,75 @@ async fn elections_are_kept_and_name_their_member_although_no_request_is_sampled
     cluster.finish().await;
 }
 
+#[simulated]
+async fn a_member_that_is_cut_off_exports_one_election_for_all_its_pre_votes() {
+    let collector = collector().await;
+    let cluster = exporting_members(&variables(&collector.grpc, "grpc"));
+    let follower = cluster.others(cluster.leader().await.id)[0];
+    let elections = async || {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let found = collector.json("/api/traces?service=quorate&operation=election&limit=50");
+        found.unwrap()["data"].as_array().unwrap().len()
+    };
+    let before = elections().await;
+    assert!(before > 0, "the first election is exported");
+    cluster.partition(follower, true);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    cluster.partition(follower, false);
+    // A member of ZAB does not become a candidate without a majority.
+    let expected = usize::from(Setup::default().consensus != Some("zab"));
+    assert_eq!(elections().await - before, expected);
+    cluster.finish().await;
+}
+
 /// The values of `service.instance.id` in a trace in Jaeger's format.
 fn instances(trace: &Value) -> Vec<&str> {
     let processes = trace["processes"].as_object().unwrap().values();
     let tags = processes.flat_map(|it| it["tags"].as_array().unwrap());
     let ids = tags.filter(|tag| tag["key"] == "service.instance.id");
     ids.map(|tag| tag["value"].as_str().unwrap()).collect()
+}
+
+/// Calls `method` at member `id` with an empty request, in the trace [`TRACE`].
+async fn refusal(cluster: &Cluster, id: u32, method: &str) -> tonic::Code {
+    let address = format!("http://{}", cluster.client_address(id));
+    let channel = tonic::transport::Endpoint::from_shared(address).unwrap();
+    let mut member = tonic::client::Grpc::new(channel.connect_lazy());
+    let mut request = tonic::Request::new(());
+    let parent = format!("00-{TRACE}-00f067aa0ba902b7-01").parse().unwrap();
+    request.metadata_mut().insert("traceparent", parent);
+    member.ready().await.unwrap();
+    let path = format!("/{method}").parse().unwrap();
+    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+    member.unary(request, path, codec).await.unwrap_err().code()
+}
+
+/// Waits until the trace [`TRACE`] has `count` spans.
+async fn trace_with_spans(collector: &Collector, count: usize) -> Value {
+    let found = || async {
+        let found = collector.json(&format!("/api/traces/{TRACE}"))?["data"][0].take();
+        (found["spans"].as_array()?.len() == count).then_some(found)
+    };
+    eventually("the spans arrive", found).await
+}
+
+#[simulated]
+async fn a_call_that_access_rules_refuse_names_its_method_if_that_exists() {
+    let collector = collector().await;
+    let cluster = Cluster::create(Setup::default());
+    let rules = cluster.dir().join("access.toml");
+    fs::write(&rules, "[anonymous]\n").unwrap();
+    let access = format!("[access]\nrules = {rules:?}\n");
+    let cluster = start_exporting(cluster, &variables(&collector.grpc, "grpc"), &access);
+    cluster.leader().await;
+    let (known, unknown) = ("quorate.kv.v1.Kv/Get", "quorate.kv.v1.Kv/user-17");
+    let code = refusal(&cluster, 1, known).await;
+    assert_eq!(refusal(&cluster, 1, unknown).await, code);
+    let trace = Trace::of(&trace_with_spans(&collector, 2).await);
+    assert_eq!(trace.values(known, "rpc.method"), [known]);
+    assert_eq!(trace.values(known, "rpc.status_code"), ["UNAUTHENTICATED"]);
+    assert_eq!(trace.values("grpc", "rpc.method_original"), [unknown]);
+    cluster.finish().await;
 }
 
 #[simulated]
@@ -401,25 +475,12 @@ async fn each_member_has_an_identity_and_an_unknown_method_names_no_span() {
     cluster.leader().await;
     let methods = ["shop.Cart/user-17", "quorate.kv.v1.Kv/user-17", "user-17"];
     for (id, method) in (1..).zip(methods) {
-        let address = format!("http://{}", cluster.client_address(id));
-        let channel = tonic::transport::Endpoint::from_shared(address).unwrap();
-        let mut member = tonic::client::Grpc::new(channel.connect_lazy());
-        let mut request = tonic::Request::new(());
-        let parent = format!("00-{TRACE}-00f067aa0ba902b7-01").parse().unwrap();
-        request.metadata_mut().insert("traceparent", parent);
-        member.ready().await.unwrap();
-        let (path, codec) = (
-            format!("/{method}"),
-            tonic_prost::ProstCodec::<(), ()>::default(),
+        assert_eq!(
+            refusal(&cluster, id, method).await,
+            tonic::Code::Unimplemented
         );
-        let answer = member.unary(request, path.parse().unwrap(), codec).await;
-        assert_eq!(answer.unwrap_err().code(), tonic::Code::Unimplemented);
     }
-    let found = || async {
-        let found = collector.json(&format!("/api/traces/{TRACE}"))?["data"][0].take();
-        (found["spans"].as_array()?.len() == 3).then_some(found)
-    };
-    let found = eventually("the three spans arrive", found).await;
+    let found = trace_with_spans(&collector, 3).await;
     let mut members = instances(&found);
     members.sort();
     assert_eq!(members, ["test/1", "test/2", "test/3"]);

@@ -13,6 +13,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body::Body as _;
+use quorate_process::spans::{self, KnownMethod};
 use tonic::Status;
 
 use crate::revocation::{self, Revocable};
@@ -124,8 +125,21 @@ impl Policy {
         let shared = Arc::new((self, access.clone()));
         routes.layer(from_fn(move |request: Request, next: Next| {
             let shared = shared.clone();
-            async move { shared.0.serve(&shared.1, request, next).await }
+            async move {
+                let (policy, access) = &*shared;
+                let is_known = spans::is_enabled() && policy.names(request.uri().path());
+                let mut response = policy.serve(access, request, next).await;
+                if is_known {
+                    response.extensions_mut().insert(KnownMethod);
+                }
+                response
+            }
         }))
+    }
+
+    /// Whether a rule is for exactly this path.
+    fn names(&self, path: &str) -> bool {
+        !path.contains('{') && self.rules.iter().any(|(pattern, _)| pattern == path)
     }
 
     async fn serve(&self, access: &Access, request: Request, next: Next) -> Response {
@@ -258,6 +272,17 @@ mod tests {
     use super::*;
     use axum::routing::get;
     use tonic::Code;
+
+    #[test]
+    fn a_wildcard_names_no_method() {
+        let policy = Policy::default().route("/a.B/{*method}", Rule::OPEN);
+        let policy = policy.route("/c.D/Get", Rule::OPEN).otherwise(Rule::OPEN);
+        let paths = ["/c.D/Get", "/c.D/Put", "/a.B/Get", "/a.B/{*method}"];
+        assert_eq!(
+            paths.map(|it| policy.names(it)),
+            [true, false, false, false]
+        );
+    }
     use tonic::codegen::Service;
 
     #[test]

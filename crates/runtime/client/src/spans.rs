@@ -3,7 +3,7 @@
 use crate::members::never_connected;
 use crate::named_leader;
 use quorate_process::child_span;
-use quorate_process::spans::{self, Fallible};
+use quorate_process::spans::{self, Fallible, grpc_status_name, server_address};
 use std::cell::Cell;
 use tonic::{Code, Status};
 use tracing::field::Empty;
@@ -67,7 +67,8 @@ impl Drop for CallSpan<'_> {
         if !self.span.is_disabled() {
             let method = self.method.as_deref().unwrap_or("_OTHER");
             self.span.record("rpc.method", method);
-            self.span.record("rpc.status_code", status_name(self.code));
+            self.span
+                .record("rpc.status_code", grpc_status_name(self.code as usize));
         }
     }
 }
@@ -76,35 +77,31 @@ fn error_type(status: &Status) -> &'static str {
     match status.code() {
         Code::Unavailable if named_leader(status).is_some() => "redirected",
         Code::Unavailable if never_connected(status) => "unreachable",
-        code => status_name(code),
-    }
-}
-
-/// The name of `code` in gRPC's specification.
-fn status_name(code: Code) -> &'static str {
-    match code {
-        Code::Ok => "OK",
-        Code::Cancelled => "CANCELLED",
-        Code::Unknown => "UNKNOWN",
-        Code::InvalidArgument => "INVALID_ARGUMENT",
-        Code::DeadlineExceeded => "DEADLINE_EXCEEDED",
-        Code::NotFound => "NOT_FOUND",
-        Code::AlreadyExists => "ALREADY_EXISTS",
-        Code::PermissionDenied => "PERMISSION_DENIED",
-        Code::ResourceExhausted => "RESOURCE_EXHAUSTED",
-        Code::FailedPrecondition => "FAILED_PRECONDITION",
-        Code::Aborted => "ABORTED",
-        Code::OutOfRange => "OUT_OF_RANGE",
-        Code::Unimplemented => "UNIMPLEMENTED",
-        Code::Internal => "INTERNAL",
-        Code::Unavailable => "UNAVAILABLE",
-        Code::DataLoss => "DATA_LOSS",
-        Code::Unauthenticated => "UNAUTHENTICATED",
+        code => grpc_status_name(code as usize),
     }
 }
 
 /// The host and the port.
 fn address(member: &str) -> (&str, Option<i64>) {
     let (host, port) = member.rsplit_once(':').unwrap_or((member, ""));
-    (host, port.parse().ok())
+    (server_address(host), port.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv6_address_has_no_brackets() {
+        assert_eq!(address("[::1]:7001"), ("::1", Some(7001)));
+        assert_eq!(address("a.example:7001"), ("a.example", Some(7001)));
+    }
+
+    #[test]
+    fn each_status_has_the_name_of_its_code() {
+        for number in 0..=17 {
+            let name = grpc_status_name(number as usize).replace('_', "");
+            assert_eq!(name, format!("{:?}", Code::from(number)).to_uppercase());
+        }
+    }
 }

@@ -18,13 +18,17 @@ pub(crate) fn resource(options: Options) -> Resource {
     };
     let listed = variable("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
     let listed = listed.split(',').filter_map(|pair| pair.split_once('='));
+    let listed = listed.map(|(key, value)| KeyValue::new(decode(key), decode(value)));
+    // A template with an unset variable gives an empty value, which must not replace a default.
+    let (empty, listed): (Vec<_>, Vec<_>) = listed.partition(|it| it.value.as_str().is_empty());
     let service = variable("OTEL_SERVICE_NAME").map(|name| attribute(("service.name", name)));
     // Later attributes replace earlier ones.
     Resource::builder_empty()
+        .with_attributes(empty)
         .with_detector(Box::new(TelemetryResourceDetector))
         .with_service_name(options.default_service)
         .with_attributes(options.default_attributes.into_iter().map(attribute))
-        .with_attributes(listed.map(|(key, value)| KeyValue::new(decode(key), decode(value))))
+        .with_attributes(listed)
         .with_attributes(service)
         .with_attributes(options.attributes.into_iter().map(attribute))
         .build()

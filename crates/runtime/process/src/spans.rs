@@ -6,6 +6,7 @@
 //!
 //! A trace continues in another process only if both have a [`Propagator`]. The crate `quorate-otlp` has one for OpenTelemetry.
 
+mod calls;
 mod fallible;
 mod followed;
 
@@ -13,6 +14,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tracing::{Level, Span};
 
+#[doc(hidden)]
+pub use calls::{KnownMethod, grpc_status_name, server_address};
 #[doc(hidden)]
 pub use fallible::{CANCELLED, Fallible};
 #[doc(hidden)]

@@ -11,8 +11,7 @@ use tracing::Span;
 use tracing::field::Empty;
 
 pub(crate) struct Transaction {
-    /// The spans of the votes that are missing, by the names of their participants.
-    votes: Vec<(NodeId, Fallible)>,
+    votes: Vec<MissingVote>,
     decision: Fallible,
     parent: Fallible,
     request: RequestId,
@@ -21,6 +20,13 @@ pub(crate) struct Transaction {
     abort_failure: Option<&'static str>,
     /// The caller can get the outcome before the step is observed, and no stage may begin after that.
     has_ended: bool,
+}
+
+struct MissingVote {
+    /// The participant's name in the protocol.
+    name: NodeId,
+    member: NodeId,
+    span: Fallible,
 }
 
 /// Follows a transaction until the result is dropped, if the caller has a span.
@@ -102,15 +108,16 @@ impl Transaction {
             };
             // A change of the members, or another member's proposal, can abort the transaction too.
             (self.txn, self.abort_failure) = (Some(txn), Some("aborted"));
-            for name in &open.participants {
-                let id = members.member(*name).unwrap_or(*name);
-                let span = child_span!(
+            for &name in &open.participants {
+                let member = members.member(name).unwrap_or(name);
+                let span = Fallible::new(child_span!(
                     &self.parent,
                     "vote",
-                    quorate.member = i64::from(id.0),
+                    otel.status_description = Empty,
+                    quorate.member = i64::from(member.0),
                     quorate.vote = Empty
-                );
-                self.votes.push((*name, Fallible::new(span)));
+                ));
+                self.votes.push(MissingVote { name, member, span });
             }
         }
         match self.txn.and_then(|txn| coordinator.stage(txn)) {
@@ -130,7 +137,7 @@ impl Transaction {
     }
 
     fn voted(&mut self, voter: NodeId, vote: Vote) {
-        let is_awaited = self.votes.iter().any(|(name, _)| *name == voter);
+        let is_awaited = self.votes.iter().any(|it| it.name == voter);
         if is_awaited && vote == Vote::No {
             self.abort_failure = None;
         }
@@ -148,8 +155,15 @@ impl Transaction {
         vote: &str,
         failure: Option<&'static str>,
     ) {
-        for (_, mut span) in self.votes.extract_if(.., |(name, _)| has_ended(*name)) {
+        for MissingVote {
+            member, mut span, ..
+        } in self.votes.extract_if(.., |it| has_ended(it.name))
+        {
             span.record("quorate.vote", vote);
+            if let Some(failure) = failure {
+                let description = format!("no vote from member {} ({failure})", member.0);
+                span.record("otel.status_description", description);
+            }
             span.failure = failure;
         }
     }

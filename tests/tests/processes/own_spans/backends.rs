@@ -121,6 +121,21 @@ async fn the_service_name_overrides_the_attributes_and_those_are_decoded() {
     cluster.finish().await;
 }
 
+#[simulated]
+async fn an_empty_attribute_replaces_no_default() {
+    let collector = collector().await;
+    let resource = [(
+        "OTEL_RESOURCE_ATTRIBUTES",
+        "service.name=,service.instance.id=",
+    )];
+    let (cluster, _) = read_once(&collector.grpc, "grpc", &resource).await;
+    let found = || async { collector.json(&format!("/api/traces/{TRACE}")) };
+    let trace = &eventually("the trace arrives", found).await["data"][0];
+    assert_eq!(trace["processes"]["p1"]["serviceName"], "quorate");
+    assert!(instances(trace)[0].starts_with("test/"), "{trace:#}");
+    cluster.finish().await;
+}
+
 #[simulated(or_real_time)]
 fn an_endpoint_that_cannot_work_gives_a_warning() {
     for (endpoint, advice) in [

@@ -9,10 +9,12 @@ use quorate_client::ClientOptions;
 use quorate_coordination::Session;
 use quorate_tests::process::free_addresses;
 use quorate_tests::simulated;
+use quorate_tests::wait::DEADLINE;
 use quorate_transactions::{Operation, Outcome};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
+const DESCRIPTION: &str = "otel.status_description";
 
 /// Waits for less than the time after which a leader without a majority steps down.
 async fn abandon(request: impl Future) {
@@ -141,6 +143,46 @@ fn of_abandoned_requests(it: &Services) -> Vec<Row<'_>> {
     ]
 }
 
+/// The pause before a retry is no failure. These pauses are too short or too random for the table of waits.
+fn of_retries(it: &Services) -> Vec<Row<'_>> {
+    let options = ClientOptions {
+        timeout: DEADLINE,
+        attempt_timeout: DEADLINE,
+    };
+    vec![
+        // The higher ballot reaches the other proposer before that one has a majority.
+        (
+            &["paxos > back off"],
+            None,
+            case(async move {
+                let at_far = [it.cluster.client_address(it.far)];
+                let at_far = quorate_register::Client::new(at_far, options).unwrap();
+                it.cluster.all_links().delay(SECOND / 20);
+                traced(async {
+                    let [one, other] = [&it.registers, &at_far]
+                        .map(|client| client.propose("contended secret", "secret"));
+                    tokio::try_join!(one, other).unwrap();
+                })
+                .await
+            }),
+        ),
+        (
+            &["test > back off"],
+            None,
+            case(async move {
+                let [[unused, _]] = free_addresses();
+                let endpoints = [&*unused, it.cluster.client_address(it.leader)];
+                let options = ClientOptions {
+                    attempt_timeout: SECOND / 5,
+                    ..options
+                };
+                let feed = quorate_feed::Client::new(endpoints, options).unwrap();
+                traced(async { _ = feed.publish("secret", ["secret"]).await.unwrap() }).await
+            }),
+        ),
+    ]
+}
+
 fn of_sagas(it: &Services) -> Vec<Row<'_>> {
     let saga = move |address: String, responses: &'static str| async move {
         traced(it.saga(&format!("http://{address}/{responses}"), SECOND)).await
@@ -168,6 +210,7 @@ async fn each_failure_of_a_service_has_an_error_type() {
     let it = &Services::start(&collector).await;
     let mut rows = of_one_member(it);
     rows.extend(of_abandoned_requests(it));
+    rows.extend(of_retries(it));
     rows.extend(of_sagas(it));
     rows.push((
         &["write", "write > majority"],
@@ -201,6 +244,16 @@ async fn each_failure_of_a_service_has_an_error_type() {
     }
     drop(export);
     tokio::time::sleep(SECOND).await;
+    let is_vote = |paths: &[&str]| paths.contains(&"transaction > vote");
+    let (.., timed_out) = ids
+        .iter()
+        .find(|it| is_vote(it.0) && it.1 == Some("timed out"))
+        .unwrap();
+    let missing_vote = Trace::received(&collector, timed_out).values("vote", DESCRIPTION);
+    assert_eq!(
+        missing_vote,
+        [format!("no vote from member {} (timed out)", it.far)]
+    );
     let mut wrong = Vec::new();
     for (row, (paths, expected, id)) in ids.into_iter().enumerate() {
         let trace = Trace::received(&collector, &id);
@@ -228,8 +281,24 @@ async fn each_attempt_of_a_saga_names_its_participant_and_its_result() {
     let export = export_to(&collector);
     let url = format!("http://user:secret@{address}/503,503,503,200?secret");
     let id = traced(it.saga(&url, SECOND)).await;
+    // The caller has no CA, so these attempts fail before they resolve a name or connect.
+    let ambiguous = traced(it.saga("https://db:1234/rest@db.example", SECOND)).await;
+    let program = traced(it.saga_of(r#"["sh", "-c", "exit 75 # secret"]"#, SECOND)).await;
+    let ipv6 = traced(it.saga("https://[::1]:1/", SECOND)).await;
     drop(export);
     tokio::time::sleep(SECOND).await;
+
+    // `1234` may be the start of a password whose `/` lacks percent-encoding.
+    let trace = Trace::received(&collector, &ambiguous);
+    assert_eq!(trace.values("attempt", "http.request.method"), ["POST"; 4]);
+    for attribute in ["server.address", "server.port"] {
+        assert_eq!(trace.values("attempt", attribute), [""; 0], "{attribute}");
+    }
+    let reasons = Trace::received(&collector, &program).values("attempt", DESCRIPTION);
+    assert_eq!(reasons, ["exit status: 75"; 4]);
+    let trace = Trace::received(&collector, &ipv6);
+    assert_eq!(trace.values("attempt", "server.address"), ["::1"; 4]);
+    assert_eq!(trace.values("attempt", "server.port"), ["1"; 4]);
 
     let trace = Trace::received(&collector, &id);
     let values = |attribute| trace.values("saga > step > attempt", attribute);

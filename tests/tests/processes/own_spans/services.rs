@@ -127,7 +127,12 @@ impl Services {
 
     /// Runs a saga of one step, with at most four attempts that each take at most `timeout`.
     pub(super) async fn saga(&self, url: &str, timeout: Duration) {
-        let steps = saga::parse_steps(&format!("[[step]]\ndo = {url:?}\nundo = []\n")).unwrap();
+        self.saga_of(&format!("{url:?}"), timeout).await;
+    }
+
+    /// Like [`Services::saga`], for an action in TOML.
+    pub(super) async fn saga_of(&self, action: &str, timeout: Duration) {
+        let steps = saga::parse_steps(&format!("[[step]]\ndo = {action}\nundo = []\n")).unwrap();
         let (name, caller) = (
             format!("secret-{}", rand::random::<u64>()),
             Caller::new(4, timeout, None),

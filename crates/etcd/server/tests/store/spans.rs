@@ -101,6 +101,14 @@ fn a_put_at_a_follower_continues_its_callers_trace_at_the_leader() {
             occurrences("local") > before
         })
         .await;
+
+        let user = json!({ "name": "user", "password": "secret" });
+        let added = follower.send("POST", "/v3/auth/user/add", &header, user);
+        assert_eq!(added.await.0, 200);
+        eventually("the hashing of the password is exported", async || {
+            occurrences("hash password") == 1
+        })
+        .await;
         assert_eq!(occurrences("secret"), 0);
         members.iter_mut().for_each(kill);
     });

@@ -375,7 +375,8 @@ impl Attempt {
     }
 }
 
-/// A member's candidacy, as a trace of its own. It lasts from the pre-vote until the member leads, follows, or tries again.
+/// A member's candidacy, as a trace of its own. It lasts from the pre-vote until the member leads, follows, or begins
+/// another term.
 #[derive(Default)]
 pub(crate) struct Election(Option<(Span, Term, RoleName)>);
 

@@ -1,6 +1,7 @@
 //! A server's span for a gRPC call, by OpenTelemetry's stable conventions for RPC (version 1.45).
 
 use super::{CANCELLED, TraceContext, begin, fail, is_enabled, root_span};
+use quorate_process::spans::{KnownMethod, grpc_status_name};
 use std::convert::Infallible;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, Response, header};
@@ -86,6 +87,18 @@ impl CallStatus {
         }))
     }
 
+    /// Records the answer whose head is `response`.
+    fn end_with<B>(mut self, response: &Response<B>) {
+        if let Some(call) = &mut self.0
+            && response.extensions().get::<KnownMethod>().is_some()
+            && let Some(path) = call.unchecked.take()
+        {
+            record_method(&call.span, &path);
+        }
+        let code = response.headers().get(Status::GRPC_STATUS);
+        self.end(code.map_or(Code::Ok, |it| Code::from_bytes(it.as_bytes())));
+    }
+
     /// Records that the call was answered with `code`.
     pub fn end(mut self, code: Code) {
         if let Some(call) = self.0.take() {
@@ -108,7 +121,7 @@ impl OpenCall {
         let span = &self.span;
         match (&self.unchecked, code) {
             (None, _) => {}
-            // Access rules refuse a call before it reaches the service, so its method may not exist either. The number of
+            // A call may be refused before it reaches the service, so its method may not exist either. The number of
             // values must be bounded. A span cannot be renamed through `tracing`, so `quorate-otlp` does that.
             (Some(path), Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied) => {
                 span.record("rpc.method", "_OTHER");
@@ -116,7 +129,7 @@ impl OpenCall {
             }
             (Some(path), _) => record_method(span, path),
         }
-        span.record("rpc.status_code", status_name(code));
+        span.record("rpc.status_code", grpc_status_name(code as usize));
         span.record("rpc.grpc.status_code", code as i32);
         // Of the answers, only a server's own faults are errors.
         if let Code::Unknown
@@ -126,37 +139,14 @@ impl OpenCall {
         | Code::Unavailable
         | Code::DataLoss = code
         {
-            fail(span, status_name(code));
+            fail(span, grpc_status_name(code as usize));
         }
     }
 }
 
 /// The `error.type` of a stage that has ended with `status`.
 pub fn error_type(status: &Status) -> &'static str {
-    status_name(status.code())
-}
-
-/// The name of `code` in gRPC's specification.
-fn status_name(code: Code) -> &'static str {
-    match code {
-        Code::Ok => "OK",
-        Code::Cancelled => "CANCELLED",
-        Code::Unknown => "UNKNOWN",
-        Code::InvalidArgument => "INVALID_ARGUMENT",
-        Code::DeadlineExceeded => "DEADLINE_EXCEEDED",
-        Code::NotFound => "NOT_FOUND",
-        Code::AlreadyExists => "ALREADY_EXISTS",
-        Code::PermissionDenied => "PERMISSION_DENIED",
-        Code::ResourceExhausted => "RESOURCE_EXHAUSTED",
-        Code::FailedPrecondition => "FAILED_PRECONDITION",
-        Code::Aborted => "ABORTED",
-        Code::OutOfRange => "OUT_OF_RANGE",
-        Code::Unimplemented => "UNIMPLEMENTED",
-        Code::Internal => "INTERNAL",
-        Code::Unavailable => "UNAVAILABLE",
-        Code::DataLoss => "DATA_LOSS",
-        Code::Unauthenticated => "UNAUTHENTICATED",
-    }
+    grpc_status_name(status.code() as usize)
 }
 
 /// Runs a call in `span`. That ends with the head of the response, so it covers only the opening of a stream.
@@ -177,8 +167,7 @@ fn with_status<B: 'static>(
     }
     let call = async move {
         let response = call.await?;
-        let code = response.headers().get(Status::GRPC_STATUS);
-        status.end(code.map_or(Code::Ok, |it| Code::from_bytes(it.as_bytes())));
+        status.end_with(&response);
         Ok(response)
     };
     Box::pin(call.instrument(span))

@@ -7,6 +7,7 @@ use http::{HeaderValue, Request, StatusCode, Uri, header};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use quorate::spans::{self, Fallible, TIMED_OUT, TraceContext};
 use quorate_http_client::{Answer, HttpError};
+use quorate_process::spans::server_address;
 use serde_json::{Value, json};
 use tracing::Span;
 
@@ -61,7 +62,12 @@ pub fn build(
 pub(super) fn record_target(span: &Span, url: &str, uri: &Uri) {
     span.record("http.request.method", "POST");
     // The start of a secret that has a `/` without percent-encoding is parsed as the host.
-    let Some(host) = uri.host().filter(|host| public_url(url).contains(host)) else {
+    let after_scheme = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let after_host = after_scheme
+        .split_once(['/', '?', '#'])
+        .unwrap_or_default()
+        .1;
+    let Some(host) = uri.host().filter(|_| !after_host.contains('@')) else {
         return;
     };
     let default_port = if uri.scheme_str() == Some("https") {
@@ -69,7 +75,7 @@ pub(super) fn record_target(span: &Span, url: &str, uri: &Uri) {
     } else {
         80
     };
-    span.record("server.address", host);
+    span.record("server.address", server_address(host));
     span.record(
         "server.port",
         i64::from(uri.port_u16().unwrap_or(default_port)),

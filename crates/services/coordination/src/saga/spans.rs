@@ -40,6 +40,7 @@ pub(super) fn attempt_span() -> Fallible {
         caller(),
         "attempt",
         otel.kind = "client",
+        otel.status_description = Empty,
         server.address = Empty,
         server.port = Empty,
         http.request.method = Empty,

@@ -2,6 +2,7 @@
 
 use quorate_process::spans::{self, TraceContext};
 use quorate_process::task;
+use std::fmt::Display;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
@@ -47,10 +48,15 @@ pub(super) async fn run(
         false => command.env(INPUT, &input).stdin(Stdio::null()),
     };
     let lock = attempt.lock;
+    let failure = |reason: &dyn Display| {
+        // The span omits the command, which can contain secrets.
+        spans::caller().record("otel.status_description", tracing::field::display(reason));
+        format!("{name}: {reason}")
+    };
     let mut program = match Program::spawn(command, lock.as_ref().map(Retained::session)) {
         Ok(program) => program,
         // A problem of this machine, such as a wrong directory, is no reason to undo the saga.
-        Err(error) => return StepResult::Later(format!("{name}: {error}")),
+        Err(error) => return StepResult::Later(failure(&error)),
     };
     let stdin = program.take_stdin();
     let (_waiting, cancelled) = oneshot::channel::<()>();
@@ -68,11 +74,11 @@ pub(super) async fn run(
     match supervised.await.map_err(io::Error::other).flatten() {
         Ok(Exit::Status(status)) if status.success() => StepResult::Done,
         Ok(Exit::Status(status)) if status.code().is_some_and(|code| !LATER.contains(&code)) => {
-            StepResult::Refused(format!("{name}: {status}"))
+            StepResult::Refused(failure(&status))
         }
-        Ok(Exit::Status(status)) => StepResult::Later(format!("{name}: {status}")),
-        Ok(Exit::Lost) => StepResult::Later(format!("{name}: the saga's lock was lost")),
-        Err(error) => StepResult::Later(format!("{name}: {error}")),
+        Ok(Exit::Status(status)) => StepResult::Later(failure(&status)),
+        Ok(Exit::Lost) => StepResult::Later(failure(&"the saga's lock was lost")),
+        Err(error) => StepResult::Later(failure(&error)),
     }
 }
 
