@@ -237,6 +237,7 @@ walk("equal attempts share a row, which says why they failed", async (page) => {
   await seen(page, ".lead", "failed 9 times: unreachable", "127.0.0.1:7001");
   await seen(page, ".row >> nth=1", "×9", "unreachable (127.0.0.1:7001)", "9 attempts in 810 ms");
   await seen(page, ".row >> nth=3", "not leader");
+  await seen(page, ".findings-grid", "(and 8 more)");
   assert.equal(await rows(), 6);
   await page.getByRole("button", { name: "×9" }).first().click();
   assert.equal(await rows(), 14);
@@ -247,6 +248,13 @@ walk("equal attempts share a row, which says why they failed", async (page) => {
   await seen(page, ".row.selected", "not leader");
   assert.equal(await rows(), 22, "a link to a folded attempt unfolds its group");
 }, { picture: "attempts" });
+
+walk("a fan-out is no retry, and a collapsed row counts its failures", async (page) => {
+  await open(page, at(traces.fannedOut));
+  await seen(page, ".row >> nth=1", "×3", "3 parallel spans");
+  await page.locator(".row .caret").first().click();
+  await seen(page, ".hidden-count", "+4, 3 failed");
+});
 
 walk("a missing parent", async (page) => {
   await open(page, at(traces.missing));

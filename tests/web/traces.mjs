@@ -106,6 +106,14 @@ function retried(run) {
   return trace;
 }
 
+function fannedOut(run) {
+  const trace = new Trace(run, 5000);
+  const root = trace.span(null, "client", "search", "internal", 0, 1000);
+  for (const from of [10, 11, 12]) trace.span(root, "client", "ask shard", "internal", from, 500, { error: "timed out" });
+  trace.span(root, "client", "merge", "internal", 500, 900);
+  return trace;
+}
+
 function large(run, spans) {
   const trace = new Trace(run, 70_000);
   const services = ["loader", "parser", "store", "index", "notify"];
@@ -156,7 +164,7 @@ export function makeTraces() {
   const run = hex(6);
   const healthy = checkout(run, 9000);
   const failing = checkout(run, 6000, { fault: true, cause: healthy.bank });
-  return { run, traces: { healthy, failing, missing: missingParent(run), skewed: checkout(run, 5000, { shift: 5000 }), large: large(run, 5000), retried: retried(run), hostile: hostile(run) } };
+  return { run, traces: { healthy, failing, missing: missingParent(run), skewed: checkout(run, 5000, { shift: 5000 }), large: large(run, 5000), retried: retried(run), fannedOut: fannedOut(run), hostile: hostile(run) } };
 }
 
 /** Sends a trace to an OTLP/HTTP endpoint. */

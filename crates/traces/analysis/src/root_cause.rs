@@ -377,7 +377,8 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         for fault in explained() {
             if let Evidence::RetryStorm { calls, .. } = fault.evidence {
                 let caller = named(graph.span(fault.span));
-                let reason = format!("{caller} called it {calls} times in a retry storm.");
+                let reason =
+                    format!("{caller} tried this operation {calls} times in a retry storm.");
                 if !reasons.contains(&reason) {
                     reasons.push(reason);
                 }

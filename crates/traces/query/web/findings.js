@@ -103,7 +103,7 @@ export function lead(trace, reveal) {
 export function findings(trace, reveal) {
   const cards = [
     trace.rootCauses.length > 0 && card("Root causes", trace.rootCauses, (cause, at) => rootCause(trace, cause, at, reveal)),
-    trace.faults.length > 0 && card("Faults", sorted(trace.faults), (fault) => finding(trace, fault, reveal)),
+    trace.faults.length > 0 && card("Faults", withoutRepetitions(sorted(trace.faults)), (fault) => finding(trace, fault, reveal)),
     trace.problems.length > 0 && card("Structure and time", sorted(trace.problems), (problem) => finding(trace, problem, reveal)),
   ].filter(Boolean);
   if (cards.length === 0) return empty("No findings", "The analysis found no faults, and no problems of structure or time.");
@@ -111,6 +111,12 @@ export function findings(trace, reveal) {
 }
 
 const sorted = (list) => [...list].sort((a, b) => weight(b.severity) - weight(a.severity));
+
+// The first fault with each severity and message, which then says how many others there are.
+function withoutRepetitions(faults) {
+  const groups = Map.groupBy(faults, (fault) => `${fault.severity} ${fault.message}`).values();
+  return [...groups].map(([first, ...others]) => (others.length > 0 ? { ...first, message: `${first.message} (and ${others.length} more)` } : first));
+}
 
 function card(title, items, draw) {
   const list = h("ol", { class: "plain" }, items.slice(0, FIRST).map(draw));

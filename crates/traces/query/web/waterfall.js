@@ -13,9 +13,10 @@ const ATTEMPT_BARS_MAX = 200; // More bars would overlap, so they are spread eve
 const INDENT = 10;
 const INDENT_MAX = 20; // Deeper spans are told by their number, or the names would leave the screen.
 
-// Equal spans that all run at the same time are not retries, but a fan-out such as the votes of a transaction.
+// Equal spans that all run at the same time are not retries, but a fan-out.
 function counted(attempts, line) {
-  const isParallel = attempts.at(-1)[line][0] < attempts[0][line][1];
+  const lastStart = attempts.at(-1)[line][0];
+  const isParallel = attempts.every((attempt) => lastStart < attempt[line][1]);
   return plural(attempts.length, isParallel ? "parallel span" : "attempt");
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct GetArgs {
     #[command(flatten)]
     patterns: PatternArgs,
 
-    /// Also show attributes, events and links of every span.
+    /// Also show the service instance, attributes, events and links of every span.
     #[arg(short, long)]
     details: bool,
 

@@ -1,5 +1,6 @@
 //! `quorate trace root-cause`: the faults in a trace and their root causes.
 
+use std::collections::HashMap;
 use std::fmt::Write;
 
 use clap::Args;
@@ -80,9 +81,13 @@ pub(super) fn describe_root_causes(out: &mut String, report: &Report) {
     if !report.faults.is_empty() {
         let _ = writeln!(out, "\nFaults");
     }
-    for fault in &report.faults {
+    for (fault, count) in without_repetitions(&report.faults) {
         let (severity, message) = (plain(&fault.severity), plain(&fault.message));
-        let _ = writeln!(out, "  {severity:<8}  {}  {message}", fault.span_id);
+        let _ = write!(out, "  {severity:<8}  {}  {message}", fault.span_id);
+        if count > 1 {
+            let _ = write!(out, " (and {} more)", count - 1);
+        }
+        out.push('\n');
     }
     if !report.root_causes.is_empty() {
         let _ = writeln!(out, "\nRoot causes");
@@ -100,4 +105,20 @@ pub(super) fn describe_root_causes(out: &mut String, report: &Report) {
             let _ = writeln!(out, "     {}", plain(reason));
         }
     }
+}
+
+/// The first fault with each severity and message, and the number of such faults.
+fn without_repetitions(faults: &[Fault]) -> Vec<(&Fault, usize)> {
+    let mut firsts: Vec<(&Fault, usize)> = Vec::new();
+    let mut positions = HashMap::new();
+    for fault in faults {
+        let position = positions
+            .entry((&fault.severity, &fault.message))
+            .or_insert_with(|| {
+                firsts.push((fault, 0));
+                firsts.len() - 1
+            });
+        firsts[*position].1 += 1;
+    }
+    firsts
 }

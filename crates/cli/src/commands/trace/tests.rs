@@ -166,6 +166,45 @@ fn a_trace_is_a_tree_in_which_what_is_missing_has_its_place() {
 }
 
 #[test]
+fn equal_faults_are_one_line_and_a_failed_call_names_its_callee_and_its_process() {
+    let mut story = vec![(1, 0, "put", "shop", 0, 100, None)];
+    story.extend((2..5).map(|id| (id, 1, "call", "shop", 10 * id, 10 * id + 5, Some("down"))));
+    let mut trace = otlp(TRACE, &story);
+    let text = |key, value| json!({ "key": key, "value": { "stringValue": value } });
+    for call in &mut trace["resourceSpans"].as_array_mut().unwrap()[1..] {
+        let resource = call["resource"]["attributes"].as_array_mut().unwrap();
+        resource.push(text("service.instance.id", "pod-1"));
+        let span = &mut call["scopeSpans"][0]["spans"][0];
+        (span["kind"], span["attributes"]) = (json!(3), json!([text("server.address", "db")]));
+    }
+    let batch = quorate_trace_client::parse_file(trace.to_string().into_bytes()).unwrap();
+    let spans: Vec<Span<'_>> = batch.spans().collect();
+    let style = Style {
+        details: true,
+        ..ALL
+    };
+    let mut out = String::new();
+    get_command::describe(&mut out, &spans, &report(&spans), style);
+    assert_eq!(
+        out.matches("(shop)  failed: down (db)\n").count(),
+        3,
+        "{out}"
+    );
+    assert_eq!(
+        out.matches("service.instance.id: pod-1\n").count(),
+        3,
+        "{out}"
+    );
+    let faults = out.split_once("\nFaults\n").unwrap().1;
+    let faults = faults.split_once("\nRoot causes\n").unwrap().0;
+    let calls = Vec::from_iter(faults.lines().filter(|it| it.contains("failed: down")));
+    assert!(
+        matches!(calls[..], [line] if line.ends_with(" (and 2 more)")),
+        "{out}"
+    );
+}
+
+#[test]
 fn a_very_deep_trace_is_drawn_in_narrow_lines() {
     let story: Vec<Told<'_>> = (1..=20_000)
         .map(|id| (id, id - 1, "step", "deep", 0, 1, None))

@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 use quorate_analysis::{Graph, Timeline, conventions, times};
 use quorate_trace::SpanId;
-use quorate_trace::wire::{Attributes, Span, StatusCode, Value};
+use quorate_trace::wire::{Attributes, Span, SpanKind, StatusCode, Value};
 
 use super::print::{Took, plain};
 
@@ -154,6 +154,11 @@ impl Tree<'_, '_> {
                 Some(reason) => write!(out, "  failed: {}", plain(&reason)),
                 None => write!(out, "  failed"),
             };
+            if let Some(callee) =
+                conventions::callee(span).filter(|_| span.kind == SpanKind::Client)
+            {
+                let _ = write!(out, " ({})", plain(&callee));
+            }
         }
         out.push('\n');
     }
@@ -164,7 +169,10 @@ impl Tree<'_, '_> {
             let _ = writeln!(out, "{:MARGIN$}{lead}{text}", "");
         };
         line(format_args!("span {} {}", span.span_id, span.kind.name()));
-        for (key, value) in span.attributes() {
+        // The other attributes of the resource would repeat below each span of a process.
+        let instance =
+            (span.resource_attributes()).filter(|(key, _)| *key == "service.instance.id");
+        for (key, value) in instance.chain(span.attributes()) {
             line(format_args!("{}: {}", plain(key), shown(&value)));
         }
         for event in span.events() {
