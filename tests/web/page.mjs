@@ -237,7 +237,6 @@ walk("equal attempts share a row, which says why they failed", async (page) => {
   await seen(page, ".lead", "failed 9 times: unreachable", "127.0.0.1:7001");
   await seen(page, ".row >> nth=1", "×9", "unreachable (127.0.0.1:7001)", "9 attempts in 810 ms");
   await seen(page, ".row >> nth=3", "not leader");
-  await seen(page, ".findings-grid", "(and 8 more)");
   assert.equal(await rows(), 6);
   await page.getByRole("button", { name: "×9" }).first().click();
   assert.equal(await rows(), 14);
@@ -248,6 +247,12 @@ walk("equal attempts share a row, which says why they failed", async (page) => {
   await seen(page, ".row.selected", "not leader");
   assert.equal(await rows(), 22, "a link to a folded attempt unfolds its group");
 }, { picture: "attempts" });
+
+walk("equal faults are one finding", async (page) => {
+  await open(page, at(traces.retried));
+  await page.getByRole("tab", { name: "Findings" }).click();
+  await seen(page, ".findings-grid", "(and 8 more)");
+});
 
 walk("a fan-out is no retry, and a collapsed row counts its failures", async (page) => {
   await open(page, at(traces.fannedOut));
