@@ -1,10 +1,10 @@
-//! What the spans of clients and of servers have in common, by OpenTelemetry's conventions.
+//! Helpers for the attributes of client and server spans, as OpenTelemetry's conventions define them.
 
-/// The extension of a response whose method the server is known to have, even if the call was refused.
+/// An HTTP response extension which says that the called method exists, so that the span of a refused call can name it.
 #[derive(Clone, Copy, Debug)]
 pub struct KnownMethod;
 
-/// The name that gRPC's specification gives to the status with this number.
+/// The name that gRPC's specification gives to the status with this number, or `UNKNOWN` if it has none.
 pub fn grpc_status_name(code: usize) -> &'static str {
     const NAMES: [&str; 17] = [
         "OK",
