@@ -44,7 +44,10 @@ func start(name string, handle func(context.Context) error) *service {
 		sdk.WithResource(resource.NewSchemaless(attribute.String("service.name", name))),
 	)}
 	s.server = grpc.NewServer(grpc.StatsHandler(otelgrpc.NewServerHandler(s.options()...)))
-	method := func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+	method := func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		// Read the request first, as generated handlers do. If an error arrives before the client has sent its request,
+		// grpc-go records the call as successful in the client's span.
+		must(0, decode(&emptypb.Empty{}))
 		return &emptypb.Empty{}, handle(ctx)
 	}
 	s.server.RegisterService(&grpc.ServiceDesc{ServiceName: name, Methods: []grpc.MethodDesc{{MethodName: "Call", Handler: method}}}, nil)
