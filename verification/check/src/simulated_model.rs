@@ -141,6 +141,7 @@ pub struct SimulatedModel<P: Protocol> {
     core: Option<usize>,
     drift_percent: Option<u32>,
     is_optional: IsOptional<P>,
+    when_calm: Option<fn(&mut P::Clients)>,
     recovered: fn(Durable<P>) -> Durable<P>,
     disks_lie: bool,
     left_out: Vec<Kind>,
@@ -195,6 +196,7 @@ impl<P: Protocol> SimulatedModel<P> {
             core: None,
             drift_percent: protocol.drift_percent(),
             is_optional: Box::new(|_, _, _| false),
+            when_calm: None,
             recovered: |durable| durable,
             disks_lie: false,
             left_out: Vec::new(),
@@ -245,6 +247,14 @@ impl<P: Protocol> SimulatedModel<P> {
             }),
             ..self
         }
+    }
+
+    /// Applies `notify` to the clients once faults are over, for a model whose clients behave differently from then on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn when_calm(self, notify: fn(&mut P::Clients)) -> Self {
+        let when_calm = Some(notify);
+        SimulatedModel { when_calm, ..self }
     }
 
     /// Adds a number to the coverage of a run, read from its last state.
@@ -670,6 +680,9 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
 
     fn calm(&mut self, _: Time) {
         self.calm = Some(0);
+        if let Some(notify) = self.when_calm {
+            notify(self.state.clients_mut());
+        }
         // A lost request has changed the clients, but has caused no event that would have evaluated the promises.
         if self.promises.open().is_some() {
             let see = |state: &State<P>| self.promises.see(state, &self.protocol);

@@ -1,8 +1,9 @@
 //! The clients of the Paxos model: their operations and the observed results.
 
-use super::{Key, PaxosModel};
+use super::{Audited, Key, PaxosModel};
 use quorate_machine::NodeId;
-use quorate_paxos::Command;
+use quorate_model::{Request, State};
+use quorate_paxos::{Command, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A client operation.
@@ -124,6 +125,24 @@ pub struct Clients {
     /// Every pair of a key and a value that a node has ever reported as decided. A pair stays in the set after that
     /// node crashes or releases the key.
     pub(super) decided: BTreeSet<(Key, u8)>,
+    /// The reasons for which requests were refused, other than a release.
+    pub(super) refusals: Refusals,
+    /// Whether the faults of a simulation are over. This is never true in a search.
+    pub(super) is_calm: bool,
+}
+
+/// A set of reasons for a refusal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Refusals(u8);
+
+impl Refusals {
+    pub(super) fn insert(&mut self, refusal: Refusal) {
+        self.0 |= 1 << refusal as u8;
+    }
+
+    pub(super) fn contains(self, refusal: Refusal) -> bool {
+        self.0 & (1 << refusal as u8) != 0
+    }
 }
 
 impl PaxosModel {
@@ -156,6 +175,38 @@ impl PaxosModel {
             },
             Op::Read(key) => Command::Read { request, key },
         })
+    }
+
+    /// Whether `client` may not send its operation `number` now. Its last operations wait for the calm period. In that
+    /// period, it does not retry a request that a running node has received and not answered.
+    pub(super) fn holds_back(&self, state: &State<Self>, client: usize, number: usize) -> bool {
+        match state.clients().is_calm {
+            true => (state.machines()).any(|node| node.owes_answer(request_id(client, number))),
+            false => number + self.limits.calm_operations >= self.limits.scripts[client].len(),
+        }
+    }
+
+    /// The number of the client that releases keys at full nodes.
+    pub(super) fn evicting_client(&self) -> u8 {
+        self.limits.scripts.len() as u8 + 1
+    }
+
+    /// Offers to release the oldest key of each node that has reached [`keys_max`](crate::Limits::keys_max). Such a node
+    /// ignores new keys, so progress needs these commands.
+    pub(super) fn offer_evictions(&self, state: &State<Self>, out: &mut Vec<Request<Audited>>) {
+        let Some(keys_max) = self.limits.keys_max else {
+            return;
+        };
+        let nodes = self.nodes.iter().zip(state.nodes());
+        out.extend(nodes.filter_map(|(id, node)| {
+            let instances = &node.machine()?.state().instances;
+            let (oldest, _) = instances.first_key_value()?;
+            (instances.len() >= keys_max).then(|| Request {
+                client: self.evicting_client(),
+                node: *id,
+                command: Command::Release { below: oldest + 1 },
+            })
+        }));
     }
 
     /// Delivers an answer to the client that sent `request`. If a retried request is answered twice, only the first

@@ -7,6 +7,8 @@
 //! Requests and answers travel between a client and a node without delay, which makes the linearizability check as strict
 //! as possible. Delays would make more operations overlap, and overlapping operations may take effect in either order.
 //!
+//! Where [`Limits::audited`] is set, `audit.rs` also compares each step of a node with the promises of its documentation.
+//!
 //! The checks are tested with *mutants*: patches that each add a deliberate bug. The following two changes to Paxos are
 //! not used as mutants, because they violate no safety property:
 //!
@@ -14,6 +16,7 @@
 //!   sends its later messages only after that record is durable.
 //! - A preempted proposer retries with too low a round, or never retries. This change violates only liveness.
 
+mod audit;
 mod clients;
 mod display;
 #[cfg(all(feature = "entry", not(test)))]
@@ -38,6 +41,7 @@ pub use limits::Limits;
 pub use playground::playground;
 pub use scopes::scope;
 
+use audit::{Audited, NodeConfig};
 use clients::{Answer, Client, History, split_request_id};
 use limits::bounds;
 use quorate_machine::NodeId;
@@ -58,7 +62,7 @@ pub(crate) type Member = Paxos<Key, u8>;
 pub struct PaxosModel {
     name: String,
     nodes: Vec<NodeId>,
-    configs: Vec<Config>,
+    configs: Vec<NodeConfig>,
     /// All keys and values that the clients' scripts propose.
     proposals: BTreeSet<(Key, u8)>,
     limits: Limits,
@@ -71,9 +75,18 @@ impl PaxosModel {
     /// A model with these limits.
     pub fn new(name: impl Into<String>, limits: Limits) -> Self {
         let nodes: Vec<NodeId> = (1..=limits.nodes).map(NodeId).collect();
+        let members = &nodes[..nodes.len() - usize::from(limits.stranger)];
+        let node_config = |mut paxos: Config| {
+            if members.contains(&paxos.id) {
+                paxos.members = members.to_vec();
+            }
+            limits.configure(&mut paxos);
+            let is_audited = limits.audited;
+            NodeConfig { paxos, is_audited }
+        };
         PaxosModel {
             name: name.into(),
-            configs: configs(&nodes),
+            configs: configs(&nodes).into_iter().map(node_config).collect(),
             proposals: limits
                 .scripts
                 .iter()
@@ -90,7 +103,9 @@ impl PaxosModel {
     /// Applies `change` to every node's configuration, for example to set timeouts and limits.
     #[must_use]
     pub fn configured(mut self, change: impl Fn(&mut Config)) -> Self {
-        self.configs.iter_mut().for_each(change);
+        for config in &mut self.configs {
+            change(&mut config.paxos);
+        }
         self
     }
 }
@@ -130,7 +145,7 @@ pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8
 }
 
 impl Protocol for PaxosModel {
-    type Machine = Member;
+    type Machine = Audited;
     type Clients = Clients;
 
     fn name(&self) -> &str {
@@ -141,7 +156,7 @@ impl Protocol for PaxosModel {
         &self.nodes
     }
 
-    fn config(&self, node: NodeId) -> &Config {
+    fn config(&self, node: NodeId) -> &NodeConfig {
         &self.configs[node.0 as usize - 1]
     }
 
@@ -169,10 +184,12 @@ impl Protocol for PaxosModel {
             releases: 0,
             history: History::default(),
             decided: Default::default(),
+            refusals: Default::default(),
+            is_calm: false,
         }
     }
 
-    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Member>>) {
+    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Audited>>) {
         let clients = state.clients();
         for (slot, client) in clients.clients.iter().enumerate() {
             let number = client.answers.len();
@@ -183,6 +200,9 @@ impl Protocol for PaxosModel {
             let Some(command) = self.command(slot, number) else {
                 continue;
             };
+            if self.holds_back(state, slot, number) {
+                continue;
+            }
             let home = self.home(slot);
             let nodes = self
                 .nodes
@@ -206,13 +226,14 @@ impl Protocol for PaxosModel {
                 command: Command::Release { below },
             }));
         }
+        self.offer_evictions(state, out);
     }
 
-    fn requested(&self, clients: &mut Clients, request: &Request<Member>) {
+    fn requested(&self, clients: &mut Clients, request: &Request<Audited>) {
         let (Command::Propose { request: token, .. } | Command::Read { request: token, .. }) =
             request.command
         else {
-            clients.releases += 1;
+            clients.releases += u8::from(request.client != self.evicting_client());
             return;
         };
         let (slot, number) = split_request_id(token);
@@ -242,7 +263,7 @@ impl Protocol for PaxosModel {
                 refusal: Refusal::Released,
             } => self.answer(clients, request, Answer::Released),
             // Do not count this refusal as an answer, so that the client may retry the operation at another node.
-            Output::Refused { .. } => {}
+            Output::Refused { refusal, .. } => clients.refusals.insert(refusal),
             Output::Learned { key, value } => {
                 clients.decided.insert((key, value));
             }
@@ -253,11 +274,11 @@ impl Protocol for PaxosModel {
         &self,
         _: &Clients,
         node: NodeId,
-        before: &Member,
-        after: &Member,
+        before: &Audited,
+        after: &Audited,
     ) -> Result<Option<Clients>, &'static str> {
         invariants::step(before, after)?;
-        invariants::node(self.config(node), after)?;
+        invariants::node(&self.config(node).paxos, after)?;
         Ok(None)
     }
 
@@ -277,12 +298,12 @@ impl Protocol for PaxosModel {
     }
 
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
-        let promises = |up: &Up<Member>| up.gate().waiting().len() <= 6 * self.limits.unsynced;
-        let rounds = |up: &Up<Member>| {
+        let promises = |up: &Up<Audited>| up.gate().waiting().len() <= 6 * self.limits.unsynced;
+        let rounds = |up: &Up<Audited>| {
             let instances = up.machine.state().instances.values();
             let promised = instances.filter_map(Instance::acceptor);
             let mut rounds = promised.map(|acceptor| acceptor.promised.round);
-            rounds.all(|round| round <= self.limits.rounds)
+            rounds.all(|round| round.saturating_sub(self.limits.above_round) <= self.limits.rounds)
         };
         let mut running = state.nodes().filter_map(Node::up);
         running.find_map(|up| match rounds(up) {
@@ -318,6 +339,7 @@ impl Protocol for PaxosModel {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety();
+        all.extend(audit::properties().filter(|_| self.limits.audited));
         all.extend(properties::reachable(&self.limits));
         all.extend(quorate_check::overlaps(self.overlapping));
         all
@@ -339,11 +361,11 @@ impl Protocol for PaxosModel {
         ]
     }
 
-    fn display_machine(&self, paxos: &Member) -> String {
+    fn display_machine(&self, paxos: &Audited) -> String {
         display::line(paxos)
     }
 
-    fn columns(&self, paxos: &Member) -> Vec<Field> {
+    fn columns(&self, paxos: &Audited) -> Vec<Field> {
         display::columns(paxos)
     }
 
@@ -373,7 +395,7 @@ impl Protocol for PaxosModel {
     }
 
     // The deprecated name of `display_machine`, for existing callers.
-    fn glance(&self, paxos: &Member) -> String {
+    fn glance(&self, paxos: &Audited) -> String {
         self.display_machine(paxos)
     }
 
@@ -406,17 +428,27 @@ impl Protocol for PaxosModel {
     }
 
     /// Returns the liveness property: every request is eventually answered. Clients are assumed to retry, at another node
-    /// if necessary.
+    /// if necessary. A model with a calm period also requires each running node to answer the requests that it has.
     fn liveness(&self) -> Liveness<Self> {
         let waits = |state: &State<Self>| state.clients().clients.iter().any(Client::waits);
-        Liveness::default().leads_to(
+        let owes =
+            |state: &State<Self>| (state.machines()).any(|node| node.unanswered().next().is_some());
+        let mut all = Liveness::default();
+        if self.limits.calm_operations > 0 {
+            all = all.leads_to(
+                simulation::WITHOUT_RETRY,
+                move |state, _| owes(state),
+                move |state, _| !owes(state),
+            );
+        }
+        all.leads_to(
             liveness::ANSWERED,
             move |state, _| waits(state),
             move |state, _| !waits(state),
         )
     }
 
-    fn label(&self, request: &Request<Member>) -> String {
+    fn label(&self, request: &Request<Audited>) -> String {
         match &request.command {
             Command::Propose { key, value, .. } => format!("propose value {value} for key {key}"),
             Command::Read { key, .. } => format!("read key {key}"),

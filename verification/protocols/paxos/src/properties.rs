@@ -1,10 +1,10 @@
 //! The invariants and reachability properties of Paxos.
 
 use super::clients::Answer;
-use super::{Key, Limits, Member, Op, PaxosModel};
+use super::{Audited, Key, Limits, Op, PaxosModel};
 use quorate_machine::NodeId;
 use quorate_model::{Envelope, Node, Property, Protocol, State, ensure};
-use quorate_paxos::{Ballot, Durable, Instance, Message, Phase, Proposal, invariants};
+use quorate_paxos::{Ballot, Durable, Instance, Message, Phase, Proposal, Refusal, invariants};
 
 type Found = State<PaxosModel>;
 
@@ -81,7 +81,7 @@ fn proposals(state: &Found) -> impl Iterator<Item = (Key, Ballot, u8)> {
             _ => None,
         });
     let disks = state.nodes().map(Node::durable);
-    let known = disks.chain(state.machines().map(Member::state));
+    let known = disks.chain(state.machines().map(|paxos| paxos.state()));
     sent.chain(known.flat_map(accepted))
 }
 
@@ -155,7 +155,37 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
             },
         ));
     }
+    all.extend(reachable_limits(limits));
     all
+}
+
+/// Returns the refusals that must occur because `limits` lower a limit of the nodes.
+fn reachable_limits(limits: &Limits) -> impl Iterator<Item = Property<PaxosModel>> {
+    let refusals = [
+        (
+            limits.requests_max.is_some(),
+            Refusal::Busy,
+            "a busy node refuses a request",
+        ),
+        (
+            limits.keys_max.is_some(),
+            Refusal::Full,
+            "a full node refuses a request",
+        ),
+        (
+            limits.above_round.checked_add(limits.rounds) == Some(u64::MAX),
+            Refusal::Exhausted,
+            "a request is refused after the last round",
+        ),
+    ];
+    let expected = refusals
+        .into_iter()
+        .filter(|(is_expected, ..)| *is_expected);
+    expected.map(|(_, refusal, name)| {
+        Property::sometimes(name, move |s: &Found, _| {
+            s.clients().refusals.contains(refusal)
+        })
+    })
 }
 
 /// Returns the situations that must be reachable when several proposers compete for one key.
@@ -215,7 +245,7 @@ fn is_chosen_but_not_learned(state: &Found) -> bool {
     let ballots: Vec<Ballot> = accepted.map(|proposal| proposal.ballot).collect();
     let enough = quorate_machine::majority(state.nodes().len());
     let same = |ballot: &Ballot| ballots.iter().filter(|other| *other == ballot).count();
-    let known = |paxos: &Member| {
+    let known = |paxos: &Audited| {
         paxos
             .state()
             .instances
@@ -260,7 +290,7 @@ fn proposed<'a>(
 /// Returns whether two acceptors have promised the same ballot after accepting different values. This situation tests the
 /// proposer's choice between reported values.
 fn promises_report_different_values(state: &Found) -> bool {
-    let promises = |envelope: &Envelope<Member>| match &envelope.message {
+    let promises = |envelope: &Envelope<Audited>| match &envelope.message {
         Message::Promised {
             ballot, accepted, ..
         } => Some((*ballot, accepted.clone()?)),

@@ -12,8 +12,8 @@ use quorate_model::Scope;
 /// them.
 pub fn scope(scope: Scope) -> Vec<PaxosModel> {
     let configurations = match scope {
-        Scope::Quick => quick(),
-        Scope::Ci => [quick(), ci()].concat(),
+        Scope::Quick => [quick(), edge_cases()].concat(),
+        Scope::Ci => [quick(), edge_cases(), ci()].concat(),
         Scope::Deep => deep(),
     };
     let models = configurations.into_iter();
@@ -58,12 +58,14 @@ fn quick() -> Configurations {
             "three nodes and one message in flight",
             Limits {
                 in_flight: 1,
+                audited: true,
                 ..base()
             },
         ),
         (
             "two proposers, a crash and one message in flight",
             Limits {
+                audited: true,
                 crashes: 1,
                 in_flight: 1,
                 ..base()
@@ -93,6 +95,7 @@ fn quick() -> Configurations {
                 nodes: 2,
                 rounds: 3,
                 in_flight: 4,
+                audited: true,
                 ..base()
             },
         ),
@@ -103,8 +106,64 @@ fn quick() -> Configurations {
                 scripts: vec![vec![Op::Read(1), Op::Propose(1, 1), Op::Read(1)]],
                 rounds: 3,
                 crashes: 3,
+                audited: true,
                 unsynced: 2,
                 ..base()
+            },
+        ),
+    ]
+}
+
+/// Returns small audited configurations for the limits of a node, and for the messages that it must ignore.
+fn edge_cases() -> Configurations {
+    let pair = || Limits {
+        nodes: 2,
+        rounds: 1,
+        in_flight: 1,
+        audited: true,
+        ..base()
+    };
+    let propose = |key, value| vec![Op::Propose(key, value)];
+    vec![
+        (
+            "room for one key",
+            Limits {
+                scripts: vec![propose(1, 1), propose(2, 2)],
+                keys_max: Some(1),
+                ..pair()
+            },
+        ),
+        (
+            "room for one request",
+            Limits {
+                scripts: vec![propose(1, 1), propose(1, 2), propose(2, 3)],
+                homes: vec![1, 1, 1],
+                requests_max: Some(1),
+                ..pair()
+            },
+        ),
+        (
+            "the last round",
+            Limits {
+                above_round: u64::MAX - 1,
+                ..pair()
+            },
+        ),
+        (
+            "replies that are late or repeated",
+            Limits {
+                late_answers: true,
+                duplications: 1,
+                ..pair()
+            },
+        ),
+        (
+            "a proposer that is not a member",
+            Limits {
+                nodes: 3,
+                stranger: true,
+                homes: vec![1, 3],
+                ..pair()
             },
         ),
     ]
@@ -234,6 +293,7 @@ fn overlaps(scope: Scope) -> Vec<PaxosModel> {
             format!("overlap of {name}"),
             Limits {
                 in_flight: 1,
+                audited: true,
                 ..limits
             },
         )
