@@ -2,6 +2,10 @@
 //!
 //! The model also refuses a step in which a node's commit index decreases, a node commits another entry than an earlier
 //! node did, or a snapshot covers an entry that no node has committed. Reports list these rules as properties too.
+//!
+//! Some properties are checked only by the simulation. Those marked *strict* need
+//! [`Setup::strict_outputs`](field@crate::simulation::Setup::strict_outputs), and those of the calm period need
+//! [`Setup::calm_period`](field@crate::simulation::Setup::calm_period).
 
 use crate::committed::disagreement;
 use crate::inspect::{is_leader, snapshot_index};
@@ -22,6 +26,29 @@ pub const LINEARIZABLE: &str = "clients see a linearizable history";
 pub const STEADY: &str = "a retry gets the first answer";
 /// No command takes effect twice.
 pub const ONCE: &str = "each command is applied once";
+
+/// Simulation: after each step, the latest `Became` has the node's term, role and leader. *Strict:* each one reports a change.
+pub const BECAME: &str = "outputs report every change of term, role and leader";
+/// Simulation: a leader names itself. *Strict:* a node names only a leader that has led the node's term.
+pub const KNOWN_LEADER: &str = "a known leader has led the term";
+/// Simulation: a request is not applied or answered if all its submissions were refused. *Strict:* it takes effect at
+/// most once for each submission that was not refused.
+pub const NO_EFFECT: &str = "a refused request has no effect";
+/// Simulation, *strict:* a node refuses or answers only the requests that it has received, each at most once.
+pub const REQUESTED: &str = "an answer belongs to a request";
+/// Simulation, *strict:* a node refuses as `NotLeader` if it does not lead, and as `Busy` if a limit is reached or a query
+/// has panicked. It accepts no request beyond the limits.
+pub const REFUSAL_REASON: &str = "a refusal has its documented reason";
+/// Simulation, *strict:* `NotLeader` names the leader that the node knows. A leader that steps down may name its successor.
+pub const LEADER_HINT: &str = "a refusal names the known leader";
+/// Simulation, *strict:* a node outputs each write and each opening of a session when it applies the entry.
+pub const REPORTED: &str = "applied entries are reported once, in order";
+/// Simulation, *strict:* `Copied`, `Saved` and `Installed` have the documented fields, and no snapshot is `Unreadable`.
+pub const SNAPSHOT_OUTPUTS: &str = "outputs describe their snapshot";
+/// Simulation, calm period: no member changes its term, role or leader, whether or not clients send requests.
+pub const LEADER_STAYS: &str = "without faults, the leader stays";
+/// Simulation, calm period: the leader answers every request at its first attempt, and all members apply the writes.
+pub const NO_RETRY: &str = "without faults, every request is answered without a retry";
 
 /// Must be reached in every configuration.
 pub const ELECTED: &str = "a leader is elected";

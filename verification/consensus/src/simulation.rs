@@ -8,11 +8,19 @@
 //!
 //! The model searches histories of a few operations for a linearization. A run has hundreds, so its history is checked
 //! by arithmetic instead (`history.rs`).
+//!
+//! The outputs of every step are compared with the commands that the node has received, and with its accessors
+//! (`outputs.rs`, `requests.rs`). Two options add properties that [`Consensus`](quorate_replicated::Consensus) does not
+//! require, but that Raft, Multi-Paxos and ZAB have: [`Setup::strict_outputs`](field@Setup::strict_outputs) and
+//! [`Setup::calm_period`](field@Setup::calm_period).
 
+mod calm;
 mod clients;
 mod group;
 mod history;
 mod ledger;
+mod outputs;
+mod requests;
 
 pub use group::Group;
 pub use ledger::{Entries, Ledger};
@@ -56,6 +64,13 @@ pub struct Setup<M: Machine> {
     /// The bound on the [drift](quorate_simulator::Subject::drift_percent) of every clock; none by default. With a bound,
     /// no clock jumps.
     pub drift_percent: Option<u32>,
+    /// Whether the [properties](crate::properties) that are marked *strict* are checked; false by default. They assume that
+    /// a node reports a change in the step that makes it, that only a leader accepts requests, and that the leader gives
+    /// each write one entry.
+    pub strict_outputs: bool,
+    /// Whether a run that has settled continues without faults for some election timeouts; false by default. The leader
+    /// must then stay, and answer every request without a retry.
+    pub calm_period: bool,
 }
 
 impl<M: Machine> Setup<M> {
@@ -69,6 +84,8 @@ impl<M: Machine> Setup<M> {
             loses_disks: false,
             clocks_jump: true,
             drift_percent: None,
+            strict_outputs: false,
+            calm_period: false,
         }
     }
 
@@ -78,6 +95,8 @@ impl<M: Machine> Setup<M> {
         loses_disks: bool,
         clocks_jump: bool,
         drift_percent: Option<u32>,
+        strict_outputs: bool,
+        calm_period: bool,
     }
 }
 

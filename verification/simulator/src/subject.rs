@@ -34,6 +34,10 @@ pub trait Subject {
     /// Called when client number `client` wakes up; returns its next action.
     fn wake(&mut self, client: usize, now: Time, random: &mut Random) -> Wake<Self::Machine>;
 
+    /// Called just before `node` steps a client's command. A command that is lost on its way never gets here.
+    #[doc(hidden)]
+    fn commanded(&mut self, _node: usize, _command: &<Self::Machine as Machine>::Command) {}
+
     /// Called for each output of `node` to its application.
     ///
     /// # Errors
@@ -289,6 +293,17 @@ pub trait Subject {
     #[doc(hidden)]
     fn at_rest(&mut self, _counts: &Counts) -> Result<(), Violation> {
         Ok(())
+    }
+
+    /// Extends a run that has [settled](Subject::settled) by a calm period, in which no sync is slow. Called at short
+    /// intervals until it returns false. A run in which a fault still delays a message has no such period.
+    #[doc(hidden)]
+    fn extends_calm(
+        &mut self,
+        _view: View<'_, Self::Machine>,
+        _now: Time,
+    ) -> Result<bool, Violation> {
+        Ok(false)
     }
 
     /// The names of the liveness properties that a run has tested, once it has [settled](Subject::settled).

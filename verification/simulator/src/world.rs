@@ -502,7 +502,10 @@ impl<S: Subject> World<S> {
             return Ok(());
         }
         self.steps += 1;
-        self.requests_missing -= u64::from(matches!(event, Event::Command(_)));
+        if let Event::Command(command) = &event {
+            self.requests_missing -= 1;
+            self.subject.commanded(node, command);
+        }
         self.journal.note(self.now, || match &event {
             Event::Command(command) => format!("{id} receives the command {command:?}"),
             Event::Receive { from, message } => format!("{id} receives from {from}: {message:?}"),
@@ -647,7 +650,10 @@ impl<S: Subject> World<S> {
         }
         state.disk.begin_sync();
         let life = state.life;
-        let mut takes = Time(100 + self.random.disks.heavy_tail(400));
+        let mut takes = Time(match self.has_settled {
+            true => self.random.disks.within(100..=500),
+            false => 100 + self.random.disks.heavy_tail(400),
+        });
         for fault in &self.active {
             if let Fault::SlowDisk(at, least) = self.faults[*fault].fault
                 && at == node

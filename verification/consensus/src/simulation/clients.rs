@@ -201,6 +201,11 @@ impl Client {
         }
     }
 
+    /// Lets a client that is done send further operations, to `node`.
+    pub(super) fn resume(&mut self, node: usize, operations: u32) {
+        (self.node, self.left) = (node, Some(operations));
+    }
+
     /// Whether it has done everything that it wanted.
     pub(super) fn is_done(&self) -> bool {
         self.pending.is_none() && self.left == Some(0)

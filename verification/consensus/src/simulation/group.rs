@@ -1,7 +1,9 @@
 //! A group in one run: its clients, its operator and the shared invariants.
 
+use super::calm::{Calm, Steady};
 use super::clients::Client;
 use super::history::History;
+use super::outputs::Outputs;
 use super::{Ledger, MachineOf, Mutant, Setup, Simulate};
 use crate::committed::disagreement;
 use crate::inspect::{is_leader, snapshot_index};
@@ -24,6 +26,8 @@ pub struct Group<P: Simulate> {
     mutant: Mutant,
     clients: Vec<Client>,
     history: History,
+    outputs: Outputs,
+    calm: Calm,
     committed: Committed<<P::Protocol as Inspect<Ledger>>::Entry>,
     /// The commit index and the snapshot index of each running node, when it was last checked.
     checked: Vec<Option<(Index, Index)>>,
@@ -57,6 +61,8 @@ impl<P: Simulate> Group<P> {
             ids: (1..=nodes as u32).map(NodeId).collect(),
             clients: clients.collect(),
             history: History::default(),
+            outputs: Outputs::new(nodes, setup.strict_outputs),
+            calm: Calm::default(),
             committed: Committed::new(Vec::new()),
             checked: vec![None; nodes],
             terms: BTreeSet::new(),
@@ -106,6 +112,38 @@ impl<P: Simulate> Group<P> {
         });
         let again = Some(Time::millis(random.within(1..=100)));
         Wake { ask, again }
+    }
+
+    /// The members that are up. Nodes that have left, or have not joined, receive no entries.
+    fn running_members<'a>(
+        &self,
+        view: View<'a, MachineOf<P>>,
+    ) -> impl Iterator<Item = (usize, &'a MachineOf<P>)> {
+        let members = self.committed.members::<Ledger, P::Protocol>();
+        view.machines().filter(move |(node, _)| match members {
+            Some((_, members)) => members.contains(self.ids[*node]),
+            None => *node < self.ids.len() - self.setup.joins,
+        })
+    }
+
+    /// The leader and the members, if the group has settled, all members know that leader, and no sync is outstanding.
+    fn steady(&self, view: View<'_, MachineOf<P>>) -> Result<Steady, String> {
+        self.settled(view)?;
+        let members = || self.running_members(view);
+        let leader = members().find(|(_, machine)| is_leader(*machine));
+        let (leader, leading) = leader.ok_or("no member leads")?;
+        let expected = (leading.term(), Some(self.ids[leader]));
+        for (node, machine) in members() {
+            let id = self.ids[node];
+            if (machine.term(), machine.leader()) != expected {
+                return Err(format!("{id} does not follow {}", self.ids[leader]));
+            }
+            if view.unsynced(node).next().is_some() {
+                return Err(format!("{id} is still writing"));
+            }
+        }
+        let members = members().map(|(node, _)| node).collect();
+        Ok(Steady { leader, members })
     }
 
     /// Checks the entries that a node has committed, if they have changed.
@@ -207,8 +245,14 @@ impl<P: Simulate> Subject for Group<P> {
         wake
     }
 
+    fn commanded(&mut self, node: usize, command: &Command<Ledger>) {
+        self.outputs.commanded(node, command);
+    }
+
     fn told(&mut self, node: usize, _: Time, output: &Output<Ledger>) -> Result<(), Violation> {
         self.history.told(output)?;
+        self.outputs.released(output)?;
+        self.calm.observe(node, output);
         self.own.told(node, output);
         match output {
             Output::Refused { request, refusal } => {
@@ -247,6 +291,7 @@ impl<P: Simulate> Subject for Group<P> {
         what: Happened,
     ) -> Result<(), Violation> {
         self.own.check(view, node, what)?;
+        self.outputs.happened(view, node, what);
         if matches!(what, Happened::Crashed | Happened::LostDisk) {
             self.checked[node] = None;
             self.saving.retain(|(of, _)| *of != node);
@@ -269,6 +314,11 @@ impl<P: Simulate> Subject for Group<P> {
             Violation::unless(agrees, MEMORY, || self.ids[node].to_string())?;
         }
         self.check_agreement(view, node, machine)
+    }
+
+    fn event_ended(&mut self, view: View<'_, MachineOf<P>>, node: usize) -> Result<(), Violation> {
+        let config = &self.setup.configs[node];
+        self.outputs.event_ended(view, node, config, self.is_calm)
     }
 
     fn turn_ended(&mut self, view: View<'_, MachineOf<P>>, node: usize) -> Result<(), Violation> {
@@ -297,11 +347,7 @@ impl<P: Simulate> Subject for Group<P> {
         if let Some((_, members)) = members.filter(|(_, members)| !members.is_settled()) {
             return Err(format!("a change has not ended: {members:?}"));
         }
-        // Nodes that have left, or have not joined, receive no entries.
-        let mut machines = view.machines().filter(|(node, _)| match members {
-            Some((_, members)) => members.contains(self.ids[*node]),
-            None => *node < self.ids.len() - self.setup.joins,
-        });
+        let mut machines = self.running_members(view);
         let Some((first, one)) = machines.next() else {
             return Err("all nodes are down".to_owned());
         };
@@ -320,6 +366,20 @@ impl<P: Simulate> Subject for Group<P> {
         Ok(())
     }
 
+    fn extends_calm(&mut self, view: View<'_, MachineOf<P>>, now: Time) -> Result<bool, Violation> {
+        if !self.setup.calm_period {
+            return Ok(false);
+        }
+        let (steady, tick) = (self.steady(view), self.tick());
+        let config = &self.setup.configs[0];
+        self.calm
+            .advance(steady, &mut self.clients, config, tick, now)?;
+        match self.calm.completed_under() {
+            Some(leader) => self.outputs.check_all_answered(leader).map(|()| false),
+            None => Ok(true),
+        }
+    }
+
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         let sum = |of: fn(&Client) -> u64| self.clients.iter().map(of).sum();
         let mut counters = vec![
@@ -333,6 +393,10 @@ impl<P: Simulate> Subject for Group<P> {
         if self.setup.snapshots {
             counters.push(("snapshots begun", self.snapshots));
             counters.push(("snapshots installed or loaded", self.installed));
+        }
+        if self.setup.calm_period {
+            let completed = self.calm.completed_under().is_some();
+            counters.push(("calm periods completed", completed.into()));
         }
         counters.extend(self.own.coverage());
         counters

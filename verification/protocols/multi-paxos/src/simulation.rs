@@ -72,7 +72,10 @@ impl Simulate for MultiPaxosRun {
             id,
             ..shared.clone()
         });
-        let setup = Setup::new(configs, clients).snapshots(random.percent(70));
+        let setup = Setup::new(configs, clients)
+            .snapshots(random.percent(70))
+            .strict_outputs(true)
+            .calm_period(true);
         let run = MultiPaxosRun {
             promised: vec![Ballot(0); members.len()],
             ..MultiPaxosRun::default()

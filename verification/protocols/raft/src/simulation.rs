@@ -112,6 +112,8 @@ impl RaftRun {
             .joins(joining as usize)
             .snapshots(random.percent(60))
             .loses_disks(true)
+            .strict_outputs(true)
+            .calm_period(true)
             .clocks_jump(lease == 0);
         let run = RaftRun {
             before: vec![None; ids.len()],

@@ -44,6 +44,8 @@ impl Simulate for ZabRun {
         });
         let setup = Setup::new(configs, clients)
             .snapshots(random.percent(60))
+            .strict_outputs(true)
+            .calm_period(true)
             .loses_disks(mutant == Mutant::None);
         let run = ZabRun {
             marks: vec![None; nodes as usize],

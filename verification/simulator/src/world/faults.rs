@@ -151,16 +151,29 @@ impl<S: Subject> World<S> {
         timeout + delay + backoff.unwrap_or_default()
     }
 
+    /// Ends a run that has settled, unless the subject extends it.
+    fn end_or_extend(&mut self) -> Step {
+        self.done = self.now < self.delayed_until
+            || !self.subject.extends_calm(View(&self.nodes), self.now)?;
+        if !self.done {
+            self.queue.push(self.now + PROBE, What::Probe);
+        }
+        Ok(())
+    }
+
     pub(super) fn probe(&mut self) -> Step {
+        if self.has_settled {
+            return self.end_or_extend();
+        }
         let since = self.now - self.calm.unwrap_or_default();
         if self.is_at_rest() {
             self.subject.at_rest(&self.counts)?;
         }
         match self.subject.settled(View(&self.nodes)) {
             Ok(()) => {
-                (self.done, self.has_settled) = (true, true);
+                self.has_settled = true;
                 self.counts.settled = since;
-                Ok(())
+                self.end_or_extend()
             }
             // A repair may lose what only this node had, and the subject has promised no progress for that case.
             Err(_) if self.has_tried_repair() && since > self.subject.liveness_timeout() => {
