@@ -211,10 +211,8 @@ OnUpdate(t, m) ==
 
 Accepts(n, s) == Kept(n.ledger, s) + Len(n.outbox) + 1 <= WindowMessages
 
-\* The messages of other members that were delivered since this member's last batch.
-CausesNow(l, s) ==
-    [p \in Member |->
-        IF p = s \/ l.delivered[p] <= l.causes[s][p] THEN 0 ELSE l.delivered[p]]
+\* The messages of other members that this member has delivered.
+CausesNow(l, s) == [l.delivered EXCEPT ![s] = 0]
 
 Cut(t) ==
     LET l == t.n.ledger

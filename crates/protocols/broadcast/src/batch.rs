@@ -42,9 +42,8 @@ pub struct Batch<P> {
     pub first: u64,
     /// The causes of the batch: the number of messages of each *other* member that the sender had delivered before it.
     ///
-    /// This vector timestamp is compressed (Singhal and Kshemkalyani 1992). It has only the entries that have grown
-    /// since the sender's previous batch. A sender's batches are delivered in order, so the receiver has already
-    /// checked the other entries.
+    /// Releases before 0.9 compress this vector timestamp (Singhal and Kshemkalyani 1992): they leave out the entries that
+    /// have not grown since the sender's previous batch. [`Delivery::clock`] has the full timestamp in both cases.
     pub after: Clock,
     /// The messages. A batch has at least one.
     pub payloads: Box<[P]>,

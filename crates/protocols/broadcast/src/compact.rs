@@ -4,7 +4,7 @@
 //! delivery. A compacted log is usually small, because it omits the messages that are both stable and consumed.
 //! Compaction saves little space while the member still has to keep most of the messages in its log.
 
-use crate::{Batch, Clock, Ledger, Payload, Record};
+use crate::{Batch, Ledger, Payload, Record};
 use quorate_machine::NodeId;
 use std::sync::Arc;
 
@@ -56,10 +56,7 @@ impl<P: Payload> Ledger<P> {
         let again: u64 = again.sum();
         let forgotten = self.discarded();
         let mut records = vec![Record {
-            causes: senders
-                .iter()
-                .map(|one| (*one, self.causes_before(*one)))
-                .collect(),
+            causes: (self.discarded_causes().chain(self.returns().entries())).collect(),
             lost: self.lost().clone(),
             ..Record::without_batches(&forgotten, self.consumed().saturating_sub(again))
         }];
@@ -83,20 +80,5 @@ impl<P: Payload> Ledger<P> {
         }
         records.push(Record::without_batches(self.stable(), self.consumed()));
         records
-    }
-
-    /// Returns the vector timestamp of the first unconsumed batch of `sender`, or of its last delivered batch if all are
-    /// consumed. The sender's own entry is left out.
-    fn causes_before(&self, sender: NodeId) -> Clock {
-        let mut unconsumed = self.unconsumed();
-        let first = unconsumed.find(|delivery| delivery.batch.sender == sender);
-        let Some(first) = first else {
-            return self.causes(sender);
-        };
-        // Use the timestamp of `first` in place of the timestamp of the batch before it. Some entries may be higher, but
-        // that is harmless: replaying `first` raises them to the same values.
-        let mut causes = first.clock.clone();
-        causes.set(sender, 0);
-        causes
     }
 }

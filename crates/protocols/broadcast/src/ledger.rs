@@ -20,6 +20,7 @@
 //! so the ledger checks only the first pending batch of each sender. If that batch is blocked, the ledger remembers its
 //! first missing cause. The ledger checks the batch again only when that cause is no longer missing.
 
+use crate::lost::{Returns, is_return};
 use crate::{Batch, Clock, Delivery, Payload};
 use quorate_machine::NodeId;
 use std::collections::VecDeque;
@@ -38,6 +39,8 @@ struct Stream<P> {
     bytes: usize,
     /// The vector timestamp of the last delivered batch, without the sender's own entry.
     causes: Clock,
+    /// The same for the last discarded batch. See [`Ledger::discarded_causes`].
+    discarded_causes: Clock,
     /// The missing cause that blocks the first pending batch, as a sender and a sequence number.
     waits: Option<(NodeId, u64)>,
 }
@@ -69,6 +72,8 @@ pub struct Ledger<P> {
     /// For each former member, the sequence number of its first lost message. That message and all later ones will
     /// never arrive.
     lost: Clock,
+    /// The former members that have returned after some of their messages were lost.
+    returns: Returns,
 }
 
 impl<P> Default for Ledger<P> {
@@ -82,6 +87,7 @@ impl<P> Default for Ledger<P> {
             position: 0,
             unconsumed: VecDeque::new(),
             lost: Clock::new(),
+            returns: Returns::default(),
         }
     }
 }
@@ -177,19 +183,11 @@ impl<P: Payload> Ledger<P> {
         })
     }
 
-    /// Returns the compressed vector timestamp ([`Batch::after`]) for this member's next batch. It has only the entries
-    /// of other members that have grown since this member's previous batch. `sender` must be this member's id.
-    pub(crate) fn causes_since_last(&self, sender: NodeId) -> Clock {
-        let mut news = self.delivered.clone();
-        news.set(sender, 0);
-        if let Some(stream) = self.stream(sender) {
-            for (member, count) in stream.causes.iter() {
-                if news.get(member) <= count {
-                    news.set(member, 0);
-                }
-            }
-        }
-        news
+    /// Returns the vector timestamp ([`Batch::after`]) for this member's next batch. `sender` must be this member's id.
+    pub(crate) fn next_causes(&self, sender: NodeId) -> Clock {
+        let mut causes = self.delivered.clone();
+        causes.set(sender, 0);
+        causes
     }
 
     /// Adds `batch` if it has its sender's next sequence number, and then delivers all batches whose causes are
@@ -254,15 +252,49 @@ impl<P: Payload> Ledger<P> {
         self.deliver_ready();
     }
 
-    /// Restores each sender's vector timestamp from `causes`, which is stored in the first record of a compacted log.
-    ///
-    /// A batch carries only the clock entries that have changed since its sender's previous batch. So its full timestamp
-    /// depends on earlier batches, which compaction may have removed. `causes` has the entries of the removed batches.
+    /// Applies [`Record::causes`](crate::Record::causes): the timestamps of discarded batches, and the returns of former
+    /// members.
     pub(crate) fn restore_causes(&mut self, causes: &[(NodeId, Clock)]) {
-        for (sender, causes) in causes {
-            let at = self.stream_or_new(*sender);
-            self.streams[at].causes.merge(causes);
+        for entry @ (sender, clock) in causes {
+            if is_return(entry) {
+                self.returns.insert(*sender, clock);
+                if self.lost.get(*sender) <= clock.get(*sender) {
+                    self.lost.set(*sender, 0);
+                }
+                self.check_pending_again();
+            } else {
+                let at = self.stream_or_new(*sender);
+                self.streams[at].causes.merge(clock);
+                self.streams[at].discarded_causes.merge(clock);
+            }
         }
+    }
+
+    /// For each sender, the vector timestamp of its last discarded batch, without the sender's own entry. It completes the
+    /// compressed timestamps in the kept batches of releases before 0.9.
+    ///
+    /// After a compaction by such a release, the timestamp may be that of a later, kept batch.
+    pub(crate) fn discarded_causes(&self) -> impl Iterator<Item = (NodeId, Clock)> {
+        let streams = self.streams.iter();
+        streams.map(|stream| (stream.sender, stream.discarded_causes.clone()))
+    }
+
+    /// [`Self::discarded_causes`] for a member that will deliver all kept batches. Entries that may stem from a kept batch
+    /// are left out, because they would add false causes to the batches before it.
+    pub(crate) fn causes_before_kept(&self) -> impl Iterator<Item = (NodeId, Clock)> {
+        self.discarded_causes().map(|(sender, mut causes)| {
+            let kept = self.kept_after(sender, 0);
+            for (member, number) in kept.flat_map(|batch| batch.after.iter()) {
+                if number <= causes.get(member) {
+                    causes.set(member, 0);
+                }
+            }
+            (sender, causes)
+        })
+    }
+
+    pub(crate) fn returns(&self) -> &Returns {
+        &self.returns
     }
 
     /// The sequence number of the first lost message of each former member.
@@ -277,6 +309,10 @@ impl<P: Payload> Ledger<P> {
             return;
         }
         self.lost.merge(lost);
+        self.check_pending_again();
+    }
+
+    fn check_pending_again(&mut self) {
         for stream in &mut self.streams {
             stream.waits = None;
         }
@@ -322,6 +358,7 @@ impl<P: Payload> Ledger<P> {
             {
                 stream.messages = stream.messages.saturating_sub(first.payloads.len());
                 stream.bytes = stream.bytes.saturating_sub(first.size_bytes());
+                stream.discarded_causes.merge(&first.after);
                 stream.batches.pop_front();
             }
         }
@@ -363,7 +400,10 @@ impl<P: Payload> Ledger<P> {
     /// Returns the first cause of `batch` that is neither delivered nor lost. This is the paper's delivery condition
     /// for the other members' entries: `VT(m)[k] ≤ VT(p)[k]`.
     fn missing_cause(&self, batch: &Batch<P>) -> Option<(NodeId, u64)> {
-        let mut causes = batch.after.iter();
+        let mut causes = batch.after.iter().map(|(member, number)| {
+            let surviving = self.returns.without_reused(batch, member, number);
+            (member, surviving)
+        });
         causes.find(|(member, number)| !self.is_delivered_or_lost(*member, *number))
     }
 
@@ -403,6 +443,7 @@ impl<P: Payload> Ledger<P> {
                 messages: 0,
                 bytes: 0,
                 causes: Clock::new(),
+                discarded_causes: Clock::new(),
                 waits: None,
             };
             self.streams.insert(at, stream);

@@ -51,9 +51,8 @@
 //! | A restarted member delivers its unconsumed messages again. | The application may have crashed before it processed them. | [`Machine::start`] | `Recover`, `Consumes` | redelivery keeps the order |
 //!
 //! To save writes and bytes, the protocol stores and sends messages in batches. All messages of a [`Batch`] share one
-//! timestamp, which has only the entries that have changed since the sender's previous batch. Messages are queued until
-//! [`Timer::Flush`] fires, at the end of the driver's turn. They then become one batch, one record, and one update for
-//! each peer.
+//! timestamp. Messages are queued until [`Timer::Flush`] fires, at the end of the driver's turn. They then become one
+//! batch, one record, and one update for each peer.
 //!
 //! The paper's totally ordered multicast (ABCAST) and its overlapping groups are not implemented.
 //!
@@ -101,7 +100,9 @@ mod compact;
 mod config;
 pub mod invariants;
 mod ledger;
+mod lost;
 mod message;
+mod positions;
 mod repair;
 mod restore;
 mod retransmit;
@@ -113,6 +114,7 @@ pub use batch::{Batch, Clock, Delivered, Delivery, Payload};
 pub use config::{Config, ConfigError};
 pub use ledger::Ledger;
 pub use message::{Command, Message, Output, Record, Refusal, Timer};
+pub use positions::PositionsReused;
 
 use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use std::fmt;
@@ -267,6 +269,7 @@ impl<P: Payload> Machine for Broadcast<P> {
     }
 
     fn step(&mut self, config: &Config, event: Event<Self>, fx: &mut Effects<Self>) {
+        self.record_returns(config, fx);
         match event {
             Event::Command(Command::Broadcast { id, payloads }) => {
                 self.on_broadcast(config, id, payloads, fx);

@@ -184,9 +184,12 @@ pub struct Record<P> {
     pub floor: Clock,
     /// The position of the last message that the application has consumed.
     pub consumed: u64,
-    /// For each sender, the vector timestamp that summarises the batches that compaction has removed. A batch stores only
-    /// the entries that have changed, so the timestamps of the remaining batches are computed from this one. Only the
-    /// first record of a compacted log fills this list.
+    /// In the first record of a compaction or a restore, the vector timestamp of each sender's last discarded batch, without
+    /// the sender's own entry. It completes the compressed timestamps of releases before 0.9.
+    ///
+    /// An entry that does count its own member records that this member has returned after messages of it were
+    /// [lost](Output::Lost). That count is the number of the first lost message. The other counts cover the messages that
+    /// were broadcast before the return.
     pub causes: Vec<(NodeId, Clock)>,
     /// The sequence number of the first lost message of each former member.
     pub lost: Clock,

@@ -28,6 +28,8 @@
 #[cfg(test)]
 mod tests;
 
+use crate::lost::{Returns, is_return};
+use crate::positions::{self, total};
 use crate::{Batch, Broadcast, Clock, Config, Ledger, Payload, Record};
 use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,11 +48,6 @@ pub(crate) fn outline<P: Payload>(own: NodeId, ledger: &Ledger<P>) -> Outline {
     [total(received), hash(received), position, own, 0]
 }
 
-fn total(clock: &Clock) -> u64 {
-    let counts = clock.iter().map(|(_, count)| count);
-    counts.fold(0, u64::saturating_add)
-}
-
 fn hash(clock: &Clock) -> u64 {
     let words = clock
         .iter()
@@ -66,10 +63,9 @@ fn raise(clock: &mut Clock, sender: NodeId, number: u64) {
     clock.set(sender, number.max(clock.get(sender)));
 }
 
-/// Whether `record` is the first record of a compaction. A compaction replaces all earlier records of the log. Its
-/// records are written in one step, so an intact first record implies that the others are intact too.
+/// Whether `record` is the first record of a compaction or of a restore. It replaces all earlier records of the log.
 fn begins_compaction<P>(record: &Record<P>) -> bool {
-    !record.causes.is_empty()
+    !record.causes.iter().all(is_return)
 }
 
 /// Whether `record` can be the first record of a log.
@@ -90,6 +86,9 @@ struct Pool<P> {
     /// For each sender, the number of messages that at least one member's application is known to have consumed.
     consumed: Clock,
     lost: Clock,
+    returns: Returns,
+    /// The vector timestamps of discarded batches, each with its sender and the number of its last message.
+    timestamps: Vec<(NodeId, u64, Clock)>,
 }
 
 /// The member's state before its log was damaged, as far as the intact parts of the log show it.
@@ -119,6 +118,8 @@ pub(crate) fn repair<P: Payload>(
         stable: Clock::new(),
         consumed: Clock::new(),
         lost: Clock::new(),
+        returns: Returns::default(),
+        timestamps: Vec::new(),
     };
     let mut pieces = Vec::from_iter(own.pieces);
     let is_compaction =
@@ -148,6 +149,12 @@ pub(crate) fn repair<P: Payload>(
             let forgotten = peers.iter().map(|peer| peer.forgotten.get(sender));
             evidence.forgotten.set(sender, forgotten.min().unwrap_or(0));
         }
+    }
+    if evidence.position == 0 {
+        // The lost records may have been those of a restore, which skips many positions.
+        let mut received = evidence.received.clone();
+        peers.iter().for_each(|peer| received.merge(&peer.received));
+        evidence.position = positions::after_restore(config, &received, &evidence.forgotten);
     }
     let (ledger, losses) = pool.rebuild(config, &evidence);
     let records = ledger.compacted_after(None);
@@ -216,6 +223,10 @@ impl<P: Payload> Pool<P> {
             }
         }
         evidence.forgotten = prefix.discarded();
+        for (sender, causes) in prefix.causes_before_kept() {
+            let number = evidence.forgotten.get(sender);
+            self.timestamps.push((sender, number, causes));
+        }
         evidence.position = evidence.position.max(consumed).max(prefix.position());
         evidence
     }
@@ -225,6 +236,9 @@ impl<P: Payload> Pool<P> {
     fn add(&mut self, config: &Config, record: &Record<P>, received: &mut Clock) {
         self.stable.merge(&record.floor);
         self.lost.merge(&record.lost);
+        for (member, clock) in record.causes.iter().filter(|entry| is_return(entry)) {
+            self.returns.insert(*member, clock);
+        }
         received.merge(&record.floor);
         if begins_compaction(record) {
             // In the first record of a compaction, `floor` counts the discarded messages. Count them as consumed, because
@@ -250,6 +264,20 @@ impl<P: Payload> Pool<P> {
         self.batches.range(range).map(|(_, batch)| batch)
     }
 
+    /// The vector timestamp of the message `number` of `sender`, as far as the intact records show it.
+    fn timestamp(&self, sender: NodeId, number: u64) -> Clock {
+        let mut timestamp = Clock::new();
+        for (_, batch) in self.batches.range((sender, 0)..=(sender, number)) {
+            timestamp.merge(&batch.after);
+        }
+        for (of, last, causes) in &self.timestamps {
+            if *of == sender && *last <= number {
+                timestamp.merge(causes);
+            }
+        }
+        timestamp
+    }
+
     fn senders(&self) -> BTreeSet<NodeId> {
         self.batches.keys().map(|(sender, _)| *sender).collect()
     }
@@ -270,6 +298,11 @@ impl<P: Payload> Pool<P> {
             .next()
             .is_some_and(|record| !begins_log(record));
         if is_truncated || records(&pieces[first..last]).any(|record| !record.batches.is_empty()) {
+            return None;
+        }
+        // The outline does not show whether the gap had the return of a member, which changes the order of delivery.
+        let is_marked = |(member, _)| prefix.lost().get(member) > 0;
+        if !prefix.new_returns(config).is_empty() || self.returns.entries().any(is_marked) {
             return None;
         }
         let (at, expected) = pieces
@@ -354,6 +387,9 @@ impl<P: Payload> Pool<P> {
         }
         let mut ledger = Ledger::default();
         ledger.mark_lost(&self.lost);
+        let skipped = start.iter();
+        let causes = skipped.map(|(sender, number)| (sender, self.timestamp(sender, number)));
+        ledger.restore_causes(&Vec::from_iter(causes.chain(self.returns.entries())));
         ledger.skip_to(&start, position);
         for batch in batches {
             ledger.take(batch.clone());

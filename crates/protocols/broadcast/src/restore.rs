@@ -5,8 +5,11 @@
 //!
 //! The member also gets back those of its own messages that had reached a peer, and continues its sequence numbers
 //! after them. Its messages that had reached no peer are lost, so their numbers can safely be used again.
+//!
+//! A new member starts in the same way. At a membership change, `quorate-views` also calls this function for the members
+//! that stay, which keep their positions.
 
-use crate::{Config, Ledger, Payload, Record};
+use crate::{Config, Ledger, Payload, Record, positions};
 
 /// See [`Machine::restore`](quorate_machine::Machine::restore).
 pub(crate) fn records<P: Payload>(
@@ -17,9 +20,10 @@ pub(crate) fn records<P: Payload>(
     let mut records = Vec::new();
     let mut known = durable.clone();
     let forgotten = peer.discarded();
-    let position = match durable.received().iter().next() {
-        None => beyond_all_positions(config, peer),
-        Some(_) => 0,
+    let is_first = durable.received().is_empty();
+    let position = match is_first {
+        true => positions::after_restore(config, peer.received(), &forgotten),
+        false => 0,
     };
     let passed = |sender, number| number > known.received().get(sender);
     if position > 0
@@ -28,9 +32,19 @@ pub(crate) fn records<P: Payload>(
             .any(|(sender, number)| passed(sender, number))
     {
         known.skip_to(&forgotten, position);
+        // A repair ignores all records before one with timestamps, so only the first record may have them.
+        let causes = peer.causes_before_kept().filter(|_| is_first);
         records.push(Record {
+            causes: causes.collect(),
             lost: peer.lost().clone(),
             ..Record::without_batches(&forgotten, position)
+        });
+    }
+    let returns = Vec::from_iter(peer.returns().entries().chain(peer.new_returns(config)));
+    if !returns.is_empty() {
+        records.push(Record {
+            causes: returns,
+            ..Record::without_batches(known.stable(), 0)
         });
     }
     let mut floor = known.stable().clone();
@@ -46,22 +60,4 @@ pub(crate) fn records<P: Payload>(
     floor.merge(peer.stable());
     records.push(Record::without_batches(&floor, 0));
     records
-}
-
-/// Returns an upper bound for the delivery positions that this member used before it lost its disk.
-///
-/// The bound is a sum over all senders. Each sender contributes the number of its messages that `peer` has received, plus
-/// `window_messages`. Flow control prevents a sender from being further ahead of `peer`.
-fn beyond_all_positions<P: Payload>(config: &Config, peer: &Ledger<P>) -> u64 {
-    let window = config.window_messages as u64;
-    let held = peer.received().iter();
-    let former = held.filter(|(sender, _)| config.slot(*sender).is_none());
-    let senders = config.members.iter().copied();
-    let delivered = senders
-        .chain(former.map(|(sender, _)| sender))
-        .map(|sender| {
-            let held = peer.received().get(sender);
-            held.saturating_add(window)
-        });
-    delivered.fold(0, u64::saturating_add)
 }

@@ -5,7 +5,7 @@
 //! [`Message::Supply`] of limited size. `Ask` and `Supply` repeat without delay until the peer has all messages. So a
 //! member that was down for a long time catches up as fast as it can receive.
 
-use crate::{Batch, Broadcast, Clock, Config, Message, Output, Payload, Record, Timer};
+use crate::{Batch, Broadcast, Clock, Config, Message, Output, Payload, Timer};
 use quorate_clocks::Causality;
 use quorate_machine::{Effects, NodeId};
 use std::sync::Arc;
@@ -183,42 +183,5 @@ impl<P: Payload> Broadcast<P> {
             }
         }
         fx.arm(Timer::Repair, config.repair_ticks..=config.repair_ticks);
-    }
-
-    /// Marks messages of former members as lost if no current member has them, so that pending batches stop waiting for
-    /// them.
-    ///
-    /// A former member sends nothing, so its messages can only come from current members. The function waits until every
-    /// peer has reported which messages it has. A missing cause is lost if neither this member nor any peer has received
-    /// it.
-    fn detect_lost_messages(&mut self, config: &Config, fx: &mut Effects<Self>) {
-        let rows = || {
-            let rows = config.members.iter().zip(&self.rows);
-            rows.filter(|(member, _)| **member != config.id)
-        };
-        if !config.has_former || rows().any(|(_, row)| row.is_empty()) {
-            return;
-        }
-        let mut lost = Clock::new();
-        for (sender, number) in self.ledger.missing_causes() {
-            let held = self.ledger.received().get(sender);
-            let last = rows().map(|(_, row)| row.get(sender)).fold(held, u64::max);
-            if config.slot(sender).is_none() && number > last {
-                lost.set(sender, last.saturating_add(1));
-            }
-        }
-        if lost.is_empty() {
-            return;
-        }
-        let position = self.ledger.position();
-        self.ledger.mark_lost(&lost);
-        fx.persist(Record {
-            lost: lost.clone(),
-            ..Record::without_batches(self.ledger.stable(), self.ledger.consumed())
-        });
-        for (sender, first) in lost.iter() {
-            fx.output(Output::Lost { sender, first });
-        }
-        self.output_deliveries(position, fx);
     }
 }

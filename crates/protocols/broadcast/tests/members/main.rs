@@ -1,6 +1,7 @@
-//! Tests of groups of three members: random executions, golden scripts, and a sender that ignores its window.
+//! Tests of small groups: random executions, golden scripts, recoveries, and a sender that ignores its window.
 
 mod flood;
 mod golden;
 mod group;
 mod random;
+mod recovery;
