@@ -3,6 +3,7 @@
 //! - `tidy` checks the rules that the compiler cannot check, including those in `crate_lists`, `layers`, `systems`, `test_rules`
 //!   and `threads`.
 //! - `mutants` inserts known bugs and checks that each is detected.
+//! - `generated` (`mutants --generated`) counts the mechanical changes of the protocols that the default check detects.
 //! - `link_mutants` (`mutants --link`) counts the bugs that the proved rules detect alone.
 //! - `mutant_pages` (`mutants --pages`) writes lists of these bugs into `target`.
 //! - `simulate` searches for faults of the real programs in the simulation.
@@ -12,6 +13,7 @@
 
 mod crate_lists;
 mod dist;
+mod generated;
 mod layers;
 mod link_mutants;
 mod mutant_pages;
@@ -29,6 +31,7 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask tidy
        cargo xtask mutants [PROTOCOL] [--quick | --sample] [--actors] [--only PART-OF-A-NAME] [--tsv]
+       cargo xtask mutants --generated [CRATE]... [--sample COUNT] [--seed N] [--only NUMBER|FILE[:LINE],...] [--tests] [--jobs N] [--build]
        cargo xtask mutants --link [PROTOCOL] [--quick] [--only PART-OF-A-NAME]
        cargo xtask mutants --pages
        cargo xtask simulate [DEPLOYMENT]... [--seed N] [--seeds COUNT | --minutes M] [--help]
@@ -36,11 +39,20 @@ usage: cargo xtask tidy
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let xtask = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = xtask.parent().unwrap_or(xtask).to_owned();
     match arguments.split_first() {
         Some((task, [])) if task == "tidy" => tidy::run(&root),
         Some((task, [flag])) if task == "mutants" && flag == "--pages" => {
             finish(mutant_pages::write(&root).map(|folder| println!("{}", folder.display())))
+        }
+        Some((task, which))
+            if task == "mutants" && which.iter().any(|one| one == "--generated") =>
+        {
+            match generated::Options::parse(which) {
+                Some(options) => finish(generated::run(&root, &options)),
+                None => usage(),
+            }
         }
         Some((task, which)) if task == "mutants" => match mutants::Selection::parse(which) {
             Some(selection) => mutate(&root, &selection),

@@ -376,7 +376,6 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// Updates the copy. Unchanged files are not touched, so that Cargo does not rebuild them.
     fn new(root: &Path, actors: bool) -> Result<Scratch, String> {
         let target = root.join("target");
         let scratch = Scratch {
@@ -384,22 +383,7 @@ impl Scratch {
             build: target.join("mutants"),
             actors,
         };
-        let listed = Command::new("git")
-            .args([
-                "ls-files",
-                "-z",
-                "--cached",
-                "--others",
-                "--exclude-standard",
-            ])
-            .current_dir(root)
-            .output()
-            .map_err(|error| format!("git: {error}"))?;
-        let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-        for name in listed.split_terminator('\0') {
-            let (from, to) = (root.join(name), scratch.tree.join(name));
-            copy(&from, &to).map_err(|error| format!("{}: {error}", to.display()))?;
-        }
+        mirror(root, &scratch.tree, |_, content| Ok(content))?;
         Ok(scratch)
     }
 
@@ -622,16 +606,49 @@ fn git_apply(tree: &Path, patch: &Path, options: &[&str]) -> Result<(), String> 
     }
 }
 
-fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
-    // Listed, but deleted and not committed yet.
-    let Ok(content) = fs::read(from) else {
-        return Ok(());
-    };
-    if fs::read(to).is_ok_and(|there| there == content) {
+/// Copies the files of the repository to `tree`, each after `rewrite` has seen its name and content. Unchanged files are not
+/// touched, so that Cargo does not rebuild them.
+pub(crate) fn mirror(
+    root: &Path,
+    tree: &Path,
+    mut rewrite: impl FnMut(&str, Vec<u8>) -> Result<Vec<u8>, String>,
+) -> Result<(), String> {
+    let listed = Command::new("git")
+        .args([
+            "ls-files",
+            "-z",
+            "--cached",
+            "--others",
+            "--exclude-standard",
+        ])
+        .current_dir(root)
+        .output()
+        .map_err(|error| format!("git: {error}"))?;
+    if !listed.status.success() {
+        return Err(format!(
+            "git: {}",
+            String::from_utf8_lossy(&listed.stderr).trim()
+        ));
+    }
+    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
+    for name in BTreeSet::from_iter(listed.split_terminator('\0')) {
+        // A file is still listed if its deletion is not committed yet.
+        let Ok(content) = fs::read(root.join(name)) else {
+            continue;
+        };
+        let to = tree.join(name);
+        write_if_changed(&to, &rewrite(name, content)?)
+            .map_err(|error| format!("{}: {error}", to.display()))?;
+    }
+    Ok(())
+}
+
+fn write_if_changed(file: &Path, content: &[u8]) -> std::io::Result<()> {
+    if fs::read(file).is_ok_and(|there| there == content) {
         return Ok(());
     }
-    if let Some(folder) = to.parent() {
+    if let Some(folder) = file.parent() {
         fs::create_dir_all(folder)?;
     }
-    fs::write(to, content)
+    fs::write(file, content)
 }

@@ -1,0 +1,355 @@
+//! `cargo xtask mutants --generated`: measures which mechanical changes of the protocols the default check detects.
+//!
+//! A written mutant shows that a property can fail, but its author knew the properties. Generated mutants also show what no
+//! property looks at. One build contains them all. A control run without a mutant records where each would change a value, and
+//! a mutant is then tried only in those searches and simulations, the cheapest first.
+
+mod checker;
+mod plant;
+mod sites;
+
+use self::checker::{Checker, Task};
+use self::plant::Mutant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+/// A crate in `crates/protocols` that gets mutants.
+struct Target {
+    name: &'static str,
+    /// The protocols whose checks run the crate's code.
+    checked_by: &'static [&'static str],
+}
+
+impl Target {
+    const ALL: [Target; 7] = [
+        Target::new("raft", &["raft"]),
+        Target::new("paxos", &["paxos"]),
+        Target::new("commit", &["commit"]),
+        Target::new("broadcast", &["broadcast"]),
+        Target::new("multi-paxos", &["multi-paxos"]),
+        Target::new("zab", &["zab"]),
+        Target::new("replicated", &["raft", "multi-paxos", "zab"]),
+    ];
+
+    const fn new(name: &'static str, checked_by: &'static [&'static str]) -> Target {
+        Target { name, checked_by }
+    }
+}
+
+/// The options of the command.
+pub(crate) struct Options {
+    targets: Vec<&'static Target>,
+    /// The number of mutants that are drawn from each crate; all if this is `None`.
+    sample: Option<usize>,
+    seed: u64,
+    /// Selects mutants by their numbers, or by parts of their places.
+    only: Vec<String>,
+    /// Whether the crate's tests are run on the mutants that the check misses.
+    tests: bool,
+    /// Whether to stop after the build.
+    build: bool,
+    jobs: usize,
+}
+
+impl Options {
+    /// Parses the arguments after `mutants`; `None` if they are invalid.
+    pub(crate) fn parse(arguments: &[String]) -> Option<Options> {
+        let mut options = Options {
+            targets: Vec::new(),
+            sample: None,
+            seed: 0,
+            only: Vec::new(),
+            tests: false,
+            build: false,
+            jobs: thread::available_parallelism().map_or(1, NonZeroUsize::get),
+        };
+        let mut names = BTreeSet::new();
+        let mut arguments = arguments.iter();
+        while let Some(argument) = arguments.next() {
+            match argument.as_str() {
+                "--generated" => {}
+                "--sample" => options.sample = Some(arguments.next()?.parse().ok()?),
+                "--seed" => options.seed = arguments.next()?.parse().ok()?,
+                "--only" => options
+                    .only
+                    .extend(arguments.next()?.split(',').map(str::to_owned)),
+                "--tests" => options.tests = true,
+                "--build" => options.build = true,
+                "--jobs" => options.jobs = arguments.next()?.parse::<NonZeroUsize>().ok()?.get(),
+                name => _ = names.insert(Target::ALL.iter().find(|one| one.name == name)?.name),
+            }
+        }
+        let is_named = |target: &&Target| names.is_empty() || names.contains(target.name);
+        options.targets = Target::ALL.iter().filter(is_named).collect();
+        Some(options)
+    }
+
+    /// The selected mutants, in the order of the source.
+    fn draw<'a>(&self, mutants: &'a [Mutant]) -> Vec<&'a Mutant> {
+        // The rank does not depend on lines or numbers, so a seed draws mostly the same mutants after an edit.
+        let mut repetitions = BTreeMap::new();
+        let mut ranked = Vec::from_iter(mutants.iter().map(|mutant| {
+            let Mutant {
+                file,
+                function,
+                change,
+                code,
+                ..
+            } = mutant;
+            let identity = format!("{} {file} {function} {change} {code}", self.seed);
+            let count = repetitions.entry(identity.clone()).or_insert(0);
+            *count += 1;
+            (hash(&format!("{identity} {count}")), mutant)
+        }));
+        ranked.retain(|(_, mutant)| {
+            self.only.is_empty() || self.only.iter().any(|only| selects(only, mutant))
+        });
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.truncate(self.sample.unwrap_or(usize::MAX));
+        ranked.sort_by_key(|(_, mutant)| mutant.number);
+        ranked.into_iter().map(|(_, mutant)| mutant).collect()
+    }
+}
+
+/// Whether `only` is the mutant's number, or the end of its file with or without the line.
+fn selects(only: &str, mutant: &Mutant) -> bool {
+    match only.parse::<usize>() {
+        Ok(number) => number == mutant.number,
+        Err(_) => [&mutant.file, &mutant.place()]
+            .iter()
+            .any(|path| Path::new(path).ends_with(only)),
+    }
+}
+
+/// FNV-1a with the finalizer of SplitMix64. The standard library's hasher may change between versions of Rust.
+fn hash(text: &str) -> u64 {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+    let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
+}
+
+/// What is known about a mutant.
+struct Finding {
+    /// One of the verdicts of a task other than `passed`, or one of the constants below.
+    result: String,
+    /// The task and the property that have failed.
+    by_check: Option<String>,
+    by_test: Option<String>,
+}
+
+const NEVER_EXECUTED: &str = "never executed";
+const NEVER_DIFFERS: &str = "changes no value";
+const NOT_TRIED: &str = "not tried";
+const SURVIVED: &str = "survived";
+
+impl Finding {
+    /// What the control run shows.
+    fn of_control(mutant: &Mutant, tasks: &[&Task]) -> Finding {
+        let executions = tasks
+            .iter()
+            .filter_map(|task| task.executed.get(&mutant.number));
+        let result = match executions.max() {
+            None => NEVER_EXECUTED,
+            Some(false) => NEVER_DIFFERS,
+            Some(true) => NOT_TRIED,
+        };
+        Finding {
+            result: result.to_owned(),
+            by_check: None,
+            by_test: None,
+        }
+    }
+
+    /// Tries the mutant until a task fails.
+    fn of_check(checker: &Checker, mutant: &Mutant, tasks: &[&Task]) -> Result<Finding, String> {
+        let mut finding = Finding::of_control(mutant, tasks);
+        let differs = |task: &&&Task| task.executed.get(&mutant.number) == Some(&true);
+        for task in tasks.iter().filter(differs) {
+            let outcome = checker.try_mutant(task, mutant)?;
+            if outcome.verdict != "passed" {
+                finding.result = outcome.verdict;
+                finding.by_check = Some(format!("{}: {}", task.title, outcome.reason));
+                break;
+            }
+            SURVIVED.clone_into(&mut finding.result);
+        }
+        Ok(finding)
+    }
+
+    fn line(&self, mutant: &Mutant) -> String {
+        let Mutant {
+            number,
+            function,
+            change,
+            code,
+            ..
+        } = mutant;
+        let (place, result) = (mutant.place(), &self.result);
+        let test = self.by_test.as_ref().map(|test| format!("test: {test}"));
+        let found_by = self.by_check.clone().or(test).unwrap_or_default();
+        format!("{number}\t{place}\t{function}\t{change}\t{code}\t{result}\t{found_by}")
+    }
+}
+
+const HEADER: &str = "number\tplace\tfunction\tchange\tcode\tresult\tfound by";
+
+/// Tries the selected mutants, and prints a line for each and a summary for each crate. Survivors are no error.
+pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
+    let protocols = options.targets.iter().flat_map(|target| target.checked_by);
+    let protocols: BTreeSet<&'static str> = protocols.copied().collect();
+    let checker = Checker::build(root, &protocols)?;
+    if options.build {
+        println!("{}", checker.program().display());
+        return Ok(());
+    }
+    let mutants = || {
+        options
+            .targets
+            .iter()
+            .flat_map(|target| &checker.mutants[target.name])
+    };
+    let is_unknown = |only: &&String| !mutants().any(|mutant| selects(only, mutant));
+    if let Some(only) = options.only.iter().find(is_unknown) {
+        return Err(format!("no mutant has the number or the place {only}"));
+    }
+    let mut tasks = Vec::new();
+    for protocol in protocols {
+        tasks.extend(checker.control(protocol, options.jobs)?);
+    }
+    tasks.sort_by(|a, b| a.cpu_seconds.total_cmp(&b.cpu_seconds));
+    println!("{HEADER}");
+    let mut summaries = String::new();
+    for target in &options.targets {
+        let own = tasks
+            .iter()
+            .filter(|task| target.checked_by.contains(&task.protocol));
+        summaries += &measure(&checker, target, &Vec::from_iter(own), options)?;
+    }
+    print!("\n{summaries}");
+    let folder = checker.folder.display();
+    println!("The files CRATE.tsv in {folder} list all mutants.");
+    Ok(())
+}
+
+/// Tries the selected mutants of one crate, writes the list of all its mutants, and returns a summary.
+fn measure(
+    checker: &Checker,
+    target: &Target,
+    tasks: &[&Task],
+    options: &Options,
+) -> Result<String, String> {
+    let all = &checker.mutants[target.name];
+    let drawn = options.draw(all);
+    if options.tests && !drawn.is_empty() {
+        checker.build_tests(target)?;
+    }
+    let findings = in_parallel(&drawn, options.jobs, |mutant| {
+        let mut finding = Finding::of_check(checker, mutant, tasks)?;
+        if options.tests && finding.by_check.is_none() {
+            finding.by_test = checker.failed_test(target, Some(mutant))?;
+        }
+        println!("{}", finding.line(mutant));
+        Ok((mutant.number, finding))
+    })?;
+    let mut findings = BTreeMap::from_iter(findings);
+
+    let count = |is_counted: &dyn Fn(&Finding) -> bool| {
+        findings.values().filter(|one| is_counted(one)).count()
+    };
+    let [violated, unreached, undecided] = ["violated", "unreached", "undecided"]
+        .map(|result| count(&|finding| finding.result == result));
+    let mut summary = format!(
+        "{}: {} of {} mutants pass the check; {violated} violate a property, {unreached} miss an example, {undecided} are undecided",
+        target.name,
+        count(&|finding| finding.by_check.is_none()),
+        drawn.len(),
+    );
+    if options.tests {
+        let by_tests = count(&|finding| finding.by_test.is_some());
+        summary += &format!("; tests find {by_tests} of those that pass");
+    }
+
+    let (mut list, mut unexecuted) = (format!("{HEADER}\n"), 0);
+    for mutant in all {
+        let finding = findings.remove(&mutant.number);
+        let finding = finding.unwrap_or_else(|| Finding::of_control(mutant, tasks));
+        unexecuted += usize::from(finding.result == NEVER_EXECUTED);
+        list += &(finding.line(mutant) + "\n");
+    }
+    let file = checker.folder.join(format!("{}.tsv", target.name));
+    fs::write(&file, list).map_err(|error| format!("{}: {error}", file.display()))?;
+    let cpu_seconds: f64 = tasks.iter().map(|task| task.cpu_seconds).sum();
+    Ok(format!(
+        "{summary}\n  The check takes {cpu_seconds:.1} CPU seconds, and never executes {unexecuted} of all {} mutants.\n",
+        all.len()
+    ))
+}
+
+/// Calls `work` for each item, on up to `jobs` threads, until a call fails. The results are in any order.
+fn in_parallel<T: Sync, R: Send>(
+    items: &[T],
+    jobs: usize,
+    work: impl Fn(&T) -> Result<R, String> + Sync,
+) -> Result<Vec<R>, String> {
+    let next = AtomicUsize::new(0);
+    let worker = || -> Result<Vec<R>, String> {
+        let own = std::iter::from_fn(|| items.get(next.fetch_add(1, Ordering::Relaxed)));
+        let results: Result<_, _> = own.map(&work).collect();
+        results.inspect_err(|_| next.store(items.len(), Ordering::Relaxed))
+    };
+    thread::scope(|scope| {
+        let workers = Vec::from_iter((0..jobs.min(items.len())).map(|_| scope.spawn(worker)));
+        let mut results = Vec::new();
+        for worker in workers {
+            results.extend(worker.join().map_err(|_| "a worker has panicked")??);
+        }
+        Ok(results)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Options;
+    use super::plant::plant;
+
+    fn options(line: &str) -> Option<Options> {
+        Options::parse(&Vec::from_iter(line.split_whitespace().map(str::to_owned)))
+    }
+
+    /// The code of the mutants that the options draw from a function with forty calls, which follows `prefix`.
+    fn drawn(line: &str, prefix: &str) -> Vec<String> {
+        let calls = String::from_iter((1..=40).map(|call| format!("call({call});\n")));
+        let source = format!("{prefix}fn f() {{ {calls} }}\n");
+        let (_, mutants) = plant("raft/src/read.rs", &source, 0).unwrap();
+        let drawn = options(line).unwrap().draw(&mutants).into_iter();
+        drawn.map(|mutant| mutant.code.clone()).collect()
+    }
+
+    #[test]
+    fn a_sample_depends_on_the_seed_and_not_on_lines() {
+        let first = drawn("--sample 5 --seed 1", "");
+        assert_eq!(first.len(), 5);
+        assert_eq!(first, drawn("--sample 5 --seed 1", "// A new line.\n"));
+        assert_ne!(first, drawn("--sample 5 --seed 2", ""));
+    }
+
+    #[test]
+    fn only_selects_by_number_file_or_line() {
+        assert_eq!(drawn("--only read.rs:3,10", ""), ["call(3)", "call(11)"]);
+        assert_eq!(drawn("--only src/read.rs", "").len(), 40);
+        assert_eq!(drawn("--only ad.rs", "").len(), 0);
+    }
+
+    #[test]
+    fn invalid_options_are_refused() {
+        for line in ["swim", "--quick", "--sample", "--sample many", "--jobs 0"] {
+            assert!(options(line).is_none(), "{line}");
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Finds the mechanical changes that can be made to a source file.
+
+use std::fmt;
+use std::ops::Range;
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+use syn::{Attribute, BinOp, Block, Expr, ExprLit, Lit, Signature, Stmt, Type};
+
+/// Implementations of these traits are not part of a protocol's behaviour.
+const SKIPPED_TRAITS: [&str; 6] = [
+    "Debug",
+    "Default",
+    "Display",
+    "FromStr",
+    "Hash",
+    "PartialEq",
+];
+
+/// One mechanical change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    /// Replaces a condition with a constant.
+    Force(bool),
+    Negate,
+    /// Exchanges `<` and `<=`, or `>` and `>=`. The range is that of the operator.
+    Boundary(Range<usize>),
+    /// Adds one to a literal that is added or subtracted.
+    Plus,
+    Minus,
+    /// Exchanges `min` and `max`. The range has the method's name and its opening parenthesis.
+    Extreme {
+        call: Range<usize>,
+        has_argument: bool,
+    },
+    /// Deletes a call or an assignment.
+    Delete,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Change::Force(true) => "true",
+            Change::Force(false) => "false",
+            Change::Negate => "negate",
+            Change::Boundary(_) => "boundary",
+            Change::Plus => "plus one",
+            Change::Minus => "minus one",
+            Change::Extreme { .. } => "min or max",
+            Change::Delete => "delete",
+        })
+    }
+}
+
+/// A change, and the place to which it applies.
+#[derive(Debug)]
+pub(super) struct Site {
+    pub(super) change: Change,
+    /// The bytes of the expression that is changed.
+    pub(super) expression: Range<usize>,
+    /// The enclosing function, as `Type::name` if it is a method.
+    pub(super) function: String,
+}
+
+/// The sites of a file. An expression's sites come before those of its parts.
+pub(super) fn find(source: &str) -> syn::Result<Vec<Site>> {
+    let mut finder = Finder::default();
+    finder.visit_file(&syn::parse_file(source)?);
+    Ok(finder.sites)
+}
+
+#[derive(Default)]
+struct Finder {
+    sites: Vec<Site>,
+    /// The type of the current `impl` block, with `::` after it.
+    owner: String,
+    function: Option<String>,
+}
+
+impl Finder {
+    fn add(&mut self, change: Change, expression: &Expr) {
+        if let Some(function) = &self.function {
+            self.sites.push(Site {
+                change,
+                expression: expression.span().byte_range(),
+                function: function.clone(),
+            });
+        }
+    }
+
+    /// Forces a condition to each of the values, and negates it. The clauses of a chain are changed one by one instead.
+    fn condition(&mut self, forced: &[bool], condition: &Expr) {
+        let is_chain = matches!(condition, Expr::Binary(binary) if matches!(binary.op, BinOp::And(_) | BinOp::Or(_)));
+        if is_chain || matches!(condition, Expr::Let(_)) {
+            return;
+        }
+        for value in forced {
+            self.add(Change::Force(*value), condition);
+        }
+        self.add(Change::Negate, condition);
+    }
+
+    fn operand(&mut self, operand: &Expr) {
+        if let Expr::Lit(ExprLit {
+            lit: Lit::Int(_), ..
+        }) = operand
+        {
+            self.add(Change::Plus, operand);
+            self.add(Change::Minus, operand);
+        }
+    }
+
+    fn binary(&mut self, whole: &Expr, binary: &syn::ExprBinary) {
+        match binary.op {
+            BinOp::And(_) | BinOp::Or(_) => {
+                // This value has the effect of removing the clause.
+                let neutral = matches!(binary.op, BinOp::And(_));
+                self.condition(&[neutral], &binary.left);
+                self.condition(&[neutral], &binary.right);
+            }
+            BinOp::Lt(_) | BinOp::Le(_) | BinOp::Gt(_) | BinOp::Ge(_) => {
+                self.add(Change::Boundary(binary.op.span().byte_range()), whole);
+            }
+            BinOp::Add(_) | BinOp::Sub(_) => self.operand(&binary.right),
+            _ => {}
+        }
+    }
+
+    fn method_call(&mut self, whole: &Expr, call: &syn::ExprMethodCall) {
+        let name = call.method.to_string();
+        if name == "min" || name == "max" {
+            let start = call.method.span().byte_range().start;
+            let end = call.paren_token.span.open().byte_range().end;
+            let change = Change::Extreme {
+                call: start..end,
+                has_argument: !call.args.is_empty(),
+            };
+            self.add(change, whole);
+        } else if name.starts_with("saturating_")
+            && let Some(argument) = call.args.first()
+        {
+            self.operand(argument);
+        }
+    }
+
+    fn function(&mut self, attributes: &[Attribute], signature: &Signature, body: &Block) {
+        // A constant function cannot call the switch.
+        if signature.constness.is_none() && !is_optional(attributes) {
+            let name = format!("{}{}", self.owner, signature.ident);
+            let outer = self.function.replace(name);
+            self.visit_block(body);
+            self.function = outer;
+        }
+    }
+}
+
+impl Visit<'_> for Finder {
+    fn visit_item_mod(&mut self, module: &syn::ItemMod) {
+        if !is_optional(&module.attrs) {
+            visit::visit_item_mod(self, module);
+        }
+    }
+
+    fn visit_item_impl(&mut self, block: &syn::ItemImpl) {
+        let name = |path: &syn::Path| path.segments.last().map(|last| last.ident.to_string());
+        let implemented = block.trait_.as_ref().and_then(|(_, path, _)| name(path));
+        let is_skipped = |name: &str| SKIPPED_TRAITS.contains(&name);
+        if implemented.as_deref().is_some_and(is_skipped) || is_optional(&block.attrs) {
+            return;
+        }
+        let owner = match &*block.self_ty {
+            Type::Path(own) => name(&own.path),
+            _ => implemented,
+        };
+        let owner = owner.map(|owner| owner + "::").unwrap_or_default();
+        let outer = std::mem::replace(&mut self.owner, owner);
+        visit::visit_item_impl(self, block);
+        self.owner = outer;
+    }
+
+    fn visit_item_fn(&mut self, function: &syn::ItemFn) {
+        self.function(&function.attrs, &function.sig, &function.block);
+    }
+
+    fn visit_impl_item_fn(&mut self, function: &syn::ImplItemFn) {
+        self.function(&function.attrs, &function.sig, &function.block);
+    }
+
+    // The expressions in these must be constant.
+    fn visit_item_const(&mut self, _: &syn::ItemConst) {}
+    fn visit_item_static(&mut self, _: &syn::ItemStatic) {}
+    fn visit_expr_const(&mut self, _: &syn::ExprConst) {}
+    fn visit_pat(&mut self, _: &syn::Pat) {}
+    fn visit_type(&mut self, _: &Type) {}
+
+    fn visit_arm(&mut self, arm: &syn::Arm) {
+        if let Some((_, guard)) = &arm.guard {
+            self.condition(&[true, false], guard);
+        }
+        // Other arms may have a value, which a deletion would remove.
+        let is_effect = match &*arm.body {
+            Expr::Assign(_) => true,
+            Expr::MethodCall(call) => {
+                matches!(&*call.receiver, Expr::Path(receiver) if receiver.path.is_ident("fx"))
+            }
+            _ => false,
+        };
+        if is_effect {
+            self.add(Change::Delete, &arm.body);
+        }
+        visit::visit_arm(self, arm);
+    }
+
+    fn visit_stmt(&mut self, statement: &Stmt) {
+        if let Stmt::Expr(expression, Some(_)) = statement
+            && let Expr::Assign(_) | Expr::Binary(_) | Expr::Call(_) | Expr::MethodCall(_) =
+                expression
+        {
+            self.add(Change::Delete, expression);
+        }
+        visit::visit_stmt(self, statement);
+    }
+
+    fn visit_expr(&mut self, expression: &Expr) {
+        match expression {
+            Expr::If(branch) => self.condition(&[true, false], &branch.cond),
+            Expr::Lit(ExprLit {
+                lit: Lit::Bool(_), ..
+            }) => self.add(Change::Negate, expression),
+            Expr::Binary(binary) => self.binary(expression, binary),
+            Expr::MethodCall(call) => self.method_call(expression, call),
+            Expr::Closure(closure) => {
+                if let Expr::Binary(body) = &*closure.body
+                    && let BinOp::Eq(_) | BinOp::Ne(_) = body.op
+                {
+                    self.condition(&[true], &closure.body);
+                }
+            }
+            _ => {}
+        }
+        visit::visit_expr(self, expression);
+    }
+}
+
+/// Whether an item is missing from some builds, or is kept only for earlier releases.
+fn is_optional(attributes: &[Attribute]) -> bool {
+    let mut paths = attributes.iter().map(Attribute::path);
+    paths.any(|path| path.is_ident("cfg") || path.is_ident("deprecated"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::find;
+
+    fn changes(source: &str) -> Vec<String> {
+        let sites = find(source).unwrap().into_iter();
+        Vec::from_iter(sites.map(|site| format!("{}: {}", site.change, &source[site.expression])))
+    }
+
+    #[test]
+    fn each_clause_of_a_chain_is_removed_and_negated() {
+        assert_eq!(
+            changes("fn f() { if let Some(é) = x && é < 2 { go(); } }"),
+            [
+                "true: é < 2",
+                "negate: é < 2",
+                "boundary: é < 2",
+                "delete: go()"
+            ]
+        );
+    }
+
+    #[test]
+    fn only_arms_without_a_value_are_deleted() {
+        assert_eq!(
+            changes("fn f() { match x { A => fx.send(m), B => y = z, C => self.value() } }"),
+            ["delete: fx.send(m)", "delete: y = z"]
+        );
+    }
+
+    #[test]
+    fn constants_tests_and_formatting_have_no_sites() {
+        let source = "const fn a() -> bool { true }
+            fn b() { const C: u8 = 1 + 1; }
+            #[cfg(test)] mod tests { fn d() { go(); } }
+            impl fmt::Debug for E { fn fmt() { go(); } }";
+        assert_eq!(changes(source), [""; 0]);
+    }
+}
