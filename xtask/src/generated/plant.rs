@@ -161,7 +161,10 @@ fn edits_for(source: &str, site: &Site, number: usize) -> Vec<Edit> {
         Change::Negate => wrap(call("negate"), ")"),
         Change::Plus => wrap(call("plus"), ")"),
         Change::Minus => wrap(call("minus"), ")"),
-        Change::Delete => wrap(format!("if {SWITCH}::keeps({number}) {{ "), "; }"),
+        Change::Delete { as_closure: true } => wrap(call("run") + "|| { ", "; })"),
+        Change::Delete { as_closure: false } => {
+            wrap(format!("if {SWITCH}::keeps({number}) {{ "), "; }")
+        }
         Change::Boundary(operator) => {
             let function = match &source[operator.clone()] {
                 "<" => "lt",
@@ -202,6 +205,17 @@ mod tests {
         );
         let lines = Vec::from_iter(mutants.iter().map(|mutant| mutant.line));
         assert_eq!(lines, [2, 2, 2, 2, 3, 3, 3, 3]);
+    }
+
+    #[test]
+    fn a_deleted_statement_still_consumes_its_iterator() {
+        let source = "fn f() { let a = b.map(|c| c); d.extend(a); e(a)?.g(); }";
+        let (planted, _) = plant("raft/src/lib.rs", source, 0).unwrap();
+        assert!(
+            planted.contains("run(0, || { d.extend(a); });"),
+            "{planted}"
+        );
+        assert!(planted.contains("keeps(1) { e(a)?.g(); };"), "{planted}");
     }
 
     #[test]

@@ -16,6 +16,16 @@ const SKIPPED_TRAITS: [&str; 6] = [
     "PartialEq",
 ];
 
+/// The methods that usually return an iterator.
+const ADAPTERS: [&str; 6] = [
+    "chain",
+    "filter",
+    "filter_map",
+    "flat_map",
+    "into_iter",
+    "map",
+];
+
 /// One mechanical change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
@@ -33,7 +43,10 @@ pub(super) enum Change {
         has_argument: bool,
     },
     /// Deletes a call or an assignment.
-    Delete,
+    Delete {
+        /// Whether the statement may consume an iterator. Moved inside an `if`, that would keep its borrows until its scope ends.
+        as_closure: bool,
+    },
 }
 
 impl fmt::Display for Change {
@@ -46,7 +59,7 @@ impl fmt::Display for Change {
             Change::Plus => "plus one",
             Change::Minus => "minus one",
             Change::Extreme { .. } => "min or max",
-            Change::Delete => "delete",
+            Change::Delete { .. } => "delete",
         })
     }
 }
@@ -74,6 +87,8 @@ struct Finder {
     /// The type of the current `impl` block, with `::` after it.
     owner: String,
     function: Option<String>,
+    /// The function's variables so far that hold the result of one of the [`ADAPTERS`].
+    lazy: Vec<syn::Ident>,
 }
 
 impl Finder {
@@ -97,6 +112,20 @@ impl Finder {
             self.add(Change::Force(*value), condition);
         }
         self.add(Change::Negate, condition);
+    }
+
+    fn deletion(&mut self, statement: &Expr) {
+        let is_lazy = |part: &Expr| matches!(part, Expr::Path(used) if self.lazy.iter().any(|name| used.path.is_ident(name)));
+        let jumps = |part: &Expr| {
+            matches!(
+                part,
+                Expr::Try(_) | Expr::Return(_) | Expr::Break(_) | Expr::Continue(_)
+            )
+        };
+        // An assignment may replace what the iterator borrows, which a closure could not capture.
+        let is_call = matches!(statement, Expr::Call(_) | Expr::MethodCall(_));
+        let as_closure = is_call && contains(statement, &is_lazy) && !contains(statement, &jumps);
+        self.add(Change::Delete { as_closure }, statement);
     }
 
     fn operand(&mut self, operand: &Expr) {
@@ -149,6 +178,7 @@ impl Finder {
             let outer = self.function.replace(name);
             self.visit_block(body);
             self.function = outer;
+            self.lazy.clear();
         }
     }
 }
@@ -192,6 +222,16 @@ impl Visit<'_> for Finder {
     fn visit_pat(&mut self, _: &syn::Pat) {}
     fn visit_type(&mut self, _: &Type) {}
 
+    fn visit_local(&mut self, local: &syn::Local) {
+        visit::visit_local(self, local);
+        if let (syn::Pat::Ident(variable), Some(value)) = (&local.pat, &local.init)
+            && let Expr::MethodCall(call) = &*value.expr
+            && ADAPTERS.iter().any(|name| call.method == name)
+        {
+            self.lazy.push(variable.ident.clone());
+        }
+    }
+
     fn visit_arm(&mut self, arm: &syn::Arm) {
         if let Some((_, guard)) = &arm.guard {
             self.condition(&[true, false], guard);
@@ -205,7 +245,7 @@ impl Visit<'_> for Finder {
             _ => false,
         };
         if is_effect {
-            self.add(Change::Delete, &arm.body);
+            self.deletion(&arm.body);
         }
         visit::visit_arm(self, arm);
     }
@@ -215,7 +255,7 @@ impl Visit<'_> for Finder {
             && let Expr::Assign(_) | Expr::Binary(_) | Expr::Call(_) | Expr::MethodCall(_) =
                 expression
         {
-            self.add(Change::Delete, expression);
+            self.deletion(expression);
         }
         visit::visit_stmt(self, statement);
     }
@@ -239,6 +279,20 @@ impl Visit<'_> for Finder {
         }
         visit::visit_expr(self, expression);
     }
+}
+
+/// Whether the expression, or one of its parts, passes the test.
+fn contains(expression: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
+    struct Search<'a>(&'a dyn Fn(&Expr) -> bool, bool);
+    impl Visit<'_> for Search<'_> {
+        fn visit_expr(&mut self, part: &Expr) {
+            self.1 |= self.0(part);
+            visit::visit_expr(self, part);
+        }
+    }
+    let mut search = Search(test, false);
+    search.visit_expr(expression);
+    search.1
 }
 
 /// Whether an item is missing from some builds, or is kept only for earlier releases.

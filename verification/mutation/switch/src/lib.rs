@@ -55,6 +55,14 @@ pub fn keeps(mutant: usize) -> bool {
     !strikes(mutant, true)
 }
 
+/// Runs a statement that the mutant deletes.
+#[inline]
+pub fn run(mutant: usize, statement: impl FnOnce()) {
+    if keeps(mutant) {
+        statement();
+    }
+}
+
 /// A condition that the mutant replaces with `forced`.
 #[inline]
 pub fn force(mutant: usize, forced: bool, value: bool) -> bool {
