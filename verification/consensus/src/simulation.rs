@@ -26,7 +26,7 @@ pub use group::Group;
 pub use ledger::{Entries, Ledger};
 
 use crate::Inspect;
-use quorate_machine::Machine;
+use quorate_machine::{Machine, NodeId};
 use quorate_replicated::{Command, Output};
 use quorate_simulator::{Happened, Random, View, Violation};
 
@@ -135,6 +135,16 @@ pub trait Simulate: Sized {
         _node: usize,
     ) -> Result<(), Violation> {
         Ok(())
+    }
+
+    /// Observes a message that `node` is about to handle. [`Simulate::check`] follows after that step.
+    fn receives(
+        &mut self,
+        _view: View<'_, MachineOf<Self>>,
+        _node: usize,
+        _from: NodeId,
+        _message: &<MachineOf<Self> as Machine>::Message,
+    ) {
     }
 
     /// Observes an output of `node`.

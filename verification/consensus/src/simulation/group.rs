@@ -226,6 +226,17 @@ impl<P: Simulate> Subject for Group<P> {
         self.setup.drift_percent
     }
 
+    fn admits(
+        &mut self,
+        view: View<'_, MachineOf<P>>,
+        node: usize,
+        from: NodeId,
+        message: &<MachineOf<P> as Machine>::Message,
+    ) -> bool {
+        self.own.receives(view, node, from, message);
+        true
+    }
+
     /// The operator that takes snapshots is the last client.
     fn clients(&self) -> usize {
         self.clients.len() + usize::from(self.setup.snapshots)
