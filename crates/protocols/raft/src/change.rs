@@ -11,8 +11,10 @@
 //! 3. **Settled.** The change is finished, and only a majority of the new voters is needed.
 //!
 //! The log records the progress of a change, so a new leader continues where the previous one stopped. The leader can
-//! abandon a change only while the new members are still learners. It does so if they stop replying
-//! ([`Timer::Learners`]), or if the operator requests a change back to the old voters.
+//! abandon a change only while the new members are still learners. It does so if one of them stops replying
+//! ([`Timer::Learners`]), or if the operator requests a change back to the old voters. It appends the old configuration
+//! again. Until that entry is committed, a successor that lacks it can still complete the change. So after a timeout,
+//! the leader refuses the change only once the entry is committed.
 //!
 //! A leader that is being removed transfers its leadership once the joint configuration is committed. Its successor
 //! appends the final configuration. So a leader is always a voter, and counts towards its own majorities.
@@ -23,7 +25,7 @@
 use crate::{
     Config, Index, Members, Output, Payload, Raft, Refusal, Request, Role, StateMachine, Timer,
 };
-use quorate_machine::Effects;
+use quorate_machine::{Effects, NodeId};
 use std::sync::Arc;
 
 /// The number of election timeouts that the leader waits for a reply from a learner. The time is long because the
@@ -41,6 +43,12 @@ impl<S: StateMachine> Raft<S> {
     pub fn members_at(&self) -> (Index, bool) {
         let (at, _) = *self.members.latest();
         (at, at <= self.commit)
+    }
+
+    /// A value that changes whenever [`Output::Members`] is due. The index alone is not enough, because a later leader can
+    /// replace an uncommitted configuration by another one at the same index.
+    pub(crate) fn members_mark(&self) -> (Index, Option<Arc<Members>>) {
+        (self.members.latest().0, self.members.uncommitted().cloned())
     }
 
     pub(crate) fn report_members(&self, fx: &mut Effects<Self>) {
@@ -66,6 +74,10 @@ impl<S: StateMachine> Raft<S> {
             // case, report the members now. In the second, they are reported when the change finishes.
             if members.is_settled() {
                 self.report_members(fx);
+            }
+            if let Role::Leader(leader) = &mut self.role {
+                // A refusal does not name its change, so the caller would take it for the answer to this request.
+                leader.owes_refusal = false;
             }
             return;
         }
@@ -142,10 +154,34 @@ impl<S: StateMachine> Raft<S> {
         })
     }
 
-    /// Restarts the timeout after which the leader abandons a membership change. The leader restarts it at every reply
-    /// from a learner.
-    pub(crate) fn arm_learners_timer(&self, config: &Config<S>, fx: &mut Effects<Self>) {
-        if self.is_leader() && !self.members().next.is_empty() {
+    /// Restarts [`Timer::Learners`] once every learner has replied. If any reply restarted it, one running learner would
+    /// make the leader wait for ever for another one that is down.
+    pub(crate) fn on_learner_reply(
+        &mut self,
+        config: &Config<S>,
+        learner: NodeId,
+        fx: &mut Effects<Self>,
+    ) {
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        let replied = &mut leader.replied_learners;
+        if let Err(slot) = replied.binary_search(&learner) {
+            replied.insert(slot, learner);
+        }
+        let members = &self.members.latest().1;
+        if members.learners().all(|learner| replied.contains(&learner)) {
+            self.arm_learners_timer(config, fx);
+        }
+    }
+
+    /// Restarts the timeout after which the leader abandons a membership change.
+    pub(crate) fn arm_learners_timer(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        leader.replied_learners.clear();
+        if !self.members().next.is_empty() {
             let timeout = config
                 .election_ticks
                 .end()
@@ -154,7 +190,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Abandons the membership change, because no learner has replied in time.
+    /// Abandons the membership change, because a learner has not replied in time.
     pub(crate) fn on_learners_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let members = self.members();
         if members.next.is_empty() {
@@ -165,8 +201,22 @@ impl<S: StateMachine> Raft<S> {
         }
         let voters = members.voters.iter().copied();
         let old = Members::new(voters, members.context.clone());
-        refuse(fx);
+        if let Role::Leader(leader) = &mut self.role {
+            leader.owes_refusal = true;
+        }
         self.append_members(config, old, fx);
+    }
+
+    /// Refuses the change that this leader has abandoned, if that decision is committed now. The refusal must precede the
+    /// [`Output::Members`] of the commit, which would otherwise look like the successful end of the change.
+    pub(crate) fn refuse_abandoned_change(&mut self, fx: &mut Effects<Self>) {
+        let (_, is_committed) = self.members_at();
+        if let Role::Leader(leader) = &mut self.role
+            && is_committed
+            && std::mem::take(&mut leader.owes_refusal)
+        {
+            refuse(fx);
+        }
     }
 }
 

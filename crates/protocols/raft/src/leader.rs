@@ -86,6 +86,10 @@ pub struct Leader<S: StateMachine> {
     pub(crate) race: DiskRace,
     /// The state of this leader's lease.
     pub(crate) lease: Lease,
+    /// The learners that have replied since `Timer::Learners` was last armed, in ascending order.
+    pub(crate) replied_learners: Vec<NodeId>,
+    /// Whether this leader has abandoned a membership change, and must refuse it once that decision is committed.
+    pub(crate) owes_refusal: bool,
 }
 
 impl<S: StateMachine> Leader<S> {
@@ -101,6 +105,8 @@ impl<S: StateMachine> Leader<S> {
             successor: None,
             race: DiskRace::default(),
             lease: Lease::default(),
+            replied_learners: Vec::new(),
+            owes_refusal: false,
         }
     }
 

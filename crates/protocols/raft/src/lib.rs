@@ -411,7 +411,7 @@ impl<S: StateMachine> Machine for Raft<S> {
     fn step(&mut self, config: &Config<S>, event: Event<Self>, fx: &mut Effects<Self>) {
         self.forgotten.pop();
         let before = (self.term, self.role_name(), self.leader);
-        let members_before = self.members_at();
+        let members_before = self.members_mark();
         match event {
             Event::Command(Command::Snapshot) => self.on_snapshot(config, fx),
             Event::Command(Command::Save(part)) => self.on_save(*part, fx),
@@ -435,7 +435,8 @@ impl<S: StateMachine> Machine for Raft<S> {
             let (term, role, leader) = after;
             fx.output(Output::Became { term, role, leader });
         }
-        if self.members_at() != members_before {
+        if self.members_mark() != members_before {
+            self.refuse_abandoned_change(fx);
             self.report_members(fx);
         }
         debug_assert!(invariants::node(self).is_ok());

@@ -33,6 +33,11 @@ impl Configurations {
         self.pending.last().unwrap_or(&self.committed)
     }
 
+    /// The members that are in effect, if their entry is not committed.
+    pub(crate) fn uncommitted(&self) -> Option<&Arc<Members>> {
+        self.pending.last().map(|(_, members)| members)
+    }
+
     /// Updates the configurations when `entries` replace the log after `after`. Returns whether `entries` include a
     /// configuration.
     pub(crate) fn splice<'a, C: 'a>(

@@ -310,7 +310,7 @@ pub enum Timer {
     Replicate,
     /// A leadership transfer has timed out, so the leader resumes appending commands.
     HandOver,
-    /// The new members have not replied for a long time, so the leader abandons the membership change.
+    /// A new member has not replied for a long time, so the leader abandons the membership change.
     Learners,
     /// The leader's lease expires.
     Lease,

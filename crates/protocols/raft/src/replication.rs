@@ -391,7 +391,7 @@ impl<S: StateMachine> Raft<S> {
             self.step_down_to_term(config, term, fx);
         }
         if self.members().learners().any(|learner| learner == from) {
-            self.arm_learners_timer(config, fx);
+            self.on_learner_reply(config, from, fx);
         }
         let Role::Leader(leader) = &mut self.role else {
             return None;

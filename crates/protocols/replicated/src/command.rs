@@ -37,17 +37,23 @@ pub enum Command<S: StateMachine> {
     /// Write a part of the state that [`Output::Copied`] had. Ends in [`Output::Saved`], or as refused.
     Save(Box<Part>),
     /// Transfer leadership to another member. Ends in [`Output::Became`] or a refusal; busy means that no member could
-    /// take over.
+    /// take over in time. A successor that was slow may still be elected after the refusal.
     HandOver {
         /// The successor; by default the follower with the most up-to-date log.
         to: Option<NodeId>,
     },
     /// Change the membership. On success, [`Output::Members`] reports a committed, settled configuration with these
-    /// voters. A refusal as busy means that another change is in progress or was made in the meantime, that the leader
-    /// has just been elected, or that a new member does not answer. The command can safely be retried with any leader.
+    /// voters. The command can safely be retried with any leader.
+    ///
+    /// A leader refuses it at once as busy if `voters` is empty, another change is in progress or was made in the meantime,
+    /// a leadership transfer is in progress, or the leader has just been elected. If a new member does not answer, the leader
+    /// abandons the change, and refuses it once that decision is committed. A refused change never takes effect.
+    ///
+    /// A change has no answer if its leader steps down, because the next leader may complete it. It has none either if
+    /// another command takes it back: [`Output::Members`] then reports the former voters.
     ChangeMembers {
         /// The index of the configuration entry on which this change is based, so that two concurrent changes do not
-        /// undo each other.
+        /// undo each other. It is ignored if the group has the requested members already, or is changing to them.
         after: Index,
         /// All voters after the change.
         voters: Vec<NodeId>,
@@ -201,6 +207,8 @@ pub enum Request {
 }
 
 /// Why a request was refused. It had no effect and will have none.
+///
+/// The only exception is a [`Command::HandOver`] that has timed out: its successor may still be elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// This node does not lead; the leader that it knows of, if any.
@@ -278,7 +286,7 @@ pub enum Output<S: StateMachine> {
         applied: Index,
     },
     /// The members have changed, or their configuration is committed now. Also output at a start, if they are no longer
-    /// the initial ones.
+    /// the initial ones. A configuration that replaces an uncommitted one may have the same index, or a lower one.
     Members {
         /// The index of the configuration's entry.
         index: Index,

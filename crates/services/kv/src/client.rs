@@ -461,7 +461,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If there is no leader, or it refuses: then nothing is changed.
+    /// If the leader refuses the change, or if there is no leader. In the second case, the next leader continues a change
+    /// that has begun.
     pub async fn change_members(
         &self,
         request: &proto::ChangeMembersRequest,

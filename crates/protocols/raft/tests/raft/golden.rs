@@ -8,8 +8,10 @@ use quorate_scripts::consensus::Replicas;
 quorate_scripts::scripts! {
     Replicas<RaftScript>:
     first_election
+    a_change_is_refused_once_it_cannot_take_effect
     a_change_is_taken_back
     a_change_survives_its_leader
+    a_change_that_replaces_another_is_reported
     a_joint_configuration_asks_both_majorities
     a_leader_that_a_member_does_not_know
     a_leader_that_is_removed_hands_over

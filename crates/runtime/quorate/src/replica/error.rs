@@ -94,12 +94,14 @@ pub enum HandOverError {
     /// The protocol cannot transfer leadership.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
-    /// This member does not lead, or no other member could take over in time.
+    /// This member does not lead, or no other member could take over in time. A slow successor may still be elected later.
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
 
 /// Why a request [to the leader](crate::replica::AsLeader) was not answered. The operator `?` converts it to a [`RequestError`].
+///
+/// Within a [`ChangeError`](crate::ChangeError::Submit) or a [`HandOverError`], no variant proves that the request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// This member does not lead. The request had no effect and will have none.

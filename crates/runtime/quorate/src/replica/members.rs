@@ -35,7 +35,9 @@ pub struct MembersChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// This member does not lead. Another leader goes on with a change that has begun.
+    /// This member does not lead, or has stopped. Unlike other requests, the change may take effect after any
+    /// [`SubmitError`], because another leader continues a change that has begun. Repeat the call at the leader to learn
+    /// the result.
     #[error(transparent)]
     Submit(#[from] SubmitError),
     /// Members can be changed once the cluster is founded, and all members run a release that can do it.
@@ -64,7 +66,8 @@ pub enum ChangeError {
     /// This replica [follows](Replica::follow_members_of) the members of another one.
     #[error("this replica follows the members of another one: change the members there")]
     Follows,
-    /// The change was aborted: a new member, which must first catch up with the log, does not answer.
+    /// The change was aborted: a new member, which must first catch up with the log, does not answer. That decision is
+    /// committed, so no later leader adds the member.
     #[error(
         "a new member does not answer, and the change was given up. Start the new one again, with --join"
     )]
