@@ -85,6 +85,7 @@ mod members;
 mod model;
 #[cfg(feature = "entry")]
 mod playground;
+mod probes;
 mod properties;
 #[cfg(feature = "refinement")]
 pub mod refinement;

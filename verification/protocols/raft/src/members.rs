@@ -1,9 +1,38 @@
 //! Additional safety properties for a group whose members change.
 
 use super::{Digits, Limits, Observed, RaftModel};
-use quorate_machine::NodeId;
-use quorate_model::{Property, State, ensure};
-use quorate_raft::{Index, Payload, Progress, Raft, Role};
+use quorate_machine::{Host, NodeId, Promise};
+use quorate_model::{Property, Protocol, State, ensure};
+use quorate_raft::{Index, Members, Output, Payload, Progress, Raft, Role, StateMachine};
+use std::sync::Arc;
+
+pub(crate) const REPORTED: &str = "the last output of members equals the node's members";
+const REFUSED: &str = "a refused change does not take effect";
+
+/// The fields of an `Output::Members`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Report {
+    pub(crate) index: Index,
+    members: Arc<Members>,
+    is_committed: bool,
+}
+
+impl Report {
+    pub(crate) fn of<S: StateMachine>(output: &Output<S>) -> Option<Self> {
+        match output {
+            Output::Members {
+                index,
+                members,
+                is_committed,
+            } => Some(Report {
+                index: *index,
+                members: Arc::clone(members),
+                is_committed: *is_committed,
+            }),
+            _ => None,
+        }
+    }
+}
 
 pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = Vec::new();
@@ -15,7 +44,72 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
         let name = "acknowledgements of an earlier membership do not count";
         all.push(Property::always_because(name, added_members_begin_empty));
     }
+    if !limits.changes.is_empty() {
+        all.push(Property::always_because(REFUSED, refused_has_no_effect));
+    }
+    if records_reports(limits) {
+        all.push(Property::always_because(REPORTED, members_are_reported));
+    }
     all
+}
+
+/// Whether the model records each node's last `Output::Members`. It does so only if the initial disks have a change, and
+/// no node restarts, because the record would add states. The simulation checks the outputs in all other situations.
+pub(super) fn records_reports(limits: &Limits) -> bool {
+    let mut entries = limits.disks.iter().flat_map(|disk| disk.log.entries());
+    limits.crashes == 0
+        && limits.lost_disks == 0
+        && entries.any(|entry| matches!(entry.payload, Payload::Members(_)))
+}
+
+fn members_are_reported(state: &State<RaftModel>, model: &RaftModel) -> Result<(), String> {
+    model.running(state).try_for_each(|(id, up)| {
+        let released = state.clients().observed.reports[id.0 as usize - 1].as_ref();
+        check_report(up, &model.config(id).members, released)
+            .map_err(|reason| format!("{id} {reason}"))
+    })
+}
+
+/// Checks that a node's last `Output::Members` equals its accessors. That output either waits for the disk, or is
+/// `released`. A node that has made none since its start must have the initial members, `founders`.
+pub(crate) fn check_report<S: StateMachine>(
+    host: &Host<Raft<S>>,
+    founders: &[NodeId],
+    released: Option<&Report>,
+) -> Result<(), String> {
+    let held = host.gate().waiting().filter_map(|promise| match promise {
+        Promise::Output(output) => Report::of(output),
+        Promise::Send { .. } => None,
+    });
+    let held = held.last();
+    let last = held.as_ref().or(released);
+    let raft = &host.machine;
+    let (members, (at, is_committed)) = (raft.members(), raft.members_at());
+    let is_equal = match last {
+        Some(last) => {
+            (last.index, &*last.members, last.is_committed) == (at, members, is_committed)
+        }
+        None => at == Index(0) && members.is_settled() && members.voters == founders,
+    };
+    ensure(is_equal && is_committed == (at <= raft.commit()), || {
+        let commit = raft.commit();
+        format!("has {members:?} by {at} with commit {commit}, and has last reported {last:?}")
+    })
+}
+
+/// Checks that no more changes take effect than were requested and not refused. A change can no longer be abandoned once
+/// its joint configuration is committed, and each change has one.
+fn refused_has_no_effect(state: &State<RaftModel>, _: &RaftModel) -> Result<(), String> {
+    let clients = state.clients();
+    let entries = clients.committed.entries().iter();
+    let mut joint = entries.filter_map(|entry| match &entry.payload {
+        Payload::Members(members) if members.is_joint() => Some(members),
+        _ => None,
+    });
+    match joint.nth(clients.observed.changes.into()) {
+        Some(members) => Err(format!("{members:?} is committed")),
+        None => Ok(()),
+    }
 }
 
 /// Whether the operator requests several membership changes, so that a member can be removed and added again.
@@ -23,7 +117,7 @@ fn can_add_again(limits: &Limits) -> bool {
     limits.changes.len() > 1
 }
 
-pub(super) fn progress(raft: &Raft<Digits>) -> &[Progress] {
+pub(super) fn progress<S: StateMachine>(raft: &Raft<S>) -> &[Progress] {
     match raft.role() {
         Role::Leader(leader) => leader.progress(),
         _ => &[],

@@ -50,8 +50,10 @@ pub struct Observed {
     pub(crate) past: invariants::History<u8>,
     /// The number of leadership transfers that were requested.
     hand_overs: u8,
-    /// The number of changes of members that were requested.
-    changes: u8,
+    /// The number of changes of members that were requested and not refused.
+    pub(crate) changes: u8,
+    /// The last `Output::Members` of each node. The list is empty unless the configuration checks these outputs.
+    pub(crate) reports: Vec<Option<members::Report>>,
     /// Members that have not taken a step since they were added.
     pub(crate) silent: Vec<NodeId>,
     /// Whether a leader has abandoned a leadership transfer because its successor did not take over in time.
@@ -184,6 +186,10 @@ impl Safety for Limits {
             past,
             hand_overs: 0,
             changes: 0,
+            reports: match members::records_reports(self) {
+                true => vec![None; self.nodes as usize],
+                false => Vec::new(),
+            },
             silent: Vec::new(),
             went_on: false,
         }
@@ -305,7 +311,12 @@ impl Safety for Limits {
         }
     }
 
-    fn output(&self, observed: &mut Observed, _: NodeId, output: &Output<Digits>) {
+    fn output(&self, observed: &mut Observed, from: NodeId, output: &Output<Digits>) {
+        if let Some(last) = observed.reports.get_mut(from.0 as usize - 1)
+            && let Some(report) = members::Report::of(output)
+        {
+            *last = Some(report);
+        }
         let Output::Refused { request, .. } = output else {
             return;
         };

@@ -4,7 +4,8 @@ use super::{Digits, Limits, RaftModel};
 use quorate_machine::Machine;
 use quorate_model::{Node, Property, Protocol, State, Up, ensure};
 use quorate_raft::{
-    Durable, Index, Message, Payload, Raft, Record, StateMachine, Term, invariants,
+    Durable, Entry, Index, Message, Payload, Raft, Record, Replicated, StateMachine, Term,
+    invariants,
 };
 
 type Found = State<RaftModel>;
@@ -125,18 +126,27 @@ pub(crate) fn memory_matches_disk<S: StateMachine>(
         && members_match_log(raft)
 }
 
-/// Whether the node's set of members comes from the last membership entry in its log. If the log has no such entry, the
-/// set must come from the snapshot or the initial members.
+/// Whether the node's members are those of the last membership entry in its log. If the log has no such entry, they must
+/// be those of the snapshot, or else the initial members.
 fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
-    let (at, _) = raft.members_at();
-    let is_change = |payload: &Payload<_>| matches!(payload, Payload::Members(_));
-    let mut later = raft.log().after(at);
-    let is_there = at <= raft.log().base().index
-        || raft
-            .log()
-            .get(at)
-            .is_some_and(|entry| is_change(&entry.payload));
-    is_there && !later.any(|entry| is_change(&entry.payload))
+    let (log, (at, _)) = (raft.log(), raft.members_at());
+    let is_change = |entry: &Entry<_>| matches!(entry.payload, Payload::Members(_));
+    if log.after(at).any(is_change) {
+        return false;
+    }
+    if at > log.base().index {
+        let payload = log.get(at).map(|entry| &entry.payload);
+        return matches!(payload, Some(Payload::Members(members)) if **members == *raft.members());
+    }
+    // Loading a snapshot is slow, so skip it in a group whose members have never changed.
+    if at == Index(0) && raft.replicated().members().is_none() {
+        return true;
+    }
+    let saved = raft
+        .snapshot()
+        .and_then(|it| Replicated::<S>::load(&it.parts));
+    let saved = saved.as_ref().and_then(Replicated::members);
+    saved.is_some_and(|(index, members)| *index == at && **members == *raft.members())
 }
 
 /// Whether the node could recover without the records that precede the start of a snapshot. Production deletes those
@@ -244,10 +254,11 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     if limits.gives_up {
         all.push(Property::sometimes(
             "a membership change is abandoned",
-            |s: &Found, _| {
+            |s: &Found, model: &RaftModel| {
                 s.machines().any(|raft| {
-                    let (at, _) = raft.members_at();
-                    at > Index(0) && raft.members().is_settled() && raft.members().voters.len() < 3
+                    let (members, (at, is_committed)) = (raft.members(), raft.members_at());
+                    let is_back = members.is_settled() && members.voters == model.founders();
+                    at > Index(0) && is_committed && is_back
                 })
             },
         ));

@@ -1,6 +1,8 @@
 //! The configurations in which Raft's safety is checked.
 
+mod changes;
 mod combinations;
+mod conflicts;
 mod damage;
 mod overlaps;
 
@@ -26,9 +28,14 @@ pub fn scope(scope: Scope) -> Vec<RaftModel> {
         Scope::Ci => [quick(), ci(), combinations::all()].concat(),
         Scope::Deep => deep(),
     };
+    let small = match scope {
+        Scope::Quick | Scope::Ci => changes::all().into_iter().chain(conflicts::all()).collect(),
+        Scope::Deep => Vec::new(),
+    };
     let models = configurations.into_iter();
     models
         .map(|(name, limits)| RaftModel::new(name, limits))
+        .chain(small)
         .chain(damage::scope(scope))
         .chain(overlaps::scope(scope))
         .collect()
@@ -631,13 +638,7 @@ fn deep() -> Vec<(&'static str, Limits)> {
 /// has the entry for that change.
 fn one_at_a_time() -> Vec<Durable<u8>> {
     let first = Some(NodeId(1));
-    let change = Entry {
-        term: Term(1),
-        payload: Payload::Members(Arc::new(Members::new(
-            [1, 3, 4].map(NodeId),
-            Default::default(),
-        ))),
-    };
+    let change = configuration(1, members(&[1, 3, 4]));
     let others = || disk(Term(1), first, &[noop(1)]);
     let leader = disk(Term(1), first, &[noop(1), change]);
     vec![leader, others(), others(), others()]
@@ -711,6 +712,17 @@ fn noop(term: u64) -> Entry<u8> {
     Entry {
         term: Term(term),
         payload: Payload::Noop,
+    }
+}
+
+fn members(voters: &[u32]) -> Members {
+    Members::new(voters.iter().copied().map(NodeId), Default::default())
+}
+
+fn configuration(term: u64, members: Members) -> Entry<u8> {
+    Entry {
+        term: Term(term),
+        payload: Payload::Members(Arc::new(members)),
     }
 }
 

@@ -10,15 +10,27 @@
 //! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. The invariants that
 //! compare whole logs are checked only after a step that changes a log, a commit index, a term, a vote or a role. No
 //! other step can violate them.
+//!
+//! `operator.rs` checks the answers to the operator's requests, and `received.rs` the accessors that the runtime calls
+//! for each message. After some turns, one of the probes in `probes.rs` runs on a copy of the node.
 
 pub mod leases;
+mod operator;
+mod received;
 
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
 
 use self::leases::Leases;
+use self::operator::Operator;
+use self::received::Received;
 use crate::RaftProtocol;
+use crate::members::progress;
+use crate::probes::unreadable::{UNREADABLE, unreadable};
+use crate::probes::{changes, data_loss, runtime};
 use quorate_machine::NodeId;
-use quorate_raft::{Command, Config, Durable, Index, Output, Payload, Raft, Term, invariants};
+use quorate_raft::{
+    Command, Config, Durable, Index, Message, Output, Payload, Raft, Term, invariants,
+};
 use quorate_simulator::{Happened, Random, View, Violation};
 use quorate_verify_consensus::simulation::{Group, Setup, Simulate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +44,10 @@ const VOTE: &str = "a vote stands for its term, across crashes";
 /// because their runs are slow.
 const FOUNDERS: &[u32] = &[2, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 6, 7];
 
+/// The number of turns, of any node, between two probes. It is prime, so that the probes do not follow a periodic
+/// exchange of heartbeats.
+const PROBE_TURNS: u64 = 101;
+
 fn violation(found: invariants::Contradiction) -> Violation {
     let name = found.property.split(':').next().unwrap_or_default();
     Violation::new(name, found.detail)
@@ -44,6 +60,10 @@ pub type RaftGroup = Group<RaftRun>;
 /// the history that the paper's invariants need.
 pub struct RaftRun {
     ids: Vec<NodeId>,
+    /// The configuration of each node, for the probes.
+    configs: Vec<Config<Ledger>>,
+    /// Whether the run has a deliberate defect, which may lose acknowledged entries.
+    is_mutant: bool,
     /// A copy of each node from the last time that its invariants were checked, to compare with its next state.
     before: Vec<Option<Raft<Ledger>>>,
     past: invariants::History<u64>,
@@ -54,10 +74,14 @@ pub struct RaftRun {
     hand_overs: u64,
     /// Whether an operator changes the members.
     changes_members: bool,
-    /// For each node, the log index in its latest `Output::Members`, which reports a membership change.
-    members_at: Vec<Index>,
-    /// The number of membership changes that the operator has requested.
-    changes: u64,
+    operator: Operator,
+    received: Received,
+    /// The nodes that have lost their disks.
+    restored: BTreeSet<usize>,
+    /// The first violation in an output. `Simulate::told` cannot return it, so the end of the turn does.
+    told: Result<(), Violation>,
+    turns: u64,
+    probes: u64,
     /// Present only in the simulation of [`leases`].
     leases: Option<Leases>,
 }
@@ -115,12 +139,20 @@ impl RaftRun {
             .strict_outputs(true)
             .calm_period(true)
             .clocks_jump(lease == 0);
+        let mut operator = Operator::new(&ids, &founders);
+        operator.adds_absent = changes_members && random.percent(20);
         let run = RaftRun {
+            configs: setup.configs.clone(),
+            is_mutant: mutant != Mutant::None,
             before: vec![None; ids.len()],
             changes_members,
             past: invariants::History::new(founders),
-            members_at: vec![Index(0); ids.len()],
-            changes: 0,
+            operator,
+            received: Received::new(ids.len()),
+            restored: BTreeSet::new(),
+            told: Ok(()),
+            turns: 0,
+            probes: 0,
             ids,
             votes: BTreeMap::new(),
             damaged: BTreeSet::new(),
@@ -155,7 +187,13 @@ impl RaftRun {
             let matching = invariants::log_matching(raft.log(), peer.log());
             Violation::unless(matching, MATCHING, both)?;
         }
+        let known = self.past.committed().len();
         self.past.record(who, raft);
+        for (index, first) in (1..).map(Index).zip(self.past.committed()).skip(known) {
+            if let Payload::Members(members) = &first.entry.payload {
+                self.operator.committed(index, members)?;
+            }
+        }
         self.past
             .check_leader(who, raft, Index(0))
             .map_err(violation)?;
@@ -163,18 +201,36 @@ impl RaftRun {
         Ok(())
     }
 
-    /// Returns a command that asks `node` to change to a random set of voters. The set has at least two nodes, so that
-    /// the group survives the loss of one disk.
-    fn change(&mut self, node: usize, random: &mut Random) -> Command<Ledger> {
-        self.changes += 1;
-        let mut voters = self.ids.clone();
-        random.shuffle(&mut voters);
-        voters.truncate(random.within(2..=self.ids.len() as u64) as usize);
-        Command::ChangeMembers {
-            after: self.members_at[node],
-            voters,
-            context: Default::default(),
-        }
+    /// Runs the next of the [probes](crate::probes) on `node`.
+    fn probe(&mut self, raft: &Raft<Ledger>, node: usize) -> Result<(), Violation> {
+        let config = &self.configs[node];
+        self.probes += 1;
+        let (property, result) = match self.probes % 7 {
+            0 => (changes::AFTER, changes::other_base(config, raft)),
+            1 => (changes::ANSWER, changes::latest_base(config, raft)),
+            2 => (runtime::COMMIT_TIMER, runtime::commit_timer(config, raft)),
+            3 => (
+                runtime::ELECTION_TIMER,
+                runtime::election_timer(config, raft),
+            ),
+            4 => (runtime::LIKE_A_READ, runtime::read_index(config, raft)),
+            5 => (
+                data_loss::CONTRADICTED,
+                data_loss::contradiction(config, raft),
+            ),
+            _ => {
+                let followers = progress(raft).iter().filter(|of| of.member != config.id);
+                let behind = followers
+                    .filter(|of| of.matched > Index(0))
+                    .min_by_key(|of| of.matched);
+                let result = behind.map_or(Ok(()), |of| {
+                    let follower = &self.configs[of.member.0 as usize - 1];
+                    data_loss::disputed(config, raft, follower, of.matched)
+                });
+                (data_loss::DISPUTED, result)
+            }
+        };
+        result.map_err(|reason| Violation::new(property, reason))
     }
 
     /// Checks that the vote on a node's disk never changes within a term, even across crashes.
@@ -224,10 +280,17 @@ impl Simulate for RaftRun {
     ) -> Result<(), Violation> {
         let who = self.ids[node];
         match what {
-            Happened::LostDisk => self.votes.retain(|(voter, _), _| *voter != node),
-            Happened::Crashed => self.before[node] = None,
+            Happened::LostDisk => {
+                self.votes.retain(|(voter, _), _| *voter != node);
+                self.restored.insert(node);
+            }
+            Happened::Crashed => {
+                self.before[node] = None;
+                self.operator.crashed(node);
+            }
             _ => {}
         }
+        self.received.check(view, node, what)?;
         if view.is_damaged(node) {
             // Forget the votes that were cast for candidates with damaged disks, so that their voters may vote again. A
             // candidate and its voter can both forget a term that had no leader, if both have damaged records. A second
@@ -252,7 +315,34 @@ impl Simulate for RaftRun {
         Ok(())
     }
 
+    fn receives(
+        &mut self,
+        view: View<'_, Raft<Ledger>>,
+        node: usize,
+        from: NodeId,
+        message: &Message<u64>,
+    ) {
+        if !self.is_mutant {
+            let sender = from.0 as usize - 1;
+            let is_intact = !self.damaged.contains(&sender) && !self.restored.contains(&sender);
+            let commit = self.past.commit();
+            (self.received).message(view, node, (from, is_intact), message, commit);
+        }
+    }
+
     fn turn_ended(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
+        std::mem::replace(&mut self.told, Ok(()))?;
+        let config = &self.configs[node];
+        self.operator.check_report(view, node, &config.members)?;
+        if self.turns == 0 {
+            unreadable(config).map_err(|reason| Violation::new(UNREADABLE, reason))?;
+        }
+        self.turns += 1;
+        if let Some(raft) = view.machine(node)
+            && self.turns.is_multiple_of(PROBE_TURNS)
+        {
+            self.probe(raft, node)?;
+        }
         match &mut self.leases {
             Some(leases) => leases.turn_ended(view, &self.ids, node),
             None => Ok(()),
@@ -263,17 +353,25 @@ impl Simulate for RaftRun {
         if let (Some(leases), Output::Answered { id, .. }) = (&mut self.leases, output) {
             leases.answered(node, *id);
         }
-        if let Output::Members { index, .. } = output {
-            self.members_at[node] = *index;
+        let verdict = match output {
+            Output::Unreadable { at } => {
+                let reason = format!("{} reports the intact {at:?}", self.ids[node]);
+                Err(Violation::new(UNREADABLE, reason))
+            }
+            _ => self.operator.output(node, output),
+        };
+        if self.told.is_ok() {
+            self.told = verdict;
         }
     }
 
     fn operate(&mut self, node: usize, random: &mut Random) -> Option<Command<Ledger>> {
         if !random.percent(if self.changes_members { 3 } else { 1 }) {
-            return None;
+            let asks = !self.is_mutant && random.percent(2);
+            return asks.then(|| self.operator.read_index());
         }
         if self.changes_members && random.percent(70) {
-            return Some(self.change(node, random));
+            return Some(self.operator.change(node, random));
         }
         self.hand_overs += 1;
         let to = random.percent(50).then(|| random.pick(&self.ids)).flatten();
@@ -294,11 +392,20 @@ impl Simulate for RaftRun {
         let hand_overs = ("hand-overs requested", self.hand_overs);
         match &self.leases {
             Some(leases) => vec![hand_overs, leases.coverage()],
-            None => vec![
-                hand_overs,
-                ("membership changes requested", self.changes),
-                ("membership changes committed", changed.count() as u64),
-            ],
+            None => {
+                let mut counters = vec![
+                    hand_overs,
+                    ("membership changes requested", self.operator.changes()),
+                    ("membership changes committed", changed.count() as u64),
+                ];
+                counters.extend(
+                    self.operator
+                        .coverage()
+                        .into_iter()
+                        .filter(|_| !self.is_mutant),
+                );
+                counters
+            }
         }
     }
 

@@ -23,11 +23,6 @@ const GAPS: &[(&[&str], &[&str], &str)] = &[
         "These wrap the kinds of the protocol within a view, and the log shows only the wrapped value.",
     ),
     (
-        &["raft"],
-        &["timer Learners"],
-        "A new member must be silent for many election timeouts while one leader stays in a change of members. These runs are too short for that.",
-    ),
-    (
         &["gossip"],
         &["timer Purge"],
         "It continues a purge that is too large for one step, and a run has only three keys.",
