@@ -1,7 +1,7 @@
 //! A cluster of an earlier release is upgraded member by member, under load, as the manual describes.
 //!
 //! ```text
-//! QUORATE_RELEASED=$(tests/released/build 9a33a786) cargo test --test processes -- --ignored upgrade::members_on
+//! QUORATE_RELEASED=$(tests/released/build b7c4ae11) cargo test --test processes -- --ignored upgrade::members_on
 //! ```
 //!
 //! Releases 0.1 and 0.2 have only Raft.

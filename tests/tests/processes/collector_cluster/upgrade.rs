@@ -1,7 +1,7 @@
 //! A cluster of an earlier release is upgraded one node at a time, under load.
 //!
 //! ```text
-//! QUORATE_RELEASED=$(tests/released/build 9a33a786) cargo test --test processes -- --ignored collector_cluster::upgrade
+//! QUORATE_RELEASED=$(tests/released/build b7c4ae11) cargo test --test processes -- --ignored collector_cluster::upgrade
 //! ```
 //!
 //! The test runs in real time, because it reads from `/proc` which release a process runs.
