@@ -8,6 +8,7 @@ from pathlib import Path
 
 import spans
 from processes import PATIENCE, Broken, Cluster, Processes, last, wait_for
+from run import Participant
 from scenarios import (
     AFTERWARDS,
     COLLECTOR,
@@ -154,4 +155,45 @@ def starts(processes: Processes, directory: Path) -> dict[str, str]:
     return {}
 
 
-ALL = (repaired, beyond_repair, tenant, collectors_degraded, starts)
+def rehearsal(processes: Processes, directory: Path) -> dict[str, str]:
+    """Copies of three members that were marked as a rehearsal, and their originals. Copy 3 has not met the other copies yet."""
+    running = started(processes, directory, 2145)
+    do(running, "quorate kv put before yes; " + EVERYWHERE.format(key="before"))
+    running.stop()
+    do(running, """
+        for i in 1 2 3; do cp -r --sparse=always data/$i data/original-$i; echo rehearsal >data/$i/accept-older-copy; done
+        sed -i 's/:2145/:2147/' n?.toml
+    """)
+    copies = Cluster(processes, directory, keep_ports=True)
+    copies.start(3)
+    copies.stop()
+    copies.start(1, 2)
+    do(copies, "quorate kv put rehearsed yes --timeout 120 --endpoints $CLIENT1,$CLIENT2")
+    copies.stop()
+    return {}
+
+
+# The first saga's compensation is postponed by more than an hour, and so is overdue at once. The second has a step that is postponed.
+POSTPONED = r"""
+step='[[step]]\ndo = "%s"\nundo = "%s"\n'
+printf "$step" $PARTICIPANT/{do,later,refuse,undo} >overdue
+printf "$step" $PARTICIPANT/{do,undo,later,undo} >stuck
+quorate saga run stuck stuck || [ $? = 3 ]
+quorate saga run overdue overdue --ttl 3 >said 2>&1 &
+until quorate saga list | grep 'overdue and still retried'; do kill -0 $!; sleep 0.2; done
+kill $!
+"""
+
+
+def overdue(processes: Processes, directory: Path) -> dict[str, str]:
+    """A saga with an overdue compensation, and a stuck one. Their steps contain the participant's address, so it keeps its port."""
+    running = started(processes, directory, 2145)
+    names = {"PARTICIPANT": "http://127.0.0.1:21457"}
+    running.variables |= names
+    with Participant(names["PARTICIPANT"], directory / "requests"):
+        do(running, POSTPONED)
+    running.stop()
+    return names
+
+
+ALL = (repaired, beyond_repair, tenant, collectors_degraded, starts, rehearsal, overdue)
