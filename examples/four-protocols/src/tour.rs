@@ -3,6 +3,8 @@
 //! The engines and the verdict are those of `check`. The table names only the main properties, but the tour fails unless every
 //! property of every search has its expected verdict.
 
+#[cfg(test)]
+mod mutants;
 mod protocols;
 mod report;
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! The configurations of the tour, and the properties that it names.
 //!
 //! An unoptimised build visits a few thousand states a second, and fewer in the actor model. So each configuration is about the
-//! smallest in which its main property could fail. Its `sometimes` properties verify that the interesting states are reached.
+//! smallest that has a fault which its protocol must repair. Its `sometimes` properties verify that the interesting states are
+//! reached, and `mutants.rs` has a bug in the production code for each search to find.
 
 use quorate_check::{Checks, Entry};
 use quorate_model::{Configuration, LivenessCheck, Scope, boxed, liveness_checks};
@@ -66,16 +67,16 @@ const RAFT: Protocol = Protocol {
         name: "election safety",
     },
     liveness: MainProperty {
-        label: "a leader is elected",
-        name: raft::liveness::ELECTED,
+        label: "a crashed leader is replaced",
+        name: raft::liveness::REPLACED,
     },
     own: Searches {
         safety: |_| boxed(vec![raft_safety(1)]),
-        liveness: |_| liveness_checks(vec![raft_liveness()]),
+        liveness: |_| liveness_checks(vec![raft_liveness(&[])]),
     },
     actors: Searches {
         safety: |_| boxed(vec![raft_safety(0)]),
-        liveness: |_| liveness_checks(vec![raft_liveness()]),
+        liveness: |_| liveness_checks(vec![raft_liveness(&[2, 3])]),
     },
 };
 
@@ -90,9 +91,17 @@ fn raft_safety(writes: usize) -> raft::RaftModel {
     raft::RaftModel::new("two candidates and a crash", limits)
 }
 
-fn raft_liveness() -> raft::liveness::RaftLiveness {
+/// One node that is not `steady` may crash at any moment, also as the leader, and then stays down.
+fn raft_liveness(steady: &[u32]) -> raft::liveness::RaftLiveness {
     use raft::liveness::{Limits, Missing, RaftLiveness};
-    RaftLiveness::new("elections", Limits::default(), Missing::Nothing(Vec::new()))
+    let limits = Limits {
+        crashes: 1,
+        steady: steady.to_vec(),
+        restarts: false,
+        ..Limits::default()
+    };
+    let name = "elections, and a node that stays down";
+    RaftLiveness::new(name, limits, Missing::Nothing(Vec::new()))
 }
 
 const PAXOS: Protocol = Protocol {
@@ -107,36 +116,40 @@ const PAXOS: Protocol = Protocol {
         name: paxos::liveness::ANSWERED,
     },
     own: Searches {
-        safety: |_| boxed(vec![paxos_safety(1)]),
-        liveness: |_| liveness_checks(vec![paxos_liveness(1)]),
+        safety: |_| boxed(vec![paxos_safety(&[])]),
+        liveness: |_| liveness_checks(vec![paxos_liveness()]),
     },
     actors: Searches {
-        safety: |_| boxed(vec![paxos_safety(0)]),
-        liveness: |_| liveness_checks(vec![paxos_liveness(0)]),
+        safety: |_| boxed(vec![paxos_safety(&[1, 2])]),
+        liveness: |_| liveness_checks(vec![paxos_liveness()]),
     },
 };
 
-fn paxos_safety(crashes: u8) -> paxos::PaxosModel {
+/// Nodes 1 and 2 propose different values. One node that is not `steady` may crash.
+fn paxos_safety(steady: &[u32]) -> paxos::PaxosModel {
     let limits = paxos::Limits {
         rounds: 1,
-        crashes,
+        crashes: 1,
+        steady: steady.to_vec(),
         in_flight: 1,
         ..paxos::Limits::default()
     };
-    paxos::PaxosModel::new("two proposers", limits)
+    paxos::PaxosModel::new("two proposers and a crash", limits)
 }
 
-fn paxos_liveness(crashes: u8) -> paxos::liveness::PaxosLiveness {
+/// After a single loss, the other peer still completes the majority. So it takes two losses to need a retransmission.
+fn paxos_liveness() -> paxos::liveness::PaxosLiveness {
     use paxos::liveness::{Limits, Missing, PaxosLiveness};
     let limits = Limits {
         nodes: 3,
         proposers: 1,
         reads: false,
-        crashes,
-        losses: 0,
+        crashes: 0,
+        losses: 2,
         untimely: Some(0),
     };
-    PaxosLiveness::new("one proposer", limits, Missing::Nothing(Vec::new()))
+    let name = "one proposer, and two lost messages";
+    PaxosLiveness::new(name, limits, Missing::Nothing(Vec::new()))
 }
 
 const COMMIT: Protocol = Protocol {
@@ -151,38 +164,59 @@ const COMMIT: Protocol = Protocol {
         name: commit::liveness::DECIDES,
     },
     own: Searches {
-        safety: |_| boxed(vec![commit_safety(1)]),
+        safety: |_| boxed(vec![commit_safety([2, 3]), commit_timeouts()]),
         liveness: |_| liveness_checks(vec![commit_liveness()]),
     },
     actors: Searches {
-        safety: |_| boxed(vec![commit_safety(0)]),
+        safety: |_| boxed(vec![commit_safety([1, 2]), commit_timeouts()]),
         liveness: |_| liveness_checks(vec![commit_liveness()]),
     },
 };
 
-/// A transaction in which a participant may vote no. Only the coordinator may crash.
-fn commit_limits(crashes: u8) -> commit::Limits {
+/// A transaction in which a participant may vote no.
+fn commit_limits() -> commit::Limits {
     commit::Limits {
-        crashes,
-        steady: vec![2, 3],
         refusals: 1,
-        impatience: false,
-        in_flight: 2,
         unsynced: 1,
         ..commit::tour::limits()
     }
 }
 
-fn commit_safety(crashes: u8) -> commit::CommitModel {
-    commit::CommitModel::new("one transaction", commit_limits(crashes))
+/// Node 1 coordinates, and may be one of the `participants` too. It may crash, after which uncertain participants time out.
+fn commit_safety(participants: [u32; 2]) -> commit::CommitModel {
+    let nodes = participants[1];
+    let limits = commit::Limits {
+        nodes,
+        transactions: vec![(1, participants.to_vec())],
+        crashes: 1,
+        steady: (2..=nodes).collect(),
+        impatience: false,
+        in_flight: 2,
+        promises: 3,
+        ..commit_limits()
+    };
+    commit::CommitModel::new("a transaction and a crash", limits)
+}
+
+/// No node crashes, but the coordinator and the participants may time out at any moment.
+fn commit_timeouts() -> commit::CommitModel {
+    let limits = commit::Limits {
+        nodes: 2,
+        transactions: vec![(1, vec![1, 2])],
+        refusals: 0,
+        in_flight: 1,
+        promises: 3,
+        ..commit_limits()
+    };
+    commit::CommitModel::new("a transaction and timeouts", limits)
 }
 
 fn commit_liveness() -> commit::CommitModel {
     let limits = commit::Limits {
         in_flight: 24,
-        ..commit_limits(0)
+        ..commit_limits()
     };
-    commit::tour::liveness_model("one transaction", limits)
+    commit::tour::liveness_model("a transaction and a lost message", limits)
 }
 
 pub(super) const BROADCAST: Protocol = Protocol {
@@ -198,11 +232,11 @@ pub(super) const BROADCAST: Protocol = Protocol {
     },
     own: Searches {
         safety: |_| boxed(vec![broadcast_safety(2)]),
-        liveness: |_| liveness_checks(vec![broadcast_liveness(0)]),
+        liveness: |_| liveness_checks(vec![broadcast_liveness(3, &[1])]),
     },
     actors: Searches {
         safety: |_| boxed(vec![broadcast_safety(1)]),
-        liveness: |_| liveness_checks(vec![broadcast_liveness(0)]),
+        liveness: |_| liveness_checks(vec![broadcast_liveness(3, &[1])]),
     },
 };
 
@@ -216,13 +250,13 @@ pub(super) fn broadcast_safety(in_flight: usize) -> broadcast::BroadcastModel {
     broadcast::BroadcastModel::new("a message, a reply and a crash", limits)
 }
 
-pub(super) fn broadcast_liveness(crashes: u8) -> broadcast::BroadcastModel {
+/// Member 1 broadcasts a message. Only the repair timers of the `repairers` fire.
+pub(super) fn broadcast_liveness(members: usize, repairers: &[u32]) -> broadcast::BroadcastModel {
     let limits = broadcast::Limits {
-        broadcasts: vec![1, 0, 0],
-        crashes,
-        crashing: vec![2],
+        broadcasts: (0..members).map(|at| u8::from(at == 0)).collect(),
+        repairers: repairers.to_vec(),
         in_flight: 12,
         ..broadcast::Limits::default()
     };
-    broadcast::tour::liveness_model("one message", limits)
+    broadcast::tour::liveness_model("a broadcast and a lost message", limits)
 }

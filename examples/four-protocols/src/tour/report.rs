@@ -3,6 +3,7 @@
 use super::protocols::{MainProperty, Protocol};
 use quorate_check::{Engine, Run, conclusion, grouped};
 use quorate_commands::Failure;
+use quorate_model::note::Note;
 use quorate_model::{Trace, Verdict, What};
 
 /// The commands with which the tour ends.
@@ -19,8 +20,8 @@ const SHOWN_FIELDS: [&str; 2] = ["role: ", "voted_for: "];
 pub(super) fn header() -> String {
     let introduction = "\
 Model-checking the code that runs in production, in every order of events that the bounds allow.
-Safety also allows any message to be lost. Liveness assumes fair scheduling, no lost messages, and
-in Raft and Paxos no premature timeouts.";
+Safety also allows any message to be lost. Liveness has only the faults in the table, and assumes
+fair scheduling and no premature timeouts.";
     let head = line(
         "",
         "states in Quorate's model",
@@ -64,18 +65,22 @@ fn holds(run: &Run, property: &str) -> bool {
     finding.is_some_and(|finding| finding.verdict == Verdict::Holds)
 }
 
-/// The nodes and crashes of a search, and the number of its states.
+/// The nodes and faults of a search, and the number of its states.
 fn extent(run: &Run) -> String {
     let limit = |name: &str| {
         let bound = run.within.iter().find(|bound| bound.name == name);
         bound.map_or(0, |bound| bound.limit)
     };
-    let crashes = match limit("crashes") {
-        0 => "no crash".to_owned(),
-        1 => "1 crash".to_owned(),
-        crashes => format!("{crashes} crashes"),
-    };
-    let bounds = format!("{} nodes, {crashes}", limit("nodes"));
+    let mut notes = run.assumed.iter().map(|text| Note::read(text));
+    let losses = notes.find_map(|note| note.losses_max()).unwrap_or(0);
+    let mut bounds = format!("{} nodes", limit("nodes"));
+    for (count, fault) in [(limit("crashes"), "crash"), (losses.into(), "loss")] {
+        match count {
+            0 => {}
+            1 => bounds += &format!(", 1 {fault}"),
+            _ => bounds += &format!(", {count} {fault}es"),
+        }
+    }
     let states = grouped(run.count(run.engine.unit()).unwrap_or(0));
     format!("{bounds:<17}{states:>7}")
 }
@@ -90,7 +95,7 @@ pub(super) fn verdict(runs: &[Run]) -> String {
 
 /// The steps to two leaders, one in each line.
 pub(super) fn counterexample(trace: &Trace) -> String {
-    let mut text = "\nWhat a bug looks like: if Raft does not save its vote, two leaders are elected in one term.\n"
+    let mut text = "\nWhat a bug looks like: a simplified Raft that does not save its vote elects two leaders in a term.\n"
         .to_owned();
     // No write is lost in this trace, so its syncs explain nothing.
     let steps = trace.steps.iter().filter(|step| step.what != What::Sync);

@@ -10,9 +10,15 @@ fn run(protocols: &[Protocol], bug: Checks) -> (Result<Outcome, Failure>, String
     (outcome, String::from_utf8(out).unwrap())
 }
 
+const SMALL_SEARCHES: Searches = Searches {
+    liveness: |_| liveness_checks(vec![broadcast_liveness(2, &[1])]),
+    ..BROADCAST.actors
+};
+
 /// A protocol that passes quickly.
 const SMALL: Protocol = Protocol {
-    own: BROADCAST.actors,
+    own: SMALL_SEARCHES,
+    actors: SMALL_SEARCHES,
     ..BROADCAST
 };
 
@@ -39,6 +45,11 @@ fn the_tour_passes_and_fits_on_one_screen() {
     let with_crash = |line: &&str| line.contains("ok  safety") && line.contains("3 nodes, 1 crash");
     assert_eq!(text.lines().filter(with_crash).count(), 4, "{text}");
     assert_eq!(text.matches("ok  liveness").count(), 4, "{text}");
+    for row in text.lines().filter(|line| line.starts_with("  ok  ")) {
+        let faults = row.matches(" crash ").count() + row.matches(" loss").count();
+        assert_eq!(faults, 2, "each model has a fault: {row}");
+    }
+    assert!(text.contains("a simplified Raft"), "{text}");
     assert!(text.contains("   8. "), "{text}");
     assert!(text.contains("n3  voted_for: n1 → None"), "{text}");
     assert_eq!(text.matches("Candidate → Leader").count(), 2, "{text}");
@@ -69,9 +80,9 @@ fn a_violated_invariant_fails_the_tour() {
 
 #[test]
 fn a_violated_liveness_property_fails_the_tour() {
-    // No member repairs in this configuration, so a message that is lost in a crash never arrives.
+    // No member repairs in this configuration, so a message that is lost never arrives.
     let wrong = Searches {
-        liveness: |_| liveness_checks(vec![broadcast_liveness(1)]),
+        liveness: |_| liveness_checks(vec![broadcast_liveness(2, &[])]),
         ..SMALL.own
     };
     assert_fails(wrong, BROADCAST.liveness.name);

@@ -194,6 +194,10 @@ impl<P: Progress> Protocol for Model<P> {
         }
     }
 
+    fn may_crash(&self, node: NodeId) -> bool {
+        self.own.may_crash(node)
+    }
+
     fn disk(&self, node: NodeId) -> <MachineOf<P> as Machine>::Durable {
         self.own.disk(node)
     }

@@ -164,6 +164,10 @@ impl Protocol for PaxosModel {
         &self.bounds
     }
 
+    fn may_crash(&self, node: NodeId) -> bool {
+        !self.limits.steady.contains(&node.0)
+    }
+
     fn lost_disks(&self) -> u8 {
         self.limits.lost_disks
     }

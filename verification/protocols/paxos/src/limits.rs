@@ -35,6 +35,8 @@ pub struct Limits {
     pub kept: Key,
     /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
+    /// The nodes that never crash.
+    pub steady: Vec<u32>,
     /// The maximum number of lost disks.
     pub lost_disks: u8,
     /// The maximum number of duplicated messages.
@@ -85,6 +87,7 @@ impl Default for Limits {
             releases: 0,
             kept: 0,
             crashes: 0,
+            steady: Vec::new(),
             lost_disks: 0,
             duplications: 0,
             in_flight: 3,

@@ -29,7 +29,9 @@ mod scopes;
 mod terms;
 
 pub use limits::Limits;
-pub use quorate_verify_consensus::liveness::{APPLIED, ELECTED, Missing, STAYS, Superfluous};
+pub use quorate_verify_consensus::liveness::{
+    APPLIED, ELECTED, Missing, REPLACED, STAYS, Superfluous,
+};
 pub use scopes::scope;
 
 use crate::members::progress;
@@ -206,6 +208,10 @@ impl Progress for Limits {
     /// [`Limits::leases`].
     fn fires(&self, _: &State<RaftLiveness>, _: NodeId, timer: Timer) -> bool {
         timer != Timer::Lease
+    }
+
+    fn may_crash(&self, node: NodeId) -> bool {
+        !self.steady.contains(&node.0)
     }
 
     fn is_dead(&self, message: &Message<u8>, receiver: &Durable<u8>) -> bool {
