@@ -45,6 +45,21 @@ pub const LEADER_HINT: &str = "a refusal names the known leader";
 pub const REPORTED: &str = "applied entries are reported once, in order";
 /// Simulation, *strict:* `Copied`, `Saved` and `Installed` have the documented fields, and no snapshot is `Unreadable`.
 pub const SNAPSHOT_OUTPUTS: &str = "outputs describe their snapshot";
+/// Simulation, *strict:* each `Outcome` follows from the session's earlier commands, and the least recently used session
+/// expires when the table is full.
+pub const SESSIONS: &str = "outcomes follow the table of sessions";
+/// Simulation, *strict:* a node outputs the writes that a read reflects before it answers the read or confirms its index.
+pub const READ_ORDER: &str = "a read follows the outputs that it reflects";
+/// Simulation, *strict:* `last_index` is at least `commit`. A leader's reaches every entry applied in its term or earlier.
+pub const LEADER_LOG: &str = "the log reaches every applied entry";
+/// Simulation, *strict:* `contents` identifies each message that extends a follower's log or completes a snapshot, and
+/// reports nothing in an idle group.
+pub const CONTENTS: &str = "a message adds what its contents say";
+pub(crate) const PROGRESS: &str = "a commit follows the progress in a message";
+pub(crate) const COMMIT_TIMER: &str = "the commit timer sends the commit index";
+pub(crate) const ELECTION_TIMER: &str = "the election timer disturbs no leader";
+pub(crate) const UNSUPPORTED: &str = "an unsupported command is refused as busy";
+pub(crate) const IDLE_SNAPSHOT: &str = "an idle member can take a snapshot";
 /// Simulation, calm period: no member changes its term, role or leader, whether or not clients send requests.
 pub const LEADER_STAYS: &str = "without faults, the leader stays";
 /// Simulation, calm period: the leader answers every request at its first attempt, and all members apply the writes.

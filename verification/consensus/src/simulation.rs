@@ -10,7 +10,7 @@
 //! by arithmetic instead (`history.rs`).
 //!
 //! The outputs of every step are compared with the commands that the node has received, and with its accessors
-//! (`outputs.rs`, `requests.rs`). Two options add properties that [`Consensus`](quorate_replicated::Consensus) does not
+//! (`outputs.rs`). Two options add properties that [`Consensus`](quorate_replicated::Consensus) does not
 //! require, but that Raft, Multi-Paxos and ZAB have: [`Setup::strict_outputs`](field@Setup::strict_outputs) and
 //! [`Setup::calm_period`](field@Setup::calm_period).
 
@@ -20,7 +20,11 @@ mod group;
 mod history;
 mod ledger;
 mod outputs;
+mod probes;
+mod reads;
 mod requests;
+mod sessions;
+mod snapshots;
 
 pub use group::Group;
 pub use ledger::{Entries, Ledger};
@@ -71,6 +75,8 @@ pub struct Setup<M: Machine> {
     /// Whether a run that has settled continues without faults for some election timeouts; false by default. The leader
     /// must then stay, and answer every request without a retry.
     pub calm_period: bool,
+    /// Whether the probes of `probes.rs` run.
+    probes: bool,
 }
 
 impl<M: Machine> Setup<M> {
@@ -86,7 +92,16 @@ impl<M: Machine> Setup<M> {
             drift_percent: None,
             strict_outputs: false,
             calm_period: false,
+            probes: false,
         }
+    }
+
+    /// Adds the probes of Multi-Paxos and ZAB, which have fixed members, no leadership transfer, and all optional accessors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_probes(mut self) -> Self {
+        self.probes = true;
+        self
     }
 
     setters! {

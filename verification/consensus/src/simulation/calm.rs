@@ -8,8 +8,8 @@
 
 use super::Ledger;
 use super::clients::Client;
-use crate::properties::{LEADER_STAYS, NO_RETRY};
-use quorate_replicated::{Config, Output};
+use crate::properties::{CONTENTS, LEADER_STAYS, NO_RETRY};
+use quorate_replicated::{Config, Contents, Output};
 use quorate_simulator::{Time, Violation};
 
 /// The run fails when this many periods were disturbed.
@@ -30,7 +30,8 @@ struct Period {
     group: Steady,
     /// The number of retries of all clients before the period.
     retries: u64,
-    /// The time at which the clients had all their answers.
+    /// Whether the clients have all their answers.
+    is_done: bool,
     idle_since: Option<Time>,
     disturbance: Option<Violation>,
 }
@@ -61,6 +62,18 @@ impl Calm {
         }
     }
 
+    /// Notes the contents of a message that `node` receives. An idle group sends only heartbeats and their answers.
+    pub(super) fn observe_message(&mut self, node: usize, contents: Contents) {
+        if let Some(period) = &mut self.period
+            && period.idle_since.is_some()
+            && period.group.members.contains(&node)
+            && contents != Contents::Other
+        {
+            let reason = format!("n{} receives {contents:?} in an idle group", node + 1);
+            (period.disturbance).get_or_insert(Violation::new(CONTENTS, reason));
+        }
+    }
+
     /// Begins, continues or ends a period. `steady` is the present state of the group, or the reason why it is not steady.
     pub(super) fn advance(
         &mut self,
@@ -83,7 +96,9 @@ impl Calm {
             );
             return self.restart(Violation::new(NO_RETRY, reason));
         }
-        if !clients.iter().all(Client::is_done) {
+        // The last entries may still be on their way to some followers when the clients have their answers.
+        let was_done = std::mem::replace(&mut period.is_done, clients.iter().all(Client::is_done));
+        if !was_done {
             return Ok(());
         }
         // A leader checks its quorum once in the longest election timeout. The second check sees only heartbeats.
@@ -121,6 +136,7 @@ impl Calm {
         self.period = Some(Period {
             group,
             retries: retries(clients),
+            is_done: false,
             idle_since: None,
             disturbance: None,
         });

@@ -4,7 +4,7 @@ use super::calm::{Calm, Steady};
 use super::clients::Client;
 use super::history::History;
 use super::outputs::Outputs;
-use super::{Ledger, MachineOf, Mutant, Setup, Simulate};
+use super::{Ledger, MachineOf, Mutant, Setup, Simulate, probes};
 use crate::committed::disagreement;
 use crate::inspect::{is_leader, snapshot_index};
 use crate::properties::{AGREEMENT, DURABLE, MEMORY};
@@ -17,6 +17,9 @@ use std::collections::{BTreeSet, VecDeque};
 /// The size of a snapshot's parts; small, so that a snapshot has several.
 const PART_BYTES: usize = 96;
 
+/// The number of turns, of any node, between two probes. It is prime, so that probes do not follow a periodic exchange.
+const PROBE_TURNS: u64 = 101;
+
 type Disk<P> = <MachineOf<P> as Machine>::Durable;
 
 /// A group in one run.
@@ -28,6 +31,7 @@ pub struct Group<P: Simulate> {
     history: History,
     outputs: Outputs,
     calm: Calm,
+    turns: u64,
     committed: Committed<<P::Protocol as Inspect<Ledger>>::Entry>,
     /// The commit index and the snapshot index of each running node, when it was last checked.
     checked: Vec<Option<(Index, Index)>>,
@@ -63,6 +67,7 @@ impl<P: Simulate> Group<P> {
             history: History::default(),
             outputs: Outputs::new(nodes, setup.strict_outputs),
             calm: Calm::default(),
+            turns: 0,
             committed: Committed::new(Vec::new()),
             checked: vec![None; nodes],
             terms: BTreeSet::new(),
@@ -144,6 +149,19 @@ impl<P: Simulate> Group<P> {
         }
         let members = members().map(|(node, _)| node).collect();
         Ok(Steady { leader, members })
+    }
+
+    /// Checks the group at the end of its calm period.
+    fn check_idle(&self, view: View<'_, MachineOf<P>>, leader: usize) -> Result<(), Violation> {
+        self.outputs.check_idle(leader, self.committed.last())?;
+        if !self.setup.probes {
+            return Ok(());
+        }
+        let running = Vec::from_iter(view.machines().map(|(node, _)| self.ids[node]));
+        let mut machines = view.machines();
+        machines.try_for_each(|(node, machine)| {
+            probes::idle(machine, &self.setup.configs[node], &running)
+        })
     }
 
     /// Checks the entries that a node has committed, if they have changed.
@@ -234,6 +252,11 @@ impl<P: Simulate> Subject for Group<P> {
         message: &<MachineOf<P> as Machine>::Message,
     ) -> bool {
         self.own.receives(view, node, from, message);
+        if let Some(machine) = view.machine(node).filter(|_| self.setup.strict_outputs) {
+            self.outputs.receives(node, machine, message);
+            self.calm
+                .observe_message(node, MachineOf::<P>::contents(message));
+        }
         true
     }
 
@@ -262,7 +285,7 @@ impl<P: Simulate> Subject for Group<P> {
 
     fn told(&mut self, node: usize, _: Time, output: &Output<Ledger>) -> Result<(), Violation> {
         self.history.told(output)?;
-        self.outputs.released(output)?;
+        self.outputs.released(node, output)?;
         self.calm.observe(node, output);
         self.own.told(node, output);
         match output {
@@ -333,6 +356,11 @@ impl<P: Simulate> Subject for Group<P> {
     }
 
     fn turn_ended(&mut self, view: View<'_, MachineOf<P>>, node: usize) -> Result<(), Violation> {
+        self.turns += 1;
+        let is_probed = self.setup.probes && self.turns.is_multiple_of(PROBE_TURNS);
+        if let Some(machine) = view.machine(node).filter(|_| is_probed) {
+            probes::any_state(machine, &self.setup.configs[node])?;
+        }
         self.own.turn_ended(view, node)
     }
 
@@ -386,7 +414,7 @@ impl<P: Simulate> Subject for Group<P> {
         self.calm
             .advance(steady, &mut self.clients, config, tick, now)?;
         match self.calm.completed_under() {
-            Some(leader) => self.outputs.check_all_answered(leader).map(|()| false),
+            Some(leader) => self.check_idle(view, leader).map(|()| false),
             None => Ok(true),
         }
     }

@@ -4,15 +4,21 @@
 //! outputs of a step are those that it released at once, and those that it added to the node's gate.
 
 use super::Ledger;
+use super::reads::ReadOrder;
 use super::requests::{Accepted, Submissions};
+use super::sessions::Sessions;
+use super::snapshots::Snapshots;
 use crate::inspect::is_leader;
-use crate::properties::{BECAME, KNOWN_LEADER, REPORTED, SNAPSHOT_OUTPUTS};
+use crate::properties::{
+    BECAME, CONTENTS, KNOWN_LEADER, LEADER_LOG, PROGRESS, REPORTED, SNAPSHOT_OUTPUTS,
+};
 use quorate_machine::{NodeId, Promise};
 use quorate_replicated::{
-    Command, Config, Consensus, Index, Outcome, Output, Payload, Position, Request, RoleName, Term,
+    Command, Config, Consensus, Contents, EntryProgress, Index, Output, Payload, Position, Request,
+    RoleName, Term,
 };
 use quorate_simulator::{Happened, View, Violation};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of [`Output::Became`].
 type Status = (Term, RoleName, Option<NodeId>);
@@ -27,6 +33,8 @@ pub(super) struct Step<'a, M> {
     /// The node after the step.
     pub(super) machine: &'a M,
     pub(super) command: Option<&'a Command<Ledger>>,
+    /// The contents of the message that the step handles, if it handles one.
+    pub(super) contents: Option<Contents>,
     pub(super) outputs: &'a [Output<Ledger>],
 }
 
@@ -45,6 +53,15 @@ impl<M> Step<'_, M> {
     }
 }
 
+/// The accessors for a message, and its receiver before the step.
+struct Received {
+    contents: Contents,
+    progress: Option<EntryProgress>,
+    was_leader: bool,
+    commit: Index,
+    last_index: Index,
+}
+
 /// What a node has received and emitted since its start.
 #[derive(Default)]
 struct Node {
@@ -56,7 +73,10 @@ struct Node {
     held: usize,
     /// The command of the step in progress.
     command: Option<Command<Ledger>>,
+    /// The message of the step in progress.
+    received: Option<Received>,
     accepted: Accepted,
+    snapshots: Snapshots,
 }
 
 /// The outputs of all nodes in one run.
@@ -68,8 +88,12 @@ pub(super) struct Outputs {
     emitted: Vec<Output<Ledger>>,
     /// The nodes that have led, each with its term.
     leaders: BTreeSet<(Term, NodeId)>,
-    /// The indices of the entries that have opened a session, or used one that was open.
-    session_entries: BTreeSet<Index>,
+    /// The highest index that a node has applied in each term.
+    applied: BTreeMap<Term, Index>,
+    /// The highest index that a message has reported as committed.
+    announced: Index,
+    sessions: Sessions,
+    reads: ReadOrder,
     submissions: Submissions,
 }
 
@@ -81,7 +105,10 @@ impl Outputs {
             is_stepping: false,
             emitted: Vec::new(),
             leaders: BTreeSet::new(),
-            session_entries: BTreeSet::new(),
+            applied: BTreeMap::new(),
+            announced: Index(0),
+            sessions: Sessions::default(),
+            reads: ReadOrder::new(nodes),
             submissions: Submissions::new(is_strict),
         }
     }
@@ -89,7 +116,26 @@ impl Outputs {
     /// Notes the command that `node` is about to step.
     pub(super) fn commanded(&mut self, node: usize, command: &Command<Ledger>) {
         self.submissions.submitted(command.request());
+        if let Request::Read { id } = command.request() {
+            self.reads.submitted(id);
+        }
         self.nodes[node].command = Some(command.clone());
+    }
+
+    /// Notes the message that `node`, which is `machine`, is about to step.
+    pub(super) fn receives<M: Consensus<Ledger>>(
+        &mut self,
+        node: usize,
+        machine: &M,
+        message: &M::Message,
+    ) {
+        self.nodes[node].received = Some(Received {
+            contents: M::contents(message),
+            progress: machine.progress_in(message),
+            was_leader: is_leader(machine),
+            commit: machine.commit(),
+            last_index: machine.last_index(),
+        });
     }
 
     /// Notes an event of `node`, before its outputs are released.
@@ -99,6 +145,7 @@ impl Outputs {
     {
         self.is_stepping = matches!(what, Happened::Started | Happened::Stepped);
         if what == Happened::Started {
+            self.reads.started(node);
             self.nodes[node] = Node {
                 status: view.machine(node).map(status),
                 ..Node::default()
@@ -107,9 +154,16 @@ impl Outputs {
     }
 
     /// Checks an output that reaches an application.
-    pub(super) fn released(&mut self, output: &Output<Ledger>) -> Result<(), Violation> {
+    pub(super) fn released(
+        &mut self,
+        node: usize,
+        output: &Output<Ledger>,
+    ) -> Result<(), Violation> {
         if self.is_stepping {
             self.emitted.push(output.clone());
+        }
+        if self.is_strict {
+            self.reads.released(node, output)?;
         }
         self.submissions.released(output)
     }
@@ -137,7 +191,9 @@ impl Outputs {
             }
         }
         let command = self.nodes[node].command.take();
+        let received = self.nodes[node].received.take();
         let step = Step {
+            contents: received.as_ref().map(|received| received.contents),
             config,
             machine: &host.machine,
             command: command.as_ref(),
@@ -146,7 +202,12 @@ impl Outputs {
         self.check_status(node, &step)?;
         if self.is_strict {
             self.check_entries(node, &step)?;
-            check_own_snapshot(&step)?;
+            self.check_last_index(&step)?;
+            if let Some(received) = received {
+                check_contents(&step, &received)?;
+                self.check_progress(&step, &received)?;
+            }
+            self.nodes[node].snapshots.check(&step)?;
             self.nodes[node].accepted.check(&step, is_calm)?;
         }
         outputs.clear();
@@ -154,8 +215,14 @@ impl Outputs {
         Ok(())
     }
 
-    /// Checks that an idle `leader` has answered every request that it has accepted.
-    pub(super) fn check_all_answered(&self, leader: usize) -> Result<(), Violation> {
+    /// Checks an idle `leader`, which has committed its whole log, up to `commit`.
+    pub(super) fn check_idle(&self, leader: usize, commit: Index) -> Result<(), Violation> {
+        Violation::unless(self.announced <= commit, PROGRESS, || {
+            format!(
+                "a message has reported {} as committed, and the log ends at {commit}",
+                self.announced
+            )
+        })?;
         self.nodes[leader].accepted.check_all_answered(leader)
     }
 
@@ -212,15 +279,7 @@ impl Outputs {
                 format!("has reported up to {reported}, and has {payload:?} at {index}")
             })?;
             reported = index;
-            if !matches!(
-                output,
-                Output::Applied {
-                    outcome: Outcome::Expired,
-                    ..
-                }
-            ) {
-                self.session_entries.insert(index);
-            }
+            self.sessions.check(step.config, index, output)?;
         }
         let (commit, omitted) = (
             step.machine.commit(),
@@ -231,6 +290,61 @@ impl Outputs {
         })?;
         self.nodes[node].reported = commit;
         Ok(())
+    }
+
+    fn check_last_index<M: Consensus<Ledger>>(
+        &mut self,
+        step: &Step<'_, M>,
+    ) -> Result<(), Violation> {
+        let machine = step.machine;
+        let (term, last) = (machine.term(), machine.last_index());
+        let highest = self.applied.entry(term).or_default();
+        *highest = machine.commit().max(*highest);
+        let is_election = |output: &Output<Ledger>| {
+            matches!(
+                output,
+                Output::Became {
+                    role: RoleName::Leader,
+                    ..
+                }
+            )
+        };
+        let needed = if step.outputs.iter().any(is_election) {
+            let earlier = self.applied.range(..=term);
+            earlier.map(|(_, index)| *index).max().unwrap_or_default()
+        } else if is_leader(machine) {
+            *highest
+        } else {
+            machine.commit()
+        };
+        step.ensure(last >= needed, LEADER_LOG, || {
+            format!("has a log up to {last}, and {needed} is applied")
+        })
+    }
+
+    /// Checks `progress_in`: a leader commits after a report of durable entries, and a follower after one of committed ones.
+    fn check_progress<M: Consensus<Ledger>>(
+        &mut self,
+        step: &Step<'_, M>,
+        received: &Received,
+    ) -> Result<(), Violation> {
+        let progress = received.progress;
+        if let Some(EntryProgress::Committed(index)) = progress {
+            self.announced = self.announced.max(index);
+        }
+        let is_right = match progress {
+            _ if step.machine.commit() == received.commit => true,
+            Some(EntryProgress::Durable(_)) => is_leader(step.machine),
+            Some(EntryProgress::Committed(_)) => !is_leader(step.machine),
+            // A snapshot raises the commit index too, and a protocol need not implement the accessor.
+            _ => matches!(received.contents, Contents::Snapshot(_)) || self.announced == Index(0),
+        };
+        step.ensure(is_right, PROGRESS, || {
+            format!(
+                "commits {} after a message with {progress:?}",
+                step.machine.commit()
+            )
+        })
     }
 
     fn check_installed<M: Consensus<Ledger>>(
@@ -245,12 +359,36 @@ impl Outputs {
         step.ensure(is_new, SNAPSHOT_OUTPUTS, || {
             format!("had applied up to {reported}, and now has the snapshot at {stored:?}")
         })?;
-        let last = self.session_entries.range(..=at.index).next_back();
-        let expected = last.copied().unwrap_or(step.config.genesis.latest());
+        let last = self.sessions.last_use(at.index);
+        let expected = last.unwrap_or(step.config.genesis.latest());
         step.ensure(applied == expected, SNAPSHOT_OUTPUTS, || {
             format!("installs a snapshot in which {expected} is the last entry of a session")
         })
     }
+}
+
+/// Checks that a message adds no more to a follower's state than `contents` says.
+fn check_contents<M: Consensus<Ledger>>(
+    step: &Step<'_, M>,
+    received: &Received,
+) -> Result<(), Violation> {
+    let installed = step.outputs.iter().find_map(|output| match output {
+        Output::Installed { at, .. } => Some(at.index),
+        _ => None,
+    });
+    let has_grown = step.machine.last_index() > received.last_index;
+    let is_follower = !received.was_leader && !is_leader(step.machine);
+    let is_right = match installed {
+        Some(index) => received.contents == Contents::Snapshot(index),
+        None => !(has_grown && is_follower) || received.contents == Contents::Entries,
+    };
+    step.ensure(is_right || !M::HAS_CONTENTS, CONTENTS, || {
+        let (before, after) = (received.last_index, step.machine.last_index());
+        format!(
+            "extends its log from {before} to {after} by {:?}",
+            received.contents
+        )
+    })
 }
 
 /// The first applied index after `reported` whose entry needs an output, or is missing.
@@ -286,42 +424,4 @@ fn reports(output: &Output<Ledger>, payload: &Payload<u64>) -> bool {
         }
         _ => false,
     }
-}
-
-/// Checks that `Snapshot` and `Save` each end in their output or a refusal, and that these outputs have no other cause.
-fn check_own_snapshot(step: &Step<'_, impl Consensus<Ledger>>) -> Result<(), Violation> {
-    let machine = step.machine;
-    let mut answers = 0;
-    for output in step.outputs {
-        let is_right = match (output, step.command) {
-            (Output::Copied { at, state }, Some(Command::Snapshot)) => {
-                at.index == machine.commit() && *state.0 == *machine.replicated()
-            }
-            (Output::Saved { at, number }, Some(Command::Save(part))) => {
-                let is_stored = machine.snapshot().is_some_and(|stored| stored.at == *at);
-                (*at, *number, is_stored) == (part.at, part.number, part.last)
-            }
-            (
-                Output::Refused {
-                    request: Request::Snapshot,
-                    ..
-                },
-                _,
-            ) => *output == Output::busy(Request::Snapshot),
-            (Output::Copied { .. } | Output::Saved { .. } | Output::Unreadable { .. }, _) => false,
-            _ => continue,
-        };
-        step.ensure(is_right, SNAPSHOT_OUTPUTS, || {
-            format!(
-                "has applied up to {}, and receives {:?}",
-                machine.commit(),
-                step.command
-            )
-        })?;
-        answers += 1;
-    }
-    let is_asked = step.command.map(Command::request) == Some(Request::Snapshot);
-    step.ensure(answers == u32::from(is_asked), SNAPSHOT_OUTPUTS, || {
-        format!("receives {:?}", step.command)
-    })
 }

@@ -2,13 +2,19 @@
 //!
 //! The seed decides the number of nodes, the timeouts, the sizes of batches and windows, and whether leaders are stable.
 
+mod flow;
+
+use self::flow::Flow;
 use crate::MultiPaxosProtocol;
 use crate::properties::{AGREEMENT, ONE_VALUE, has_hole};
 use quorate_machine::NodeId;
-use quorate_multi_paxos::{Ballot, Consensus, Durable, MultiPaxos, Role, invariants};
-use quorate_replicated::{Config, Index};
+use quorate_multi_paxos::{Ballot, Consensus, Durable, Message, MultiPaxos, Role, invariants};
+use quorate_replicated::{Command, Config, Index};
 use quorate_simulator::{Happened, Plan, Random, RunReport, View, Violation, run_encoded};
 use quorate_verify_consensus::simulation::{Group, Ledger, Mutant, Setup, Simulate};
+
+/// The first id of a request for the read index. The ids of the clients' reads are lower.
+const FIRST_READ_ID: u64 = 1 << 40;
 
 /// Executes one run.
 pub fn simulate(plan: &Plan, mutant: Mutant) -> RunReport {
@@ -26,6 +32,8 @@ pub struct MultiPaxosRun {
     executed: Index,
     holes: u64,
     repairs: u64,
+    read_indices: u64,
+    flow: Flow,
 }
 
 impl MultiPaxosRun {
@@ -66,6 +74,9 @@ impl Simulate for MultiPaxosRun {
             window_entries: random.pick(&[1, 4, 1024, 1024]).unwrap_or(1),
             max_waiting: random.pick(&[2, 16, 1024]).unwrap_or(2),
             max_sessions: random.pick(&[clients as u32, 1024]).unwrap_or(1024),
+            // A command has 8 bytes.
+            batch_bytes: random.pick(&[1, 20, 1 << 20, 1 << 20]).unwrap_or(1),
+            max_waiting_bytes: random.pick(&[16, 1 << 20, 1 << 20]).unwrap_or(16),
             ..Config::new(members[0], members.iter().copied(), Ledger::default())
         };
         let configs = members.iter().map(|&id| Config {
@@ -75,9 +86,11 @@ impl Simulate for MultiPaxosRun {
         let setup = Setup::new(configs, clients)
             .snapshots(random.percent(70))
             .strict_outputs(true)
-            .calm_period(true);
+            .calm_period(true)
+            .with_probes();
         let run = MultiPaxosRun {
             promised: vec![Ballot(0); members.len()],
+            flow: Flow::new(&shared),
             ..MultiPaxosRun::default()
         };
         (run, setup.loses_disks(true))
@@ -99,6 +112,7 @@ impl Simulate for MultiPaxosRun {
         let describe = || format!("n{} in {:?}", node + 1, member.promised());
         let is_kept = member.promised() >= self.promised[node];
         Violation::unless(is_kept, "a promise stands, across crashes", describe)?;
+        self.flow.check(member)?;
         self.check_executed(view, member)?;
         if what != Happened::Synced {
             return Ok(());
@@ -114,6 +128,23 @@ impl Simulate for MultiPaxosRun {
             self.repairs += u64::from(leader.progress.iter().any(|of| of.repaired.is_some()));
         }
         Ok(())
+    }
+
+    fn receives(
+        &mut self,
+        _: View<'_, MultiPaxos<Ledger>>,
+        node: usize,
+        from: NodeId,
+        message: &Message<u64>,
+    ) {
+        self.flow.receives(NodeId(node as u32 + 1), from, message);
+    }
+
+    fn operate(&mut self, _: usize, random: &mut Random) -> Option<Command<Ledger>> {
+        random.percent(5).then(|| {
+            self.read_indices += 1;
+            Command::read_index(FIRST_READ_ID + self.read_indices)
+        })
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {

@@ -1,12 +1,18 @@
 //! ZAB in the simulator: three to five nodes with a configuration drawn from the seed, snapshots and lost disks.
 
+mod flow;
+
+use self::flow::Flow;
 use crate::{ZabProtocol, display};
 use quorate_machine::NodeId;
-use quorate_replicated::{Config, Consensus, Index};
+use quorate_replicated::{Command, Config, Consensus, Index};
 use quorate_simulator::{Happened, Random, View, Violation};
 use quorate_verify_consensus::simulation::{Ledger, Mutant, Setup, Simulate};
 use quorate_zab::invariants::{History, Mark};
-use quorate_zab::{Durable, Zab};
+use quorate_zab::{Durable, Message, Zab};
+
+/// The first id of a request for the read index. The ids of the clients' reads are lower.
+const FIRST_READ_ID: u64 = 1 << 40;
 
 /// ZAB's part of one run.
 #[derive(Default)]
@@ -17,6 +23,8 @@ pub struct ZabRun {
     truncations: u64,
     /// Steps after which a follower has transactions of its leader, but not yet its epoch.
     diffs: u64,
+    read_indices: u64,
+    flow: Flow,
 }
 
 impl Simulate for ZabRun {
@@ -36,6 +44,9 @@ impl Simulate for ZabRun {
             window_entries: random.pick(&[1, 4, 1024]).unwrap_or(1),
             max_waiting: random.pick(&[2, 16, 1024]).unwrap_or(2),
             max_sessions: random.pick(&[clients as u32, 1024]).unwrap_or(1024),
+            // A command has 8 bytes.
+            batch_bytes: random.pick(&[1, 20, 1 << 20, 1 << 20]).unwrap_or(1),
+            max_waiting_bytes: random.pick(&[16, 1 << 20, 1 << 20]).unwrap_or(16),
             ..Config::new(NodeId(1), ids(), Ledger::default())
         };
         let configs = ids().map(|id| Config {
@@ -46,9 +57,11 @@ impl Simulate for ZabRun {
             .snapshots(random.percent(60))
             .strict_outputs(true)
             .calm_period(true)
+            .with_probes()
             .loses_disks(mutant == Mutant::None);
         let run = ZabRun {
             marks: vec![None; nodes as usize],
+            flow: Flow::new(&model),
             ..ZabRun::default()
         };
         (run, setup)
@@ -60,6 +73,7 @@ impl Simulate for ZabRun {
         node: usize,
         what: Happened,
     ) -> Result<(), Violation> {
+        self.flow.check()?;
         let zab = view.machine(node);
         let now = zab.map(|zab| (Mark::of(zab), zab.last_index()));
         let before = std::mem::replace(&mut self.marks[node], now);
@@ -76,6 +90,23 @@ impl Simulate for ZabRun {
 
     fn have_converged(one: &Zab<Ledger>, other: &Zab<Ledger>) -> bool {
         one.credentials() == other.credentials()
+    }
+
+    fn receives(
+        &mut self,
+        _: View<'_, Zab<Ledger>>,
+        node: usize,
+        from: NodeId,
+        message: &Message<u64>,
+    ) {
+        self.flow.receives(NodeId(node as u32 + 1), from, message);
+    }
+
+    fn operate(&mut self, _: usize, random: &mut Random) -> Option<Command<Ledger>> {
+        random.percent(5).then(|| {
+            self.read_indices += 1;
+            Command::read_index(FIRST_READ_ID + self.read_indices)
+        })
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
