@@ -57,6 +57,8 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
         (!receives && !leader.is_timing_its_disk()).then_some(Timer::Heartbeat)
     }
 
+    /// Firing the timer early is harmless only with [`Config::pre_vote`](crate::Config::pre_vote). Without it, each firing
+    /// begins a new term.
     fn election_timer(&self) -> Option<Timer> {
         (self.leader.is_none() && self.promise.is_none()).then_some(Timer::Election)
     }

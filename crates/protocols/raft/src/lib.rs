@@ -113,6 +113,33 @@
 //! | Restore (`restore.rs`) | A member that has lost its disk recovers its term and log from all other members. | [`Machine::restore`] | `MCRaftLost.tla` |
 //! | Repair (`repair.rs`) | Damaged records are rebuilt from the intact copies of all members. | [`Machine::repair`] | `MCRaftDamaged.tla` |
 //!
+//! # Promises to the application
+//!
+//! The properties in this table judge a node by its commands, outputs and messages. The simulation checks all of them
+//! except the one about refused changes, which only the searches check.
+//!
+//! | promise | property |
+//! |---|---|
+//! | [`Output::Applied`] and [`Output::Opened`] report each entry once, in log order. | applied entries are reported once, in order |
+//! | A retried command has its first [`Outcome`]. | a retry gets the first answer; outcomes follow the table of sessions |
+//! | [`Output::Answered`] reflects every earlier write, and follows the outputs of those writes. So does the answer to a request for the read index. | clients see a linearizable history; a read follows the outputs that it reflects; a request for the read index is handled like a read |
+//! | A refused write, read or opening has no effect. | a refused request has no effect |
+//! | [`Refusal`] gives the reason, and names the known leader. | a refusal has its documented reason; a refusal names the known leader |
+//! | [`Output::Became`] reports every change of [`Raft::term`], [`Raft::role`] and [`Raft::leader`]. | outputs report every change of term, role and leader; a known leader has led the term |
+//! | [`Output::Copied`], [`Output::Saved`] and [`Output::Installed`] describe their snapshot. | outputs describe their snapshot |
+//! | [`Output::Unreadable`] reports a snapshot that cannot be decoded, or an entry of a later version. | a node reports data that it cannot read |
+//! | [`Output::Members`] reports every change of [`Raft::members`] and [`Raft::members_at`]. | the last output of members equals the node's members |
+//! | [`Command::ChangeMembers`] changes nothing unless `after` names the latest configuration. | a change that is based on another configuration is refused |
+//! | A change is refused only for its documented reasons, and then never takes effect. | a change is begun or refused as documented; a refused change does not take effect |
+//! | A change ends, also if a new member stays down and the leader changes. | a change ends with the requested voters or the former ones; a change of members ends |
+//! | [`Command::HandOver`] chooses the most up-to-date voter, or is refused. A slow successor may be elected after the refusal. | a hand-over goes to a suitable successor, or is refused |
+//! | A leader respects the limits of [`Config`] on batches and unacknowledged entries. | a leader fills the window of a follower, and does not exceed it |
+//! | [`Consensus::commit_timer`] may be fired early. | the commit timer sends the commit index, and hastens nothing else |
+//! | With pre-vote, [`Consensus::election_timer`] may be fired early. | the election timer asks for pre-votes, and disturbs no leader |
+//! | [`Consensus::contents`] and `progress_in` describe a message. | a message adds what its contents say; the progress in a message is what its sender has stored or committed |
+//! | [`Raft::disputed`], [`Raft::has_lost`] and [`Raft::contradiction`] detect lost entries, and raise no false alarm. | a follower that has lost an acknowledged entry is noticed; a leader that contradicts a committed entry is noticed; no loss is reported while all disks keep their entries |
+//! | A group without faults needs no election and no retry. | without faults, the leader stays; without faults, every request is answered without a retry |
+//!
 //! # Limits
 //!
 //! The log and the bytes of the latest snapshot are kept in memory. The transport must authenticate members. A member

@@ -23,6 +23,9 @@
 //! | Truncated entries stay on disk. | "memory and disk agree once synced" |
 //! | The log is dropped when a snapshot begins, or a snapshot transfer from an earlier term continues. | a snapshot with several parts |
 //! | Entries or the vote are deleted together with the records before a snapshot. | "recovery needs no record from before a snapshot" |
+//! | A change of members is missing from the outputs, or takes effect after its refusal. | `scopes/changes.rs`, with "the last output of members equals the node's members" and "a refused change does not take effect" |
+//! | A lease outlives a failed hand-over, a learner confirms a read, or a snapshot leaves a replaced change in effect. | `scopes/conflicts.rs`, whose prepared disks keep the searches small |
+//! | A request is refused for a wrong reason, a limit is ignored, or an accessor misleads the runtime. | the *probes* of `probes.rs`, which give an event to a copy of a node |
 //! | A pre-vote increments the term, or a node votes against a live leader. | "a term begins with a candidate", "asking for pre-votes enters no term" and "a node that hears its leader does not help to depose it" |
 //!
 //! The checker has two extra properties for durability: "a released message is backed by its sender's disk" and "memory

@@ -6,11 +6,13 @@
 
 pub(crate) mod changes;
 pub(crate) mod data_loss;
+pub(crate) mod flow;
+pub(crate) mod hand_over;
 pub(crate) mod runtime;
 pub(crate) mod unreadable;
 
-use quorate_machine::{Effects, Event, Machine, NodeId, Promise};
-use quorate_raft::{Config, Durable, Message, Output, Raft, StateMachine};
+use quorate_machine::{Effects, Event, Machine, NodeId, Promise, TimerEffect};
+use quorate_raft::{Config, Durable, Message, Output, Raft, StateMachine, Timer};
 
 /// A copy of a node, with the effects of its latest step.
 struct Probe<'a, S: StateMachine> {
@@ -38,6 +40,11 @@ impl<'a, S: StateMachine> Probe<'a, S> {
     fn step(&mut self, event: Event<Raft<S>>) {
         self.fx = Effects::new();
         self.raft.step(self.config, event, &mut self.fx);
+    }
+
+    fn arms(&self, timer: Timer) -> bool {
+        let mut effects = self.fx.timers().iter();
+        effects.any(|effect| matches!(effect, TimerEffect::Arm(armed, _) if *armed == timer))
     }
 
     fn promises(&self) -> impl Iterator<Item = &Promise<Raft<S>>> {

@@ -26,7 +26,7 @@ use self::received::Received;
 use crate::RaftProtocol;
 use crate::members::progress;
 use crate::probes::unreadable::{UNREADABLE, unreadable};
-use crate::probes::{changes, data_loss, runtime};
+use crate::probes::{changes, data_loss, flow, hand_over, runtime};
 use quorate_machine::NodeId;
 use quorate_raft::{
     Command, Config, Durable, Index, Message, Output, Payload, Raft, Term, invariants,
@@ -205,7 +205,7 @@ impl RaftRun {
     fn probe(&mut self, raft: &Raft<Ledger>, node: usize) -> Result<(), Violation> {
         let config = &self.configs[node];
         self.probes += 1;
-        let (property, result) = match self.probes % 7 {
+        let (property, result) = match self.probes % 9 {
             0 => (changes::AFTER, changes::other_base(config, raft)),
             1 => (changes::ANSWER, changes::latest_base(config, raft)),
             2 => (runtime::COMMIT_TIMER, runtime::commit_timer(config, raft)),
@@ -218,6 +218,8 @@ impl RaftRun {
                 data_loss::CONTRADICTED,
                 data_loss::contradiction(config, raft),
             ),
+            6 => (hand_over::HAND_OVER, hand_over::hand_over(config, raft)),
+            7 => (flow::WINDOW, flow::window(config, raft)),
             _ => {
                 let followers = progress(raft).iter().filter(|of| of.member != config.id);
                 let behind = followers
