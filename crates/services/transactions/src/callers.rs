@@ -54,9 +54,10 @@ pub enum RunError {
     /// Too many transactions are open: nothing happened.
     #[error("too many transactions are open")]
     Busy,
-    /// The list of participants is empty, too long, or names a non-member, or the opaque work is too large: nothing happened.
+    /// The list of participants is empty or too long, or names a member twice or a non-member; or the opaque work is too large:
+    /// nothing happened.
     #[error(
-        "the list of participants is empty, too long, or names a non-member, or the work is too large"
+        "the list of participants is empty or too long, or names a member twice or a non-member, or the work is too large"
     )]
     Invalid,
     /// The id names another member as the coordinator.

@@ -271,7 +271,8 @@ impl Transactions {
     ///
     /// # Errors
     ///
-    /// See [`RunError`]. More than [`WORK_BYTES_MAX`] bytes in all are [`RunError::Invalid`].
+    /// See [`RunError`]. More than [`WORK_BYTES_MAX`] bytes in all are [`RunError::Invalid`], and so are two entries for one
+    /// member: put all of a member's work into one.
     pub async fn run_opaque(
         &self,
         id: TransactionId,

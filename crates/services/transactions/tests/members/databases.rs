@@ -347,6 +347,20 @@ fn a_slow_database_commits_within_the_vote_timeout() {
 
 #[uses_simulation]
 #[test]
+fn the_refusal_of_two_shares_for_one_member_names_that_reason() {
+    simulate(1, async || {
+        let bank = Bank::start(Options::default()).await;
+        let at = bank.at(ONE);
+        let work = vec![(TWO, "x".into()), (ONE, "y".into()), (TWO, "z".into())];
+        let refused = at.run_opaque(at.new_id(), work, Mode::Blocking).await;
+        assert_eq!(refused, Err(RunError::Invalid));
+        let text = refused.unwrap_err().to_string();
+        assert!(text.contains("names a member twice"), "{text}");
+    });
+}
+
+#[uses_simulation]
+#[test]
 fn a_member_votes_no_until_its_database_lists_its_transactions() {
     simulate(1, async || {
         let mut bank = Bank::start(Options::default()).await;
