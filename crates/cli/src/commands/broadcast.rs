@@ -37,7 +37,8 @@ before its question. Concurrent messages may be delivered in different orders at
 is needed: a partitioned member keeps working, and catches up later.
 
 The feed follows `quorate member add` and `quorate member remove`. While a member is down, each other member can
-publish 65536 messages, and then refuses further ones. The latest 16384 messages (4 MiB) are kept for late readers.
+publish 65536 messages or 16 MiB, and then refuses further ones. `status` shows only their number.
+The latest 16384 messages (4 MiB) are kept for late readers.
 
 Messages are published at the first endpoint that answers, and read from any endpoint that answers.
 

@@ -3,13 +3,13 @@
 mod compared;
 mod data_loss;
 
-use crate::follow::{From, News, Reader};
+use crate::follow::{From, News, Reader, ReaderAhead};
 use crate::kept::Fate;
 use crate::members;
 use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
-use quorate::driver::{Handle, TrySubmitError};
+use quorate::driver::{self, Handle, TrySubmitError};
 use quorate::spans::{Fallible, caller, child_span, end_as, wait_span};
 use quorate::task;
 use quorate::{GroupError, GroupId, Node, NodeId, Rejected, View, views};
@@ -85,9 +85,29 @@ pub enum StartError {
         "invalid configuration: kept_messages and kept_bytes must be at most half of the window"
     )]
     Kept,
-    /// The node does not take part in the group.
+    /// The node does not take part in the group, or the group's log does not fit the
+    /// [reader's saved clock](StartError::reader_ahead).
     #[error(transparent)]
     Group(#[from] GroupError),
+}
+
+impl StartError {
+    /// The details, if [`Feed::start_with_reader`] has refused the saved clock.
+    pub fn reader_ahead(&self) -> Option<&ReaderAhead> {
+        match self {
+            StartError::Group(GroupError::Driver(driver::StartError::Replay(cause))) => {
+                cause.downcast_ref()
+            }
+            _ => None,
+        }
+    }
+}
+
+// `StartError` is exhaustive, and so cannot get a variant for this cause.
+impl std::convert::From<ReaderAhead> for StartError {
+    fn from(ahead: ReaderAhead) -> Self {
+        GroupError::Driver(driver::StartError::Replay(Box::new(ahead))).into()
+    }
 }
 
 /// Why messages were not published, or may not have been.
@@ -105,7 +125,8 @@ pub enum PublishError {
     /// The queue of waiting requests is full. Nothing happened.
     #[error("too many pending requests")]
     Busy,
-    /// The window is full: too many of this member's messages have not reached all members. Nothing happened.
+    /// The window is full: 65 536 of this member's messages, or 16 MiB of them, have not reached all members or are still
+    /// retained here. Nothing happened.
     #[error("{} is behind: the send window is full until it acknowledges earlier messages", .waiting_for)]
     Full {
         /// The member that blocks the window: one that is down or slow, or this one.
@@ -183,7 +204,8 @@ pub struct Status {
     pub position: u64,
     /// The position of the first message that is kept.
     pub kept_from: u64,
-    /// The maximum number of this member's messages that have not reached all members or are still retained here.
+    /// The maximum number of this member's messages that have not reached all members or are still retained here. The
+    /// window also holds at most 16 MiB, so large messages fill it before `window_used` reaches this number.
     pub window: u64,
     /// The number of messages now in the window.
     pub window_used: u64,
@@ -243,7 +265,8 @@ impl Feed {
     ///
     /// # Errors
     ///
-    /// See [`Feed::start`].
+    /// Those of [`Feed::start`], and [`ReaderAhead`] if `saved` counts messages of this member that it has lost. The group
+    /// then runs without a handle, so [stop it](Node::stop_group) or shut the node down before you try again.
     pub fn start_with_reader(
         node: &Node,
         group: GroupId,
@@ -279,20 +302,25 @@ impl Feed {
         let config = member_config(node.id(), founders.iter().copied());
         let consumable = consume.subscribe();
         let (entered, has_entered) = watch::channel(0);
-        let mut shared = None;
+        let mut recovered = None;
         // A message is acknowledged before it has spread, so damage can take its only copy.
         node.continue_after_loss(group);
         let handle = node.spawn_recovered::<Member, _>(group, config, |durable| {
             let first = View::new(0, founders);
             let view = durable.view.clone().unwrap_or(first);
+            let ahead = (acknowledged.as_ref())
+                .and_then(|saved| ReaderAhead::find(saved, node.id(), &view, &durable.part));
             let ends = Ends { consume, entered };
             let mut outputs =
                 Outputs::new(node.id(), view, &durable.part, options, acknowledged, ends);
-            shared = Some(outputs.shared());
+            recovered = Some((outputs.shared(), ahead));
             move |output| outputs.take(output)
         })?;
         // Called once by whatever spawns.
-        let shared = shared.ok_or(GroupError::Stopped)?;
+        let (shared, ahead) = recovered.ok_or(GroupError::Stopped)?;
+        if let Some(ahead) = ahead {
+            return Err(ahead.into());
+        }
         let finishing = shared.clone();
         node.finish_first(group, move || {
             let shared = finishing.clone();

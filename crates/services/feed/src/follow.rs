@@ -3,8 +3,8 @@
 use crate::outputs::{Shared, report_consumed};
 use crate::post::Post;
 use bytes::Bytes;
-use quorate::NodeId;
-use quorate_broadcast::{Clock, Delivery};
+use quorate::{NodeId, View};
+use quorate_broadcast::{Clock, Delivery, Ledger};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -30,6 +30,43 @@ pub enum From {
 pub struct Missed {
     /// The number of missed messages.
     pub missed: u64,
+}
+
+/// A saved clock counts messages that this member has published and then lost with its disk, before another member had them.
+///
+/// The member gives their numbers to its next messages, which the reader would skip. The saved state also has effects that no
+/// other member will have. Replace the state and the clock with a recent copy from another member.
+///
+/// [`StartError::reader_ahead`](crate::StartError::reader_ahead) returns this error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the reader's saved clock counts {saved} messages of this member, but the feed has only {published}. The others were \
+     lost with the member's data: start with a recent copy of another member's state and clock"
+)]
+#[non_exhaustive]
+pub struct ReaderAhead {
+    /// The number of this member's messages that the saved clock counts.
+    pub saved: u64,
+    /// The number of this member's messages that it has in its log, or has discarded from it.
+    pub published: u64,
+}
+
+impl ReaderAhead {
+    /// Compares `saved` with the `view` and the `ledger` that member `me` has recovered from its disk.
+    ///
+    /// A message is durable at its sender before any reader gets it, so only a loss explains a higher count of the member's own
+    /// messages. The counts of other members may be higher, because this one can still be catching up.
+    pub(crate) fn find(
+        saved: &Clock,
+        me: NodeId,
+        view: &View,
+        ledger: &Ledger<Post>,
+    ) -> Option<Self> {
+        // A node that has yet to join has no name. Messages under its number are those of a former member.
+        let name = view.has(me).then(|| view.name(me))?;
+        let (saved, published) = (saved.get(name), ledger.received().get(name));
+        (saved > published).then_some(ReaderAhead { saved, published })
+    }
 }
 
 /// A reader of the feed that returns each message once, in causal order.
@@ -230,5 +267,22 @@ impl MessageBatch {
                 body: post.body(),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_reuses_a_number_is_compared_under_its_own_name() {
+        let (me, name) = (NodeId(2), NodeId(102));
+        let view = View::new(2, [NodeId(1), me]).with_names([(me, name)]);
+        let find = |saved: &Clock| ReaderAhead::find(saved, me, &view, &Ledger::default());
+        let mut saved = Clock::new();
+        saved.set(me, 3);
+        assert_eq!(find(&saved), None);
+        saved.set(name, 1);
+        assert_eq!(find(&saved).map(|ahead| ahead.saved), Some(1));
     }
 }

@@ -44,12 +44,12 @@
 //! the messages it has [seen](News::seen), and is valid at every member.
 //!
 //! A replicated data type needs every message. [`Feed::start_with_reader`] gives it a [`Reader`], for which the member retains
-//! each message until it is acknowledged.
+//! each message until it is acknowledged. A restored member refuses a saved clock that counts [messages that it has lost](ReaderAhead).
 //!
 //! # Resource limits
 //!
 //! There are limits on the length of a message and the messages per request; on waiting requests, in number and bytes
-//! ([`PublishError::Busy`]); on retained messages; and on a member's messages that have not reached all members
+//! ([`PublishError::Busy`]); on retained messages; and on a member's messages that have not reached all members, in number and bytes
 //! ([`PublishError::Full`], which names the member that is behind). **A member that stays down stops all others from
 //! publishing**, once that window is full, until it is removed or replaced.
 
@@ -72,7 +72,7 @@ pub use feed::{
     Feed, Machine, Member, Options, PublishError, Published, Request, StartError, Status, config,
     member_config,
 };
-pub use follow::{From, Message, MessageBatch, Missed, News, Reader};
+pub use follow::{From, Message, MessageBatch, Missed, News, Reader, ReaderAhead};
 pub use post::{
     AUTHOR_BYTES_MAX, BODIES_MAX, BODY_BYTES_MAX, Invalid, Origin, Post, REQUEST_BYTES_MAX,
 };

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod reader;
+mod saved_clock;
 
 use bytes::Bytes;
 use quorate::task;
@@ -335,6 +336,20 @@ async fn a_member_that_is_down_fills_the_window() {
     let status = soon(feed.status()).await.unwrap();
     assert_eq!(status.lacks, [(NodeId(2), status.position)]);
     assert_eq!(feed.published(), status.position);
+    // The size has filled the window, so the manual and the help must state that limit too.
+    let limits = quorate_feed::config(NodeId(1), [NodeId(1)]);
+    let unused_bytes = limits.window_bytes - status.window_used as usize * bodies[0].len();
+    assert!(status.window_used < status.window && unused_bytes <= 8 << 16);
+    let size = format!("{} MiB", limits.window_bytes >> 20);
+    for page in ["services/others.md", "reference/commands.md"] {
+        let path = format!("{}/../../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).unwrap();
+        let mut limits = text.lines().filter(|line| line.contains("messages"));
+        let states_both = |line: &str| {
+            line.contains(&size) && line.replace(' ', "").contains(&status.window.to_string())
+        };
+        assert!(limits.any(states_both), "{page} lacks the limit of {size}");
+    }
 
     let address = format!("http://{}", group.members[0].address);
     let mut stub = FeedClient::connect(address).await.unwrap();
