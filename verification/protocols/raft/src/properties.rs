@@ -186,10 +186,12 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
                 |s: &Found, _| s.machines().filter(|raft| raft.is_leader()).count() > 1,
             ));
         }
-        all.push(Property::sometimes(
-            "a new leader leaves uncommitted entries behind",
-            |s: &Found, _| s.machines().any(|leader| lacks_an_older_entry(leader, s)),
-        ));
+        if !only_hands_over(limits) {
+            all.push(Property::sometimes(
+                "a new leader leaves uncommitted entries behind",
+                |s: &Found, _| s.machines().any(|leader| lacks_an_older_entry(leader, s)),
+            ));
+        }
         all.push(Property::sometimes(
             "an entry of a later term is committed",
             |s: &Found, _| {
@@ -273,6 +275,12 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
         ));
     }
     all
+}
+
+/// Whether a leadership transfer is the only way to a second leader, and the first appends nothing after it has begun.
+fn only_hands_over(limits: &Limits) -> bool {
+    let has_requests = !limits.scripts.is_empty() || !limits.changes.is_empty();
+    limits.hand_overs > 0 && limits.candidates == 1 && limits.crashes == 0 && !has_requests
 }
 
 /// Whether `leader` lacks the last entry of another node, and that entry is from an earlier term.
