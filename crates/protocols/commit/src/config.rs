@@ -9,11 +9,16 @@ use std::collections::BTreeSet;
 const EPOCHS_APART: u64 = 1_000_000;
 
 /// Returns a lower bound for epochs: every transaction that begins after `changes` membership changes has a higher epoch.
+///
+/// Property: *transaction ids increase and are never reused*.
 pub fn epochs_above(changes: u64) -> u64 {
     changes.saturating_mul(EPOCHS_APART)
 }
 
 /// The configuration of one node. All members must use the same values, except for their own ids.
+///
+/// Properties: *timers have the configured durations*; *Begin is rejected exactly if invalid or busy, without effect*;
+/// *a participant votes as its resource does, unless settled or full*.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.

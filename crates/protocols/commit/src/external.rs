@@ -16,6 +16,9 @@
 //!   for a commit that it has forgotten;
 //! - the decision of consensus.
 //!
+//! Properties: *a resource gets the decision that its node learns, and no other*; *every prepared resource receives a
+//! decision*.
+//!
 //! A resource must not report prepared transactions that another cluster has left in it, because transaction ids are
 //! unique only within one cluster. The crate `quorate-transactions` tags a cluster's transactions to recognise them.
 //!
@@ -28,11 +31,14 @@
 //! [`External`] also remembers that an orphaned transaction has committed. A new member may later take over the removed
 //! coordinator's resource, and will then ask for the decision.
 //!
+//! Property: *a participant keeps a commit while another member may ask for it*.
+//!
 //! # Resolution
 //!
 //! An inherited or orphaned transaction stays prepared until a member answers with the decision. Meanwhile, the node
 //! reports it as [`Output::Unresolved`]. An operator can inspect the other resources, and decide the transaction with
-//! [`Command::Resolve`]. The XA standard calls this a heuristic decision.
+//! [`Command::Resolve`]. The XA standard calls this a heuristic decision. If the operator has to guess, the transaction may
+//! commit in one resource and abort in another, so the checker does not require agreement (AC1) for it.
 
 use crate::participant::notify_resource;
 use crate::{Commit, Decision, Durable, Message, Mode, Phase, Record, Timer, TxnId, Vote, Work};
@@ -71,6 +77,8 @@ pub enum Command<W> {
     /// Decides a transaction that was reported as [`Output::Unresolved`]. The command is ignored if the node has
     /// learned the decision in the meantime. The machine cannot verify the operator's decision, and other participants
     /// may adopt it. After a crash, the transaction may be reported as unresolved again.
+    ///
+    /// Properties: *Resolve ends Unresolved*; *a resource gets the decision that its node learns, and no other*.
     Resolve { txn: TxnId, decision: Decision },
 }
 
@@ -82,6 +90,8 @@ pub enum Output<W> {
     Commit(crate::Output<W>),
     /// The resource has prepared this transaction, and no member has answered with its decision. The output is repeated
     /// until the resource is instructed to commit or abort.
+    ///
+    /// Property: *Unresolved is reported exactly while the decision is unknown*.
     Unresolved { txn: TxnId },
 }
 

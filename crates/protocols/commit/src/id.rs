@@ -10,6 +10,8 @@ use std::str::FromStr;
 /// A coordinator numbers its transactions in memory, without writing a record for each. To avoid reusing an id after a
 /// restart, each incarnation takes a new epoch with its first transaction. The epoch is durable before any message
 /// contains it. The ids of one coordinator are ordered by the time at which their transactions began.
+///
+/// Property: *transaction ids increase and are never reused*.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TxnId {
     /// The coordinating node.
@@ -122,6 +124,8 @@ pub enum Outcome {
 }
 
 /// Why a transaction was aborted.
+///
+/// Property: *Finished has the right request, transaction and reason*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
     /// The participant with this id voted no.
@@ -136,6 +140,8 @@ pub enum Reason {
 }
 
 /// The reason why a coordinator refused to begin a transaction.
+///
+/// Property: *Begin is rejected exactly if invalid or busy, without effect*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rejection {
     /// This node has reached its limit of open transactions: try again later.

@@ -34,7 +34,7 @@
 //! messages to send and timers to arm. Most functions in the table are private methods of [`Commit`]. The TLA+ column
 //! names the action in `specs/commit/Commit.tla`, and the operator that it applies. The last column names the property
 //! that the model checker uses to guard the rule. AC1 to AC5 are the book's conditions for atomic commitment; see also
-//! [`invariants`].
+//! [`invariants`]. Elsewhere in this crate, a paragraph that begins with "Property" names such a property too.
 //!
 //! | rule | function | TLA+ | property |
 //! |---|---|---|---|
@@ -128,6 +128,8 @@
 //! that it began but has no record of. The answer is *aborted* if that transaction is later than the latest forgotten
 //! one, and *unknown* otherwise.
 //!
+//! Property: *a query gets the outcome that the coordinator knows*.
+//!
 //! # Messages that do not wait for the disk
 //!
 //! A message or output normally waits until all earlier records are durable. Under load, some records of other
@@ -142,6 +144,8 @@
 //!
 //! So under any load, a transaction in blocking mode waits for only two consecutive log syncs before all resources are
 //! notified. The participants sync their votes in parallel, and then the coordinator syncs the decision.
+//!
+//! Property: *prepare requests and decisions skip the disk as documented*.
 //!
 //! # Non-blocking mode
 //!
@@ -171,6 +175,9 @@
 //! majority of the former members. A removed participant counts as having acknowledged. If the coordinator was removed,
 //! the participants decide without it (`termination.rs`).
 //!
+//! Properties: *a commit ends exactly when all remaining participants have acknowledged*; *every prepared resource
+//! receives a decision*.
+//!
 //! # Assumptions
 //!
 //! - After a resource has voted yes with [`Command::Prepared`], it can still commit and still abort after any crash. It
@@ -180,7 +187,8 @@
 //!   the crash has lost the node's vote, the node durably refuses the transaction before the resource undoes it. The
 //!   refusal prevents a yes vote if the prepare request arrives again.
 //! - A resource is lost together with its member's disk. For a resource that can outlive its member, use [`external`].
-//! - Members are not Byzantine. A node ignores invalid messages, and does not panic on them.
+//! - Members are not Byzantine. A node ignores invalid messages, and does not panic on them. Property: *an invalid
+//!   message has no effect*.
 
 #![allow(
     rustdoc::private_intra_doc_links,
@@ -230,11 +238,15 @@ pub struct Commit<W> {
 
 impl<W: Work> Commit<W> {
     /// The node's state as a coordinator.
+    ///
+    /// Property: *accessors agree with the node's inputs and effects*.
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
     }
 
     /// The node's state as a participant.
+    ///
+    /// Property: *accessors agree with the node's inputs and effects*.
     pub fn participant(&self) -> &Participant {
         &self.participant
     }

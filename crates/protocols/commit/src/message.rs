@@ -20,15 +20,22 @@ pub enum Message<W> {
     /// A participant's vote. A participant repeats an unanswered yes vote to ask the coordinator for its decision.
     Voted { txn: TxnId, vote: Vote },
     /// The coordinator's decision.
+    ///
+    /// Property: *a coordinator sends its decision to the participants*.
     Decided { txn: TxnId, decision: Decision },
     /// A participant confirms that it and its resource have committed.
     Acknowledged { txn: TxnId },
     /// The coordinator reports that all participants have committed, so the receiver can drop the transaction.
+    ///
+    /// Properties: *a commit ends exactly when all remaining participants have acknowledged*; *every transaction ends,
+    /// and the members become idle*.
     Forget { txn: TxnId },
     /// An uncertain participant asks another participant for the decision.
     ///
     /// A member also sends this message to all members if its resource has prepared a transaction of which it has no
     /// record. The coordinator of that [inherited](crate::external) transaction answers with `Decided`.
+    ///
+    /// Property: *a participant asks for a missing decision, and answers inquiries*.
     Inquire { txn: TxnId },
     /// The answer to an inquiry, from another participant. The sender either knows the decision, or has not voted yes
     /// and therefore aborts.
@@ -67,6 +74,9 @@ pub enum Command<W> {
     ///
     /// A repeated request id refers to the existing transaction as long as the coordinator has it open or remembers its
     /// commit. If that transaction was aborted, the repeated request begins a new one.
+    ///
+    /// Properties: *a repeated Begin gets its transaction and its outcome*; *a remembered request commits at most
+    /// once*; *a caller that repeats Begin receives an outcome*.
     Begin {
         /// The caller's request id.
         request: RequestId,
@@ -77,6 +87,8 @@ pub enum Command<W> {
     },
     /// A caller asks for the outcome of a transaction. If the transaction is not decided yet, the node does not wait
     /// for the decision, and answers `Outcome::Unknown`.
+    ///
+    /// Property: *a query gets the outcome that the coordinator knows*.
     Ask {
         /// The caller's request id.
         request: RequestId,
@@ -84,6 +96,9 @@ pub enum Command<W> {
     },
     /// The resource has durably prepared its share, or votes no. After a restart, a resource repeats this command for
     /// every prepared transaction whose decision it does not know.
+    ///
+    /// Properties: *a participant votes as its resource does, unless settled or full*; *every prepared resource
+    /// receives a decision*.
     Prepared {
         txn: TxnId,
         /// The resource's vote.
@@ -97,18 +112,25 @@ pub enum Command<W> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<W> {
     /// Gives the caller the id of its transaction, for use in [`Command::Ask`].
+    ///
+    /// Property: *transaction ids increase and are never reused*.
     Begun {
         /// The caller's request id.
         request: RequestId,
         txn: TxnId,
     },
     /// Notifies the caller that the transaction was not begun, and has no effect.
+    ///
+    /// Property: *Begin is rejected exactly if invalid or busy, without effect*.
     Rejected {
         /// The caller's request id.
         request: RequestId,
         rejection: Rejection,
     },
     /// Reports the outcome of a transaction to the caller.
+    ///
+    /// Properties: *Finished has the right request, transaction and reason*; *AC1: participants that decide decide the
+    /// same*.
     Finished {
         /// The caller's request id.
         request: RequestId,
@@ -116,6 +138,8 @@ pub enum Output<W> {
         outcome: Outcome,
     },
     /// Asks the resource to prepare `work`, and to answer with [`Command::Prepared`].
+    ///
+    /// Properties: *each resource gets its own work*; *a committed transaction is not prepared again*.
     Prepare {
         txn: TxnId,
         /// This node's share of the work.
@@ -123,12 +147,17 @@ pub enum Output<W> {
     },
     /// Instructs the resource to commit, and to answer with [`Command::Done`]. The output is repeated until that answer
     /// arrives, and again after a restart.
+    ///
+    /// Properties: *a resource gets the decision that its node learns, and no other*; *AC3: commit only if all have
+    /// voted yes*.
     Commit { txn: TxnId },
     /// Instructs the resource to abort, and to answer with [`Command::Done`]. If the resource does not know the
     /// transaction, it has nothing to undo.
     ///
     /// A node that has voted yes repeats this output until `Done` arrives, and again after a restart. A node that has not
     /// voted yes repeats it whenever the resource reports the transaction as prepared.
+    ///
+    /// Property: *a resource gets the decision that its node learns, and no other*.
     Abort { txn: TxnId },
 }
 

@@ -9,6 +9,10 @@
 //! aborted just before its removal, because a vote was late or because another removed participant voted no. The
 //! machine in [`external`](crate::external) does not take this risk.
 //!
+//! A remaining participant can also have passed such an abort to its resource, and then lost its record of it in a
+//! crash. So for these transactions the checker requires weaker forms of AC1 and AC3: a commit needs the yes of every
+//! remaining participant, and contradicts no abort that a remaining member has reported since its last crash.
+//!
 //! Without the coordinator, only the participants remember a commit. So each participant keeps a committed transaction
 //! until all the others have decided.
 

@@ -1,12 +1,12 @@
 //! Descriptions of a node's state, for counterexamples and for the interactive state explorer.
 
-use quorate_commit::{Decision, Phase, Stage, TxnId};
+use quorate_commit::{Commit, Decision, Phase, Stage, TxnId, Work};
 use quorate_model::Field;
 
 use crate::Node;
 
 /// The transactions that a node coordinates, each with its stage.
-fn coordinated(node: &Node) -> Vec<(TxnId, String)> {
+fn coordinated<W: Work>(node: &Commit<W>) -> Vec<(TxnId, String)> {
     let open = node.coordinator().open().map(|(txn, open)| {
         let stage = match &open.stage {
             Stage::Voting(missing) => format!("waits for votes of {missing:?}"),
@@ -21,7 +21,7 @@ fn coordinated(node: &Node) -> Vec<(TxnId, String)> {
 }
 
 /// The transactions in which a node is a participant, each with its phase.
-fn joined(node: &Node) -> Vec<(TxnId, String)> {
+fn joined<W: Work>(node: &Commit<W>) -> Vec<(TxnId, String)> {
     let joined = node.participant().joined().map(|(txn, part)| {
         let phase = match part.phase {
             Phase::Preparing => "prepares",
@@ -39,7 +39,7 @@ fn joined(node: &Node) -> Vec<(TxnId, String)> {
 }
 
 /// Describes a node in one line.
-pub(crate) fn line(node: &Node) -> String {
+pub(crate) fn line<W: Work>(node: &Commit<W>) -> String {
     let mut parts = Vec::new();
     for (role, transactions) in [
         ("coordinator of", coordinated(node)),

@@ -3,7 +3,7 @@
 //! This module is left out of unit test builds, so that they need not compile the model checker and simulator for
 //! two-phase commit.
 
-use crate::{liveness, replacement, simulation};
+use crate::{liveness, replacement, service, simulation};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
 use quorate_simulator::{Simulated, run_encoded};
@@ -17,15 +17,26 @@ pub static ENTRY: Entry = Entry {
     configurations: |scope| {
         let mut all = boxed(crate::scope(scope));
         all.extend(boxed(replacement::scope(scope)));
+        all.extend(boxed(service::scope(scope)));
         all
     },
-    liveness: |scope| liveness_checks(liveness::scope(scope)),
+    liveness: |scope| {
+        let mut all = liveness_checks(liveness::scope(scope));
+        all.extend(liveness_checks(service::scope(scope)));
+        all
+    },
     simulations: &[
         Simulated {
             name: "commit",
             about: "two to five nodes that commit transactions, their resources and callers",
             is_mutant: false,
             run: |plan| run_encoded(plan, simulation::drawn),
+        },
+        Simulated {
+            name: "commit-service",
+            about: "transactions while members are removed and replaced, with an operator",
+            is_mutant: false,
+            run: |plan| run_encoded(plan, service::simulation::drawn),
         },
         Simulated {
             name: "commit-amnesia",

@@ -12,6 +12,7 @@
 //! coordinator.
 //!
 //! [`replacement`] is a second model, in which a new node replaces a lost member and takes over that member's resource.
+//! [`service`] is a third one, which checks the liveness of that design and the answers to callers and operators.
 //!
 //! A resource that has undone a transaction can vote again if it receives another prepare request. Both this model and
 //! the TLA+ specification allow that second vote. The checker needs it to detect two mutants (deliberately injected
@@ -31,6 +32,7 @@ mod properties;
 pub mod refinement;
 pub mod replacement;
 mod scopes;
+pub mod service;
 pub mod simulation;
 #[doc(hidden)]
 pub mod tour;
@@ -124,13 +126,6 @@ impl CommitModel {
                 };
                 (request, txn, participants)
             })
-    }
-
-    /// Returns the participants of `txn`, or an empty slice if the id `txn` has not been reported to a caller yet.
-    fn participants(&self, surroundings: &Surroundings, txn: TxnId) -> &[NodeId] {
-        let mut callers = self.planned.iter().zip(surroundings.callers());
-        let own = callers.find(|(_, caller)| caller.txn == Some(txn));
-        own.map_or(&[], |((_, participants), _)| participants)
     }
 
     fn with_liveness(self, liveness: Liveness<Self>) -> Self {
@@ -290,10 +285,11 @@ impl Protocol for CommitModel {
         for (node, txn, resource) in surroundings.resources() {
             let nodes = self.nodes.iter().zip(state.nodes());
             let mut own = nodes.filter(|(id, _)| **id == node);
-            let awaited = own.any(|(_, node)| {
-                let phase = node.machine().and_then(|one| one.participant().phase(txn));
-                matches!(phase, Some(Phase::Decided { done: false, .. }))
-            });
+            let awaited = resource.done
+                && own.any(|(_, node)| {
+                    let phase = node.machine().and_then(|one| one.participant().phase(txn));
+                    matches!(phase, Some(Phase::Decided { done: false, .. }))
+                });
             let commands = resource.commands(txn, crashed, refuses, awaited);
             out.extend(commands.map(|command| Request {
                 client: resource_of(node),

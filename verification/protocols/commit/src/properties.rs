@@ -2,7 +2,9 @@
 
 use super::{CommitModel, Limits, Node};
 use quorate_commit::invariants::{AC1, AC3};
-use quorate_commit::{Decision, Message, Mode, Phase, Record, Stage, TxnId, Vote, invariants};
+use quorate_commit::{
+    Decision, Durable, Message, Mode, Phase, Record, Stage, TxnId, Vote, invariants,
+};
 use quorate_machine::NodeId;
 use quorate_model::{Property, State, Up, ensure};
 use std::collections::BTreeSet;
@@ -46,11 +48,11 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
             "a yes vote is durable until its transaction ends",
             |state: &Found, model| {
                 check_committed_participants(state, model, |node, txn| {
-                    let mut own = model.nodes.iter().zip(state.nodes());
+                    let mut own = model.nodes.iter().zip(state.disks());
                     let resource = state.clients().resource(node, txn);
                     let done = resource.done && resource.told == Some(Decision::Commit);
-                    let durable = |(id, one): (&NodeId, &quorate_model::Node<Node>)| {
-                        *id == node && (one.is_lost() || one.durable().votes.contains_key(&txn))
+                    let durable = |(id, disk): (&NodeId, Option<&Durable>)| {
+                        *id == node && disk.is_none_or(|disk| disk.votes.contains_key(&txn))
                     };
                     ensure(done || own.any(durable), || {
                         format!("{txn} is committed, and the disk of {node} has no vote for it")
@@ -61,10 +63,9 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
         Property::always_because(
             "no two disks hold different decisions",
             |state: &Found, model| {
-                let disks = || state.nodes().map(quorate_model::Node::durable);
-                ensure(invariants::agreement(disks()), || {
-                    let disks = model.nodes.iter().zip(disks());
-                    let disks = disks.map(|(id, disk)| format!("{id}: {disk:?}"));
+                ensure(invariants::agreement(state.disks().flatten()), || {
+                    let disks = model.nodes.iter().zip(state.disks());
+                    let disks = disks.filter_map(|(id, disk)| Some(format!("{id}: {:?}", disk?)));
                     Vec::from_iter(disks).join("; ")
                 })
             },
@@ -137,16 +138,22 @@ fn check_committed_participants(
     model: &CommitModel,
     holds: impl Fn(NodeId, TxnId) -> Result<(), String>,
 ) -> Result<(), String> {
-    let told = state.clients().told();
-    let told = told.filter(|(_, decision)| *decision == Decision::Commit);
-    let disks = state.nodes().flat_map(|node| &node.durable().committed);
-    let disks = disks.filter(|(_, committed)| committed.mode == Mode::Blocking);
-    let all = told.map(|(txn, _)| txn).chain(disks.map(|(txn, _)| *txn));
-    let all: BTreeSet<TxnId> = all.collect();
-    all.into_iter().try_for_each(|txn| {
-        let participants = model.participants(state.clients(), txn);
-        participants.iter().try_for_each(|node| holds(*node, txn))
-    })
+    let clients = state.clients();
+    let is_committed = |txn: TxnId| {
+        let mut nodes = model.nodes.iter();
+        let mut records = state.disks().filter_map(|disk| disk?.committed.get(&txn));
+        nodes.any(|node| clients.resource(*node, txn).told == Some(Decision::Commit))
+            || records.any(|committed| committed.mode == Mode::Blocking)
+    };
+    for ((_, participants), caller) in model.planned.iter().zip(clients.callers()) {
+        let committed = caller
+            .txn
+            .filter(|txn| caller.answers.committed || is_committed(*txn));
+        if let Some(txn) = committed {
+            participants.iter().try_for_each(|node| holds(*node, txn))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether the node has armed all the timers that it needs. A participant needs `Waiting` for each transaction
