@@ -26,6 +26,22 @@
 //! Caveats: the members are fixed, and there are no leases and no hand-over; these commands are refused. The slots after
 //! the last snapshot are kept in memory.
 //!
+//! # Promises and properties
+//!
+//! The outputs, refusals and accessors of [`Consensus`] name their properties in [`quorate_replicated`]. These are the
+//! promises of Multi-Paxos itself, with the names under which `quorate check multi-paxos` reports them:
+//!
+//! | promise | property |
+//! |---|---|
+//! | A chosen value never changes, and [`MultiPaxos::chosen`] covers only chosen values. | agreement per slot; the chosen prefix has no hole |
+//! | [`MultiPaxos::promised`] never decreases. | promises and executed slots never go back; a promise stands, across crashes |
+//! | [`MultiPaxos::slots`] has the member's votes. | memory and disk agree once synced; only a vote of a higher ballot replaces a vote; a ballot has one value in each slot |
+//! | [`MultiPaxos::is_leader`] means that phase 1 is complete. | a majority has promised each leader's ballot |
+//! | Slots are executed in order. | no hole is executed; applied entries are reported once, in order |
+//! | Hand-overs and changes of members are refused. | an unsupported command is refused as busy |
+//! | A snapshot is refused only if there is nothing new, or during a transfer. | a refusal has its documented reason; an idle member can take a snapshot |
+//! | The leader is stable. | without faults, the leader stays |
+//!
 //! # Differences from Raft
 //!
 //! | | Multi-Paxos | Raft |

@@ -9,6 +9,8 @@ use quorate_machine::NodeId;
 use std::sync::Arc;
 
 /// A request from a local client.
+///
+/// Properties: *an answer belongs to a request*; *without faults, every request is answered without a retry*.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<S: StateMachine> {
     /// Open a session.
@@ -33,8 +35,12 @@ pub enum Command<S: StateMachine> {
         query: S::Query,
     },
     /// Begin a snapshot of the node's own state, whatever its role. Ends in [`Output::Copied`], or as refused.
+    ///
+    /// Property: *outputs describe their snapshot*.
     Snapshot,
     /// Write a part of the state that [`Output::Copied`] had. Ends in [`Output::Saved`], or as refused.
+    ///
+    /// Property: *outputs describe their snapshot*.
     Save(Box<Part>),
     /// Transfer leadership to another member. Ends in [`Output::Became`] or a refusal; busy means that no member could
     /// take over in time. A successor that was slow may still be elected after the refusal.
@@ -209,11 +215,13 @@ pub enum Request {
 /// Why a request was refused. It had no effect and will have none.
 ///
 /// The only exception is a [`Command::HandOver`] that has timed out: its successor may still be elected.
+///
+/// Properties: *a refused request has no effect*; *a refusal has its documented reason*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// This node does not lead; the leader that it knows of, if any.
     NotLeader {
-        /// Where to try next.
+        /// Where to try next. Property: *a refusal names the known leader*.
         leader: Option<NodeId>,
     },
     /// Too many requests are waiting, the query has panicked, or the snapshot, hand-over or membership change is not
@@ -225,6 +233,8 @@ pub enum Refusal {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<S: StateMachine> {
     /// A session was opened; output by every node that applies the entry.
+    ///
+    /// Property: *applied entries are reported once, in order*.
     Opened {
         /// The client's nonce.
         nonce: u64,
@@ -232,6 +242,8 @@ pub enum Output<S: StateMachine> {
         session: SessionId,
     },
     /// A command was committed and applied (or found applied before); output by every node, in the order of the log.
+    ///
+    /// Properties: *applied entries are reported once, in order*; *clients see a linearizable history*.
     Applied {
         /// The index in the log.
         index: Index,
@@ -244,6 +256,8 @@ pub enum Output<S: StateMachine> {
         outcome: Outcome<S::Response>,
     },
     /// A linearizable read's answer.
+    ///
+    /// Properties: *clients see a linearizable history*; *a read follows the outputs that it reflects*.
     Answered {
         /// The caller's id.
         id: u64,
@@ -254,6 +268,8 @@ pub enum Output<S: StateMachine> {
     Refused { request: Request, refusal: Refusal },
     /// The node's role, term or known leader changed. If the node has stopped leading, the outcome of its unanswered
     /// requests is unknown: they may or may not be applied later.
+    ///
+    /// Properties: *outputs report every change of term, role and leader*; *a known leader has led the term*.
     Became {
         /// The current term.
         term: Term,
@@ -264,6 +280,8 @@ pub enum Output<S: StateMachine> {
     },
     /// A snapshot has begun. The application turns the state into bytes, on a thread of its own, and returns them with
     /// [`Command::Save`].
+    ///
+    /// Property: *outputs describe their snapshot*.
     Copied {
         /// The last entry that the state reflects.
         at: Position,
@@ -271,6 +289,8 @@ pub enum Output<S: StateMachine> {
     },
     /// A part of the node's own snapshot is durable. After the last part, the snapshot replaces the entries that it
     /// covers.
+    ///
+    /// Property: *outputs describe their snapshot*.
     Saved {
         /// The snapshot's position.
         at: Position,
@@ -279,10 +299,13 @@ pub enum Output<S: StateMachine> {
     },
     /// A snapshot has replaced this node's state: the leader's, or the stored one at a start. The changes up to it are
     /// not reported one by one.
+    ///
+    /// Property: *outputs describe their snapshot*.
     Installed {
         /// The snapshot's position.
         at: Position,
-        /// The index of the last entry in the snapshot that applied a command or opened a session.
+        /// The index of the last entry in the snapshot that opened a session, or was a write of an open session. A retry
+        /// counts too, but a write whose outcome is [`Outcome::Expired`] does not.
         applied: Index,
     },
     /// The members have changed, or their configuration is committed now. Also output at a start, if they are no longer
@@ -305,6 +328,8 @@ pub enum Output<S: StateMachine> {
 impl<S: StateMachine> Output<S> {
     /// The answer to [`Command::read_index`]: the outputs before it include every write that was answered before the
     /// read arrived. Its form is the opening of session 0, which never exists.
+    ///
+    /// Property: *a read follows the outputs that it reflects*.
     #[doc(hidden)]
     pub fn confirmed(id: u64) -> Self {
         let session = SessionId(0);

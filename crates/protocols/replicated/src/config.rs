@@ -18,6 +18,8 @@ pub struct Config<S: StateMachine> {
     /// election after a further random delay of up to the width of the range.
     pub election_ticks: Ticks,
     /// The time between two heartbeats, in ticks; well below the election timeout.
+    ///
+    /// Property: *without faults, the leader stays*.
     pub heartbeat_ticks: u32,
     /// How long a follower votes for no other node after a promise to its leader, in ticks. A
     /// restarted node votes for nobody for as long. Must be the same duration on every member, whatever its tick
@@ -30,18 +32,22 @@ pub struct Config<S: StateMachine> {
     pub pre_vote: bool,
     /// Whether a leader steps down when it gets no responses from a majority.
     pub check_quorum: bool,
-    /// Entries in one append message, at most.
+    /// Entries in one append message, at most. Property, of Multi-Paxos and ZAB: *a message respects the limits of a batch*.
     pub batch_entries: usize,
     /// Bytes of commands in one append message, at most (one entry always fits). A follower is sent up to sixteen times as
     /// many before it acknowledges any.
     pub batch_bytes: usize,
-    /// Entries sent to a follower and not acknowledged, at most.
+    /// Entries sent to a follower and not acknowledged, at most. Multi-Paxos sends one batch more to fill a hole.
+    ///
+    /// Property, of Multi-Paxos and ZAB: *proposals stay within the follower's window*.
     pub window_entries: usize,
     /// Commands, and likewise reads, that may wait at the leader; more are refused as busy.
+    ///
+    /// Property: *a refusal has its documented reason*.
     pub max_waiting: usize,
     /// Bytes of commands that may wait at the leader, at most (one command always may).
     pub max_waiting_bytes: usize,
-    /// Open sessions; beyond it the least recently used expire.
+    /// Open sessions; beyond it the least recently used expire. Property: *outcomes follow the table of sessions*.
     pub max_sessions: u32,
     /// The replicated state before the first entry.
     pub genesis: Replicated<S>,

@@ -11,18 +11,24 @@ use std::sync::Arc;
 /// # Contract
 ///
 /// - Indices are dense and start at 1. Every member [executes](Replicated::execute) the same payloads in the order of
-///   their indices, and emits the resulting outputs.
+///   their indices, and emits the resulting outputs. Properties: *state-machine safety*; *applied entries are reported
+///   once, in order*.
 /// - Every change of term, role or leader is reported by [`Output::Became`]. That output also ends the requests that
-///   a former leader has not answered: their outcome is unknown.
+///   a former leader has not answered: their outcome is unknown. Property: *outputs report every change of term, role and
+///   leader*.
 /// - [`Output::Refused`] means that the request never takes effect. A protocol refuses the commands that it does not
-///   support, such as [`Command::HandOver`], as busy.
+///   support, such as [`Command::HandOver`], as busy. Properties: *a refused request has no effect*; *an unsupported command
+///   is refused as busy*.
 /// - [`Output::Answered`] reflects every write that was answered before the read arrived, and follows the outputs of
-///   the writes that it reflects.
+///   the writes that it reflects. Properties: *clients see a linearizable history*; *a read follows the outputs that it
+///   reflects*.
 /// - [`Command::Snapshot`] ends in [`Output::Copied`] and [`Command::Save`] in [`Output::Saved`], unless they are
-///   refused. Loading a snapshot, at a start or from a peer, is reported by [`Output::Installed`].
+///   refused. Loading a snapshot, at a start or from a peer, is reported by [`Output::Installed`]. Property: *outputs
+///   describe their snapshot*.
 /// - A leader's [log](Consensus::last_index) reaches every entry that was applied in its term or an earlier one, at the
-///   latest a second after its election. The runtime stops a member that has applied more.
-/// - A member that has lost its disk recovers through [`Machine::restore`].
+///   latest a second after its election. The runtime stops a member that has applied more. Property: *the log reaches every
+///   applied entry*.
+/// - A member that has lost its disk recovers through [`Machine::restore`]. Property: *committed is durable*.
 pub trait Consensus<S: StateMachine>:
     Machine<Config = Config<S>, Command = Command<S>, Output = Output<S>>
 {
@@ -36,49 +42,62 @@ pub trait Consensus<S: StateMachine>:
     #[doc(hidden)]
     const HAS_READ_INDEX: bool = false;
 
-    /// The replicated state as of [`Consensus::commit`].
+    /// The replicated state as of [`Consensus::commit`]. Property: *state-machine safety*.
     fn replicated(&self) -> &Replicated<S>;
 
-    /// The last applied index. All earlier ones are applied too.
+    /// The last applied index. All earlier ones are applied too. Property: *applied entries are reported once, in order*.
     fn commit(&self) -> Index;
 
     /// The end of this member's log before its first hole, committed or not. At least [`Consensus::commit`].
+    ///
+    /// Property: *the log reaches every applied entry*.
     fn last_index(&self) -> Index;
 
-    /// The current term, ballot or epoch.
+    /// The current term, ballot or epoch. Property: *outputs report every change of term, role and leader*.
     fn term(&self) -> Term;
 
-    /// The current role.
+    /// The current role. Property: *outputs report every change of term, role and leader*.
     fn role_name(&self) -> RoleName;
 
-    /// The leader that this member knows of: itself if it leads.
+    /// The leader that this member knows of: itself if it leads. Property: *a known leader has led the term*.
     fn leader(&self) -> Option<NodeId>;
 
-    /// The snapshot that has replaced the beginning of the log.
+    /// The snapshot that has replaced the beginning of the log. Property: *outputs describe their snapshot*.
     fn snapshot(&self) -> Option<&Arc<Snapshot>>;
 
     /// The payload at `index`. Present for every index after the snapshot and up to [`Consensus::commit`].
+    ///
+    /// Property: *applied entries are reported once, in order*.
     fn payload(&self, index: Index) -> Option<&Payload<S::Command>>;
 
     /// A timer that makes this leader send its commit index to the followers, if it may be fired early now. Without
     /// one, a write through a follower is answered only after the next heartbeat.
+    ///
+    /// Property: *the commit timer sends the commit index*.
     fn commit_timer(&self) -> Option<Self::Timer> {
         None
     }
 
     /// A timer that starts an election, if firing it early and repeatedly cannot disturb a leader. The runtime uses it
-    /// to shorten the first election after a start.
+    /// to shorten the first election after a start. Without [`Config::pre_vote`] every election raises the term, so the
+    /// promise is only that this member knows no leader.
+    ///
+    /// Property: *the election timer disturbs no leader*.
     fn election_timer(&self) -> Option<Self::Timer> {
         None
     }
 
     /// What `message` would add to the state of its receiver. A state machine on disk drops such messages while its
     /// store is behind, and does not start on a protocol without [`Consensus::HAS_CONTENTS`].
+    ///
+    /// Property: *a message adds what its contents say*.
     fn contents(_message: &Self::Message) -> Contents {
         Contents::Other
     }
 
     /// Returns the index up to which `message` reports entries of the current term as durable or committed. Used only to time spans.
+    ///
+    /// Property: *a commit follows the progress in a message*.
     #[doc(hidden)]
     fn progress_in(&self, _message: &Self::Message) -> Option<EntryProgress> {
         None

@@ -15,6 +15,12 @@
 //! | [`slow_disks`] | telling slow members from failed ones |
 //! | [`versions`] | changing to a later version of the application's state machine |
 //! | `wire` | the encodings of entries and snapshot parts (feature `wire`) |
+//!
+//! # Promises and properties
+//!
+//! A line that begins with "Property" names the property that checks a promise, as `quorate check` reports it. The crate
+//! `quorate-verify-consensus` defines the properties, and runs them on Raft, Multi-Paxos and ZAB. Its state machines have
+//! one version, so [`versions`] has a model of its own, and tests cover [`Output::Unreadable`].
 
 pub mod batch;
 mod command;

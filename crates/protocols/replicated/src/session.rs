@@ -114,6 +114,8 @@ const SNAPSHOT_VERSION: u8 = 1;
 const SNAPSHOT_WITH_MEMBERS: u8 = 2;
 
 /// How a command of a session ended.
+///
+/// Properties: *outcomes follow the table of sessions*; *each command is applied once*; *a retry gets the first answer*.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome<R> {
     /// Applied, now.

@@ -25,6 +25,22 @@
 //! Traces and the explorer write epoch 2 as `e2`, and its zxid with the counter 3 as `e2:3`. Outputs and the raw state
 //! use types that are shared with Raft, and show the same numbers as `t2` and `i3`.
 //!
+//! # Promises and properties
+//!
+//! The outputs, refusals and accessors of [`Consensus`] name their properties in [`quorate_replicated`]. These are the
+//! promises of ZAB itself, with the names under which `quorate check zab` reports them:
+//!
+//! | promise | property |
+//! |---|---|
+//! | All members deliver the same history, in primary order. | total order; integrity; local primary order; global primary order; primary integrity |
+//! | [`Zab::is_established`] is true for at most one member in an epoch. | one established leader per epoch |
+//! | [`Leader::initial`] covers everything that earlier epochs deliver. | a leader has all committed transactions |
+//! | [`Zab::epochs`] and [`Zab::log`] are what a restart recovers. | memory and disk agree once synced; no epoch is above the accepted one |
+//! | [`Learner::matched`] is durable on that member. | committed is durable |
+//! | Leadership transfers and membership changes are refused. | an unsupported command is refused as busy |
+//! | A snapshot is refused only if there is nothing new, or during a SNAP. | a refusal has its documented reason; an idle member can take a snapshot |
+//! | An established leader stays while a majority answers. | without faults, the leader stays |
+//!
 //! # Differences from ZooKeeper
 //!
 //! - The wire protocol is not ZooKeeper's.

@@ -2,4 +2,5 @@
 
 mod golden;
 mod repairs;
+mod versions;
 mod wire;
