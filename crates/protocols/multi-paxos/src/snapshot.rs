@@ -6,7 +6,7 @@
 use crate::slots::all_runs;
 use crate::{Accepted, Ballot, Message, MultiPaxos, Record, Role, Slots};
 use quorate_machine::{Effects, NodeId};
-use quorate_replicated::transfer::Incoming;
+use quorate_replicated::transfer::{Incoming, RESEND_HEARTBEATS, Transfer};
 use quorate_replicated::{
     Config, Index, Output, Part, Position, Replicated, Request, Snapshot, StateCopy, StateMachine,
     Term, batch,
@@ -71,12 +71,15 @@ impl<S: StateMachine> MultiPaxos<S> {
     }
 
     /// Whether a member that answers is receiving the present snapshot. A new one would restart the transfer.
-    fn is_sending(&self) -> bool {
+    fn is_sending(&self, config: &Config<S>) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
         };
+        // Only a quorum check clears `is_active`. Without one, a member counts as failed once its part is overdue, because
+        // any answer would have caused the part to be sent again.
+        let is_live = |one: Transfer| config.check_quorum || one.waited < RESEND_HEARTBEATS;
         let mut progress = leader.progress.iter();
-        progress.any(|of| of.is_active && of.transfer.is_some())
+        progress.any(|of| of.is_active && of.transfer.is_some_and(is_live))
     }
 
     /// Begins a snapshot of this member's own state.
@@ -85,7 +88,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         let is_possible = S::snapshots().is_some()
             && self.executed > self.slots.base()
             && batch::fit_one_step::<S>(later());
-        if !is_possible || self.is_receiving() || self.is_sending() {
+        if !is_possible || self.is_receiving() || self.is_sending(config) {
             return fx.output(Output::busy(Request::Snapshot));
         }
         let at = position(self.executed);

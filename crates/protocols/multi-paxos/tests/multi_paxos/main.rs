@@ -5,3 +5,4 @@ mod golden;
 mod messages;
 mod repairs;
 mod steps;
+mod versions;

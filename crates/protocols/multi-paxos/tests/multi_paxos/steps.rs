@@ -1,9 +1,11 @@
-//! Behaviour that no model reaches: long backlogs, messages that are too large, and slow disks.
+//! Behaviour that no model reaches: long backlogs, messages that are too large, slow disks and long outages.
 
 use crate::golden::Paxos;
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_multi_paxos::{Ballot, Consensus, Durable, MultiPaxos, Record, Run, Timer};
-use quorate_replicated::{Command, Config, Index, Payload, RoleName, batch};
+use quorate_replicated::{
+    Command, Config, Index, Payload, Position, RoleName, Snapshot, Term, batch, transfer,
+};
 use quorate_scripts::consensus::{Op, Register, Replicas};
 use quorate_scripts::{Cluster, Result};
 
@@ -120,4 +122,52 @@ fn a_leader_whose_disk_stalls_steps_down() -> Result {
         }
     }
     Err("the leader stays, although it can answer no client".into())
+}
+
+/// Commits an entry at `leader`, and asks it for a snapshot. Returns whether it has taken one.
+fn compacts(group: &mut Cluster<Replicas<Paxos>>, leader: NodeId) -> Result<bool> {
+    group.command(leader, Command::Open { nonce: 1 })?;
+    group.run(true)?;
+    let member = group.machine(leader)?;
+    let (index, parts) = (member.commit(), member.replicated().save(24));
+    let at = Position {
+        term: Term(0),
+        index,
+    };
+    group.command(leader, Command::Snapshot)?;
+    for part in (Snapshot { at, parts }).all_parts() {
+        group.command(leader, Command::Save(Box::new(part)))?;
+    }
+    group.run(true)?;
+    Ok(group.machine(leader)?.slots().base() == index)
+}
+
+#[test]
+fn a_member_that_fails_during_a_transfer_does_not_prevent_snapshots() -> Result {
+    let [n1, _, n3] = MEMBERS;
+    let config = Config {
+        pre_vote: false,
+        check_quorum: false,
+        ..Config::new(n1, MEMBERS, Register::default())
+    };
+    let mut group = Cluster::new(Replicas::with_config(config), &MEMBERS)?;
+    group.crash(n3, 0)?;
+    group.fire(n1, Timer::Election)?;
+    group.run(true)?;
+    assert!(compacts(&mut group, n1)?);
+
+    // The answer to a heartbeat starts the transfer.
+    group.recover(n3)?;
+    group.fire(n1, Timer::Heartbeat)?;
+    group.deliver((n1, n3), 0, false)?;
+    group.sync(n3, usize::MAX)?;
+    group.deliver((n3, n1), 0, false)?;
+    group.crash(n3, 0)?;
+    assert!(!compacts(&mut group, n1)?, "the transfer may continue");
+
+    for _ in 0..transfer::RESEND_HEARTBEATS {
+        group.fire(n1, Timer::Heartbeat)?;
+    }
+    assert!(compacts(&mut group, n1)?);
+    Ok(())
 }
