@@ -115,8 +115,8 @@
 //!
 //! # Promises to the application
 //!
-//! The properties in this table judge a node by its commands, outputs and messages. The simulation checks all of them
-//! except the one about refused changes, which only the searches check.
+//! These properties judge a node by its commands, outputs, messages and records. Most of them are checked in the
+//! simulation. Those of membership changes are also checked in small searches.
 //!
 //! | promise | property |
 //! |---|---|
@@ -126,18 +126,22 @@
 //! | A refused write, read or opening has no effect. | a refused request has no effect |
 //! | [`Refusal`] gives the reason, and names the known leader. | a refusal has its documented reason; a refusal names the known leader |
 //! | [`Output::Became`] reports every change of [`Raft::term`], [`Raft::role`] and [`Raft::leader`]. | outputs report every change of term, role and leader; a known leader has led the term |
-//! | [`Output::Copied`], [`Output::Saved`] and [`Output::Installed`] describe their snapshot. | outputs describe their snapshot |
+//! | [`Output::Copied`], [`Output::Saved`] and [`Output::Installed`] describe their snapshot. | outputs describe their snapshot; a snapshot is refused only for its documented reasons |
 //! | [`Output::Unreadable`] reports a snapshot that cannot be decoded, or an entry of a later version. | a node reports data that it cannot read |
 //! | [`Output::Members`] reports every change of [`Raft::members`] and [`Raft::members_at`]. | the last output of members equals the node's members |
 //! | [`Command::ChangeMembers`] changes nothing unless `after` names the latest configuration. | a change that is based on another configuration is refused |
 //! | A change is refused only for its documented reasons, and then never takes effect. | a change is begun or refused as documented; a refused change does not take effect |
 //! | A change ends, also if a new member stays down and the leader changes. | a change ends with the requested voters or the former ones; a change of members ends |
+//! | New members catch up before they vote, and get time as long as all of them reply. | a new member gets a vote only after it has the log; only the replies of all learners restart their timeout |
 //! | [`Command::HandOver`] chooses the most up-to-date voter, or is refused. A slow successor may be elected after the refusal. | a hand-over goes to a suitable successor, or is refused |
 //! | A leader respects the limits of [`Config`] on batches and unacknowledged entries. | a leader fills the window of a follower, and does not exceed it |
 //! | [`Consensus::commit_timer`] may be fired early. | the commit timer sends the commit index, and hastens nothing else |
 //! | With pre-vote, [`Consensus::election_timer`] may be fired early. | the election timer asks for pre-votes, and disturbs no leader |
 //! | [`Consensus::contents`] and `progress_in` describe a message. | a message adds what its contents say; the progress in a message is what its sender has stored or committed |
 //! | [`Raft::disputed`], [`Raft::has_lost`] and [`Raft::contradiction`] detect lost entries, and raise no false alarm. | a follower that has lost an acknowledged entry is noticed; a leader that contradicts a committed entry is noticed; no loss is reported while all disks keep their entries |
+//! | A node does not help to depose a live leader, and a leader that is cut off steps down. | a node supports only candidates that could win, and none against its leader; a leader without replies from a majority steps down |
+//! | Slow disks pause timers, and a leader with a much slower disk steps down. | a timer waits for a slow disk only if the node needs that disk; a leader steps down if, and only if, its disk is much slower |
+//! | A message that no correct peer sends replaces no committed entry. | an impossible message changes no log and no count |
 //! | A group without faults needs no election and no retry. | without faults, the leader stays; without faults, every request is answered without a retry |
 //!
 //! # Limits

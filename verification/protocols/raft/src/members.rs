@@ -7,6 +7,7 @@ use quorate_raft::{Index, Members, Output, Payload, Progress, Raft, Role, StateM
 use std::sync::Arc;
 
 pub(crate) const REPORTED: &str = "the last output of members equals the node's members";
+const CAUGHT_UP: &str = "a new member gets a vote only after it has the log";
 const REFUSED: &str = "a refused change does not take effect";
 
 /// The fields of an `Output::Members`.
@@ -46,6 +47,9 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     }
     if !limits.changes.is_empty() {
         all.push(Property::always_because(REFUSED, refused_has_no_effect));
+    }
+    if !limits.changes.is_empty() && limits.joins > 0 && limits.lost_disks == 0 {
+        all.push(Property::always_because(CAUGHT_UP, new_voters_have_the_log));
     }
     if records_reports(limits) {
         all.push(Property::always_because(REPORTED, members_are_reported));
@@ -110,6 +114,24 @@ fn refused_has_no_effect(state: &State<RaftModel>, _: &RaftModel) -> Result<(), 
         Some(members) => Err(format!("{members:?} is committed")),
         None => Ok(()),
     }
+}
+
+/// Checks that each voter which a joint configuration adds has stored the entry that made it a learner.
+fn new_voters_have_the_log(state: &State<RaftModel>, model: &RaftModel) -> Result<(), String> {
+    let entries = (1..).map(Index).zip(state.clients().committed.entries());
+    let mut learning = entries.filter_map(|(index, entry)| match &entry.payload {
+        Payload::Members(members) if !members.next.is_empty() => Some(index),
+        _ => None,
+    });
+    let first = learning.next().unwrap_or(Index(u64::MAX));
+    let mut nodes = model.nodes().iter().zip(state.nodes());
+    let behind = nodes.find(|(id, node)| {
+        let is_voter = || state.machines().any(|raft| raft.members().has_vote(**id));
+        !model.founders().contains(id) && node.durable().log.last().index < first && is_voter()
+    });
+    behind.map_or(Ok(()), |(id, node)| {
+        Err(format!("{id} has {:?}", node.durable()))
+    })
 }
 
 /// Whether the operator requests several membership changes, so that a member can be removed and added again.

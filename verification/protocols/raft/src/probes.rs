@@ -6,13 +6,16 @@
 
 pub(crate) mod changes;
 pub(crate) mod data_loss;
+pub(crate) mod elections;
+pub(crate) mod faulty_peers;
 pub(crate) mod flow;
 pub(crate) mod hand_over;
 pub(crate) mod runtime;
+pub(crate) mod slow_disks;
 pub(crate) mod unreadable;
 
 use quorate_machine::{Effects, Event, Machine, NodeId, Promise, TimerEffect};
-use quorate_raft::{Config, Durable, Message, Output, Raft, StateMachine, Timer};
+use quorate_raft::{Config, Durable, Message, Output, Raft, Role, StateMachine, Timer};
 
 /// A copy of a node, with the effects of its latest step.
 struct Probe<'a, S: StateMachine> {
@@ -40,6 +43,18 @@ impl<'a, S: StateMachine> Probe<'a, S> {
     fn step(&mut self, event: Event<Raft<S>>) {
         self.fx = Effects::new();
         self.raft.step(self.config, event, &mut self.fx);
+    }
+
+    /// Lets the member `from` acknowledge the whole log, if this node leads.
+    fn acknowledge_log(&mut self, from: NodeId) {
+        if let Role::Leader(leader) = self.raft.role() {
+            let message = Message::Appended {
+                term: self.raft.term(),
+                matched: self.raft.log().last().index,
+                round: leader.round(),
+            };
+            self.step(Event::Receive { from, message });
+        }
     }
 
     fn arms(&self, timer: Timer) -> bool {

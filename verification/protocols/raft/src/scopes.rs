@@ -244,6 +244,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 terms: 1,
                 entries: 5,
                 in_flight: 1,
+                candidates: 1,
                 retries: 1,
                 open_sessions: true,
                 scripts: vec![vec![Op::Open, Op::Append(1)], vec![Op::Open, Op::Append(2)]],

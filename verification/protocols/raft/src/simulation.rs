@@ -12,10 +12,11 @@
 //! other step can violate them.
 //!
 //! `operator.rs` checks the answers to the operator's requests, and `received.rs` the accessors that the runtime calls
-//! for each message. After some turns, one of the probes in `probes.rs` runs on a copy of the node.
+//! for each message. After some turns, `probing.rs` runs a probe on a copy of the node.
 
 pub mod leases;
 mod operator;
+mod probing;
 mod received;
 
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
@@ -24,9 +25,6 @@ use self::leases::Leases;
 use self::operator::Operator;
 use self::received::Received;
 use crate::RaftProtocol;
-use crate::members::progress;
-use crate::probes::unreadable::{UNREADABLE, unreadable};
-use crate::probes::{changes, data_loss, flow, hand_over, runtime};
 use quorate_machine::NodeId;
 use quorate_raft::{
     Command, Config, Durable, Index, Message, Output, Payload, Raft, Term, invariants,
@@ -43,10 +41,6 @@ const VOTE: &str = "a vote stands for its term, across crashes";
 /// The number of initial members is drawn from this list, so repeated values are more likely. Large groups are rare
 /// because their runs are slow.
 const FOUNDERS: &[u32] = &[2, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 6, 7];
-
-/// The number of turns, of any node, between two probes. It is prime, so that the probes do not follow a periodic
-/// exchange of heartbeats.
-const PROBE_TURNS: u64 = 101;
 
 fn violation(found: invariants::Contradiction) -> Violation {
     let name = found.property.split(':').next().unwrap_or_default();
@@ -78,10 +72,7 @@ pub struct RaftRun {
     received: Received,
     /// The nodes that have lost their disks.
     restored: BTreeSet<usize>,
-    /// The first violation in an output. `Simulate::told` cannot return it, so the end of the turn does.
-    told: Result<(), Violation>,
     turns: u64,
-    probes: u64,
     /// Present only in the simulation of [`leases`].
     leases: Option<Leases>,
 }
@@ -150,9 +141,7 @@ impl RaftRun {
             operator,
             received: Received::new(ids.len()),
             restored: BTreeSet::new(),
-            told: Ok(()),
             turns: 0,
-            probes: 0,
             ids,
             votes: BTreeMap::new(),
             damaged: BTreeSet::new(),
@@ -201,38 +190,9 @@ impl RaftRun {
         Ok(())
     }
 
-    /// Runs the next of the [probes](crate::probes) on `node`.
-    fn probe(&mut self, raft: &Raft<Ledger>, node: usize) -> Result<(), Violation> {
-        let config = &self.configs[node];
-        self.probes += 1;
-        let (property, result) = match self.probes % 9 {
-            0 => (changes::AFTER, changes::other_base(config, raft)),
-            1 => (changes::ANSWER, changes::latest_base(config, raft)),
-            2 => (runtime::COMMIT_TIMER, runtime::commit_timer(config, raft)),
-            3 => (
-                runtime::ELECTION_TIMER,
-                runtime::election_timer(config, raft),
-            ),
-            4 => (runtime::LIKE_A_READ, runtime::read_index(config, raft)),
-            5 => (
-                data_loss::CONTRADICTED,
-                data_loss::contradiction(config, raft),
-            ),
-            6 => (hand_over::HAND_OVER, hand_over::hand_over(config, raft)),
-            7 => (flow::WINDOW, flow::window(config, raft)),
-            _ => {
-                let followers = progress(raft).iter().filter(|of| of.member != config.id);
-                let behind = followers
-                    .filter(|of| of.matched > Index(0))
-                    .min_by_key(|of| of.matched);
-                let result = behind.map_or(Ok(()), |of| {
-                    let follower = &self.configs[of.member.0 as usize - 1];
-                    data_loss::disputed(config, raft, follower, of.matched)
-                });
-                (data_loss::DISPUTED, result)
-            }
-        };
-        result.map_err(|reason| Violation::new(property, reason))
+    /// Whether the run has probes, and checks each received message. The simulation of leases would only repeat that.
+    fn checks_accessors(&self) -> bool {
+        !self.is_mutant && self.leases.is_none()
     }
 
     /// Checks that the vote on a node's disk never changes within a term, even across crashes.
@@ -324,7 +284,7 @@ impl Simulate for RaftRun {
         from: NodeId,
         message: &Message<u64>,
     ) {
-        if !self.is_mutant {
+        if self.checks_accessors() {
             let sender = from.0 as usize - 1;
             let is_intact = !self.damaged.contains(&sender) && !self.restored.contains(&sender);
             let commit = self.past.commit();
@@ -333,17 +293,11 @@ impl Simulate for RaftRun {
     }
 
     fn turn_ended(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
-        std::mem::replace(&mut self.told, Ok(()))?;
-        let config = &self.configs[node];
-        self.operator.check_report(view, node, &config.members)?;
-        if self.turns == 0 {
-            unreadable(config).map_err(|reason| Violation::new(UNREADABLE, reason))?;
-        }
-        self.turns += 1;
-        if let Some(raft) = view.machine(node)
-            && self.turns.is_multiple_of(PROBE_TURNS)
-        {
-            self.probe(raft, node)?;
+        let founders = &self.configs[node].members;
+        self.operator.check_report(view, node, founders)?;
+        if self.checks_accessors() {
+            probing::probe(view, node, &self.configs, self.turns)?;
+            self.turns += 1;
         }
         match &mut self.leases {
             Some(leases) => leases.turn_ended(view, &self.ids, node),
@@ -355,16 +309,7 @@ impl Simulate for RaftRun {
         if let (Some(leases), Output::Answered { id, .. }) = (&mut self.leases, output) {
             leases.answered(node, *id);
         }
-        let verdict = match output {
-            Output::Unreadable { at } => {
-                let reason = format!("{} reports the intact {at:?}", self.ids[node]);
-                Err(Violation::new(UNREADABLE, reason))
-            }
-            _ => self.operator.output(node, output),
-        };
-        if self.told.is_ok() {
-            self.told = verdict;
-        }
+        self.operator.output(node, output);
     }
 
     fn operate(&mut self, node: usize, random: &mut Random) -> Option<Command<Ledger>> {

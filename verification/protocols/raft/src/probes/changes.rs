@@ -4,10 +4,12 @@ use super::Probe;
 use quorate_machine::{Event, NodeId};
 use quorate_model::ensure;
 use quorate_raft::{
-    Command, Config, Index, Members, Output, Raft, Refusal, Request, Role, StateMachine,
+    Command, Config, Index, Members, Message, Output, Position, Raft, Refusal, Request, Role,
+    StateMachine, Timer,
 };
 
 pub(crate) const AFTER: &str = "a change that is based on another configuration is refused";
+pub(crate) const LEARNERS: &str = "only the replies of all learners restart their timeout";
 pub(crate) const ANSWER: &str = "a change is begun or refused as documented";
 
 /// Checks that a request whose `after` is not the index of the latest configuration changes nothing.
@@ -61,6 +63,33 @@ pub(crate) fn latest_base<S: StateMachine>(
         })?;
     }
     Ok(())
+}
+
+/// Checks that a leader restarts `Timer::Learners` when each learner has replied once, and not when voters reply. The
+/// replies acknowledge no entry, like those of a learner that is loading a snapshot.
+pub(crate) fn learners<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
+    let members = raft.members();
+    let reply = |from| {
+        let message = Message::Installing {
+            term: raft.term(),
+            at: Position::default(),
+            next: 0,
+        };
+        Event::Receive { from, message }
+    };
+    let mut probe = Probe::new(config, raft, reply(config.id));
+    let mut restarts = u32::from(probe.arms(Timer::Learners));
+    for member in members.all() {
+        probe.step(reply(member));
+        restarts += u32::from(probe.arms(Timer::Learners));
+    }
+    let expected = raft.is_leader() && members.learners().next().is_some();
+    ensure(restarts == u32::from(expected), || {
+        format!(
+            "{} has {members:?}, and restarts the timeout {restarts} times",
+            config.id
+        )
+    })
 }
 
 /// The members to ask for: the goal of the current change, the current voters, one voter fewer, one more, and none.

@@ -5,8 +5,7 @@ use crate::members::progress;
 use quorate_machine::{Event, NodeId};
 use quorate_model::ensure;
 use quorate_raft::{
-    Command, Config, Flow, Index, Message, Output, Progress, Raft, Request, Role, StateMachine,
-    Timer,
+    Command, Config, Flow, Message, Output, Progress, Raft, Request, Role, StateMachine, Timer,
 };
 
 pub(crate) const HAND_OVER: &str = "a hand-over goes to a suitable successor, or is refused";
@@ -55,7 +54,7 @@ fn proceeds<S: StateMachine>(mut probe: Probe<'_, S>, best: &Progress) -> bool {
     let Some(chosen) = members.find(|of| Some(of.member) == leader.successor()) else {
         return false;
     };
-    let (from, round, last) = (chosen.member, leader.round(), probe.raft.log().last().index);
+    let (from, last) = (chosen.member, probe.raft.log().last().index);
     let is_best = (chosen.active, chosen.matched) == (best.active, best.matched);
     let is_ready = chosen.matched == last;
     if !is_best || notifies_all(&probe, from) != is_ready || !probe.arms(Timer::HandOver) {
@@ -63,27 +62,13 @@ fn proceeds<S: StateMachine>(mut probe: Probe<'_, S>, best: &Progress) -> bool {
     }
     // An acknowledgement may also commit a change of members, which begins a transfer of its own.
     if !is_ready && probe.raft.members().is_settled() {
-        probe.step(acknowledgement(&probe.raft, from, last, round));
+        probe.acknowledge_log(from);
         if !notifies_all(&probe, from) {
             return false;
         }
     }
     probe.step(Event::Timeout(Timer::HandOver));
     is_refused(&probe)
-}
-
-fn acknowledgement<S: StateMachine>(
-    leader: &Raft<S>,
-    from: NodeId,
-    matched: Index,
-    round: u64,
-) -> Event<Raft<S>> {
-    let message = Message::Appended {
-        term: leader.term(),
-        matched,
-        round,
-    };
-    Event::Receive { from, message }
 }
 
 fn notifies_all<S: StateMachine>(probe: &Probe<'_, S>, to: NodeId) -> bool {

@@ -1,14 +1,18 @@
-//! Probes of the timers that the runtime fires early, and of the read without a query.
+//! Probes of the timers that the runtime fires early, and of the commands that only the runtime sends.
 
 use super::Probe;
+use crate::members::progress;
 use quorate_machine::Event;
 use quorate_model::ensure;
-use quorate_raft::{Command, Config, Consensus, Flow, Message, Raft, Role, StateMachine, Timer};
+use quorate_raft::{
+    Command, Config, Consensus, Flow, Message, Output, Raft, Role, StateMachine, Timer,
+};
 
 pub(crate) const COMMIT_TIMER: &str =
     "the commit timer sends the commit index, and hastens nothing else";
 pub(crate) const ELECTION_TIMER: &str =
     "the election timer asks for pre-votes, and disturbs no leader";
+pub(crate) const SNAPSHOT: &str = "a snapshot is refused only for its documented reasons";
 pub(crate) const LIKE_A_READ: &str = "a request for the read index is handled like a read";
 
 /// The number of times that a probe fires the commit timer. It exceeds the heartbeats after which a snapshot part is
@@ -104,6 +108,27 @@ pub(crate) fn read_index<S: StateMachine<Query = ()>>(
         format!(
             "{} reacts with {index:?}, and to a read with {read:?}",
             config.id
+        )
+    })
+}
+
+/// Checks that a node begins a snapshot unless it has committed nothing since the last one, is receiving one from its
+/// leader, or is sending one to a follower that replies.
+pub(crate) fn snapshot<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
+    let incoming = raft.incoming_snapshot();
+    let receives = incoming.is_some_and(|incoming| incoming.leader == Some(raft.term()));
+    let mut followers = progress(raft).iter();
+    let sends = followers.any(|of| of.active && matches!(of.flow, Flow::Snapshot { .. }));
+    let is_possible = raft.commit() > raft.log().base().index && !receives && !sends;
+    let probe = Probe::new(config, raft, Event::Command(Command::Snapshot));
+    let is_begun = probe
+        .outputs()
+        .any(|output| matches!(output, Output::Copied { .. }));
+    ensure(is_begun == is_possible, || {
+        format!(
+            "{} outputs {:?}",
+            config.id,
+            Vec::from_iter(probe.outputs())
         )
     })
 }

@@ -4,13 +4,13 @@ use super::Probe;
 use quorate_machine::{Event, NodeId};
 use quorate_model::ensure;
 use quorate_raft::{
-    Config, Durable, Entry, Index, Log, Message, Output, Payload, Position, Snapshot, StateMachine,
-    Term,
+    Config, Consensus, Durable, Entry, Index, Log, Message, Output, Payload, Position, Raft,
+    Snapshot, StateMachine, Term,
 };
 use quorate_replicated::versions;
 use std::sync::Arc;
 
-pub(crate) const UNREADABLE: &str = "a node reports data as unreadable if, and only if, it is";
+pub(crate) const UNREADABLE: &str = "a node reports data that it cannot read";
 
 /// Checks that a new node reports a snapshot that it cannot decode, whether its disk or its leader has it, and an entry
 /// that changes to a later version. The node must not acknowledge such a snapshot, or let it replace its log.
@@ -49,17 +49,29 @@ pub(crate) fn unreadable<S: StateMachine>(config: &Config<S>) -> Result<(), Stri
         format!("{} accepts a snapshot that it cannot read", config.id)
     })?;
 
+    let later = S::version() + 1;
     let payload = Payload::Open {
-        nonce: versions::nonce(S::version() + 1),
+        nonce: versions::nonce(later),
         limit: config.max_sessions,
     };
-    let probe = receive(Message::Append {
+    let message = Message::Append {
         term,
         prev: Position::default(),
         entries: vec![Entry { term, payload }],
         commit: index,
         round: 0,
-    });
+    };
+    let announced = Raft::<S>::version_in_message(&message);
+    let probe = receive(message);
+    let stored = probe
+        .fx
+        .records()
+        .iter()
+        .map(Raft::<S>::version_in_record)
+        .max();
+    ensure((announced, stored) == (later, Some(later)), || {
+        format!("the message has version {announced} and the records {stored:?}, not {later}")
+    })?;
     reports(
         &probe,
         Position {

@@ -1,7 +1,7 @@
 //! Small configurations for the promises of a membership change: its outputs, its refusals and its timeout.
 
 use super::{base, changing, configuration, disk, members, no_clients, noop};
-use crate::probes::changes::{AFTER, ANSWER, latest_base, other_base};
+use crate::probes::changes::{AFTER, ANSWER, LEARNERS, latest_base, learners, other_base};
 use crate::{Digits, Limits, RaftModel};
 use quorate_machine::NodeId;
 use quorate_model::{Property, Protocol, State};
@@ -72,6 +72,7 @@ fn probes() -> Vec<Property<RaftModel>> {
         Property::always_because(ANSWER, |state, model| {
             each_leader(state, model, latest_base)
         }),
+        Property::always_because(LEARNERS, |state, model| each_leader(state, model, learners)),
     ]
 }
 

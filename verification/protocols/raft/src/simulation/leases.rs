@@ -40,7 +40,6 @@ pub fn drawn(random: &mut Random) -> RaftGroup {
             config.heartbeat_ticks = defaults.heartbeat_ticks;
         }
     }
-    run.configs.clone_from(&setup.configs);
     run.leases = Some(Leases {
         waiting: vec![Vec::new(); setup.configs.len()],
         local_reads: 0,

@@ -1,5 +1,5 @@
-//! The operator's requests in a simulated run, and the promises of their answers: `Output::Members`,
-//! `ChangeMembers::after` and `Command::read_index`.
+//! The operator's requests in a simulated run, and the promises of their answers: `Output::Members` and
+//! `ChangeMembers::after`. The shared simulation checks the answers to `Command::read_index`.
 
 use super::Ledger;
 use crate::members::{REPORTED, Report, check_report};
@@ -7,16 +7,14 @@ use crate::probes::changes::AFTER;
 use quorate_machine::NodeId;
 use quorate_raft::{Command, Index, Members, Output, Raft};
 use quorate_simulator::{Random, View, Violation};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const REQUESTED: &str = "a change ends with the requested voters or the former ones";
-const READ_INDEX: &str = "a read index follows every write that was applied before";
 
 /// A node that never starts. A change that adds it must be abandoned, by whichever node leads at its timeout.
 const ABSENT: NodeId = NodeId(99);
 
-/// The first id of a request for the read index. The ids of the clients' requests are lower.
+/// The ids of requests for the read index begin above this, and those of the clients' requests are lower.
 const FIRST_READ_ID: u64 = 1 << 40;
 
 /// The requests of the operator, and the outputs that the applications have seen.
@@ -33,12 +31,8 @@ pub(super) struct Operator {
     /// The voters before the latest committed change began.
     former: Vec<NodeId>,
     abandoned: u64,
-    /// For each node, the index of the last write that its outputs reflect.
-    applied: Vec<Index>,
-    /// The index of the last write that any node has reported as applied.
-    latest: Index,
-    /// The value of `latest` at each request for the read index, by the request's id.
-    reads: BTreeMap<u64, Index>,
+    /// The numbers of requests for the read index, and of their confirmations.
+    reads: u64,
     confirmed: u64,
 }
 
@@ -53,9 +47,7 @@ impl Operator {
             committed: (Index(0), Arc::new(members)),
             former: founders.to_vec(),
             abandoned: 0,
-            applied: vec![Index(0); ids.len()],
-            latest: Index(0),
-            reads: BTreeMap::new(),
+            reads: 0,
             confirmed: 0,
         }
     }
@@ -83,36 +75,20 @@ impl Operator {
     }
 
     pub(super) fn read_index(&mut self) -> Command<Ledger> {
-        let id = FIRST_READ_ID + self.reads.len() as u64;
-        self.reads.insert(id, self.latest);
-        Command::read_index(id)
+        self.reads += 1;
+        Command::read_index(FIRST_READ_ID + self.reads)
     }
 
     /// Forgets the outputs of a node that has crashed.
     pub(super) fn crashed(&mut self, node: usize) {
-        (self.reports[node], self.applied[node]) = (None, Index(0));
+        self.reports[node] = None;
     }
 
-    /// Records an output, and checks it if it confirms a read index.
-    pub(super) fn output(&mut self, node: usize, output: &Output<Ledger>) -> Result<(), Violation> {
-        match output {
-            Output::Members { .. } => self.reports[node] = Report::of(output),
-            Output::Applied { index, .. } => {
-                self.applied[node] = *index;
-                self.latest = self.latest.max(*index);
-            }
-            Output::Installed { at, .. } => self.applied[node] = at.index,
-            _ => {}
+    pub(super) fn output(&mut self, node: usize, output: &Output<Ledger>) {
+        if let Some(report) = Report::of(output) {
+            self.reports[node] = Some(report);
         }
-        let Some(id) = output.confirmed_read() else {
-            return Ok(());
-        };
-        self.confirmed += 1;
-        let (applied, needed) = (self.applied[node], self.reads.get(&id));
-        Violation::unless(needed.is_some_and(|it| applied >= *it), READ_INDEX, || {
-            let who = self.ids[node];
-            format!("{who} confirms read {id} after the write {applied}, and needs {needed:?}")
-        })
+        self.confirmed += u64::from(output.confirmed_read().is_some());
     }
 
     /// Checks that the outputs of `node` report its members. `founders` are the members in its `Config`.

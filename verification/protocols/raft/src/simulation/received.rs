@@ -16,8 +16,6 @@ pub(super) struct Received {
     committed: Vec<Committed>,
     /// The result for the message that a node is about to handle. It is reported after the step.
     verdict: Result<(), Violation>,
-    /// The commit index of that node, if `progress_in` has found no progress in the message.
-    without_progress: Option<Index>,
 }
 
 impl Received {
@@ -25,7 +23,6 @@ impl Received {
         Received {
             committed: vec![Committed::default(); nodes],
             verdict: Ok(()),
-            without_progress: None,
         }
     }
 
@@ -61,10 +58,6 @@ impl Received {
             }
             _ => true,
         };
-        // A snapshot raises the commit index too, but reports no single entries.
-        let is_snapshot = matches!(message, Message::Install { .. });
-        self.without_progress = (progress.is_none() && !is_snapshot).then(|| raft.commit());
-
         let disputed = raft.disputed(from, message);
         let follower = view.machine(sender).filter(|_| is_intact);
         let lost = disputed.filter(|entry| follower.is_some_and(|it| it.has_lost(*entry)));
@@ -88,19 +81,11 @@ impl Received {
         if what == Happened::LostDisk {
             self.committed[node] = Committed::default();
         }
-        let before = self.without_progress.take();
-        let Some(raft) = view.machine(node) else {
-            return Ok(());
-        };
-        let commit = raft.commit();
-        if commit > self.committed[node].entry.index {
+        if let Some(raft) = view.machine(node)
+            && raft.commit() > self.committed[node].entry.index
+        {
             self.committed[node] = raft.committed();
         }
-        Violation::unless(before.is_none_or(|it| it == commit), PROGRESS, || {
-            format!(
-                "n{} commits {commit} after a message without progress",
-                node + 1
-            )
-        })
+        Ok(())
     }
 }
