@@ -9,13 +9,15 @@ mod participant;
 
 use super::audited;
 use super::plan::Share;
-use super::properties::{INVALID_MESSAGES, Violation};
+use super::properties::{INSTRUCTIONS, INVALID_MESSAGES, Violation};
 use coordinator::CoordinatorAudit;
 use participant::ParticipantAudit;
 use quorate_commit::external::{self, External};
-use quorate_commit::{Command, Commit, Config, Decision, Durable, Message, Output, Timer, TxnId};
+use quorate_commit::{
+    Command, Commit, Config, Decision, Durable, Message, Output, Timer, TxnId, Vote,
+};
 use quorate_machine::{Effects, Event, Machine, NodeId, Promise, Ticks, TimerEffect};
-use quorate_paxos::Paxos;
+use quorate_paxos::{self as paxos, Paxos};
 
 pub(super) type Node = External<Share>;
 
@@ -57,6 +59,9 @@ impl Audit {
             | Message::Decided { .. }
             | Message::Forget { .. }
             | Message::Release { .. } => Some(std::slice::from_ref(&txn.coordinator)),
+            Message::Voted { .. } if txn.coordinator != config.commit.id => {
+                self.participant.participants(txn)
+            }
             Message::Voted { .. } | Message::Acknowledged { .. } => {
                 self.coordinator.participants(txn)
             }
@@ -77,6 +82,23 @@ impl Audit {
             })?;
         }
         Ok(())
+    }
+
+    /// Checks that `node` keeps nothing of a transaction that it has finished, so that a late timeout has no effect.
+    pub(super) fn probe_finished(
+        &self,
+        config: &external::Config,
+        node: &Node,
+        txn: TxnId,
+    ) -> Checked {
+        let mut fx = Effects::new();
+        if !self.participant.has(txn) {
+            let timeout = Event::Timeout(Timer::Waiting(txn));
+            node.clone().step(config, timeout, &mut fx);
+        }
+        Violation::unless(fx.is_empty(), INSTRUCTIONS, || {
+            format!("{} still works on {txn} after `Done`", config.commit.id)
+        })
     }
 }
 
@@ -104,8 +126,25 @@ fn malformed(config: &Config, message: &Message<Share>) -> Vec<Message<Share>> {
         Message::Inquire { txn } if config.changes == 0 => {
             let coordinator = STRANGER;
             let txn = TxnId { coordinator, ..txn };
-            vec![Message::Inquire { txn }]
+            let (key, value) = (txn, Decision::Abort);
+            let decided = paxos::Message::Decided { key, value };
+            vec![Message::Inquire { txn }, Message::Consensus(decided)]
         }
+        Message::Voted { txn, .. } | Message::Acknowledged { txn }
+            if txn.coordinator == config.id =>
+        {
+            let others = config.members.iter().filter(|id| **id != config.id);
+            let foreign = others.map(|&coordinator| TxnId { coordinator, ..txn });
+            let (epoch, vote) = (u64::MAX, Vote::Yes);
+            let ids = foreign.take(1).chain([TxnId { epoch, ..txn }]);
+            ids.flat_map(|txn| [Message::Voted { txn, vote }, Message::Acknowledged { txn }])
+                .collect()
+        }
+        // Participants send each other only yes votes.
+        Message::Voted { txn, .. } => vec![Message::Voted {
+            txn,
+            vote: Vote::No,
+        }],
         _ => Vec::new(),
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Config {
     pub(super) external: external::Config,
     /// The number of membership changes so far.
     pub(super) changes: u64,
-    /// Whether each received message is also offered to a copy of the node in invalid variants.
+    /// Whether copies of the node are also given invalid messages and late timeouts.
     pub(super) probes: bool,
 }
 
@@ -56,9 +56,7 @@ impl Audited {
         fx: &mut Effects<Self>,
     ) {
         let step = Step::new(config, event, &inner, self.node.commit());
-        if let Err(violation) = self.audit.check(&step) {
-            fx.output_before_sync(Observation::Violated(violation));
-        }
+        report(self.audit.check(&step), fx);
         fx.enclose(
             &mut inner,
             identity,
@@ -66,6 +64,12 @@ impl Audited {
             identity,
             Observation::Output,
         );
+    }
+}
+
+fn report(result: Result<(), Violation>, fx: &mut Effects<Audited>) {
+    if let Err(violation) = result {
+        fx.output_before_sync(Observation::Violated(violation));
     }
 }
 
@@ -100,23 +104,23 @@ impl Machine for Audited {
             Event::Receive { from, message } => Event::Receive { from, message },
             Event::Timeout(timer) => Event::Timeout(timer),
         };
-        match &event {
-            &Event::Command(external::Command::Commit(Command::Prepared { txn, vote })) => {
-                fx.output_before_sync(Observation::VoteReceived { txn, vote });
-            }
-            Event::Receive { from, message } if config.probes => {
-                let probed = self
-                    .audit
-                    .probe(&config.external, &self.node, *from, message);
-                if let Err(violation) = probed {
-                    fx.output_before_sync(Observation::Violated(violation));
-                }
-            }
-            _ => {}
+        if let Event::Command(external::Command::Commit(Command::Prepared { txn, vote })) = event {
+            fx.output_before_sync(Observation::VoteReceived { txn, vote });
+        }
+        let external = &config.external;
+        if let Event::Receive { from, message } = &event
+            && config.probes
+        {
+            report(self.audit.probe(external, &self.node, *from, message), fx);
         }
         let mut inner = Effects::new();
-        self.node.step(&config.external, event.clone(), &mut inner);
+        self.node.step(external, event.clone(), &mut inner);
         self.finish(config, Some(&event), inner, fx);
+        if let Event::Command(external::Command::Commit(Command::Done { txn })) = event
+            && config.probes
+        {
+            report(self.audit.probe_finished(external, &self.node, txn), fx);
+        }
     }
 
     fn compact(&self, config: &Config, last: Option<&Record>) -> Vec<Record> {

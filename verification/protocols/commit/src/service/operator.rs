@@ -40,15 +40,12 @@ pub(super) fn changes(state: &Found, model: &ServiceModel) -> Vec<Request<Member
 pub(super) fn resolutions(state: &Found, model: &ServiceModel) -> Vec<Request<Member>> {
     let (world, plan) = (state.clients(), &model.plan);
     let mut requests = Vec::new();
-    if !plan.has_operator {
-        return requests;
-    }
     let mut resolve = |node, txn, decision| {
         let command = external::Command::Resolve { txn, decision };
         requests.push(request(OPERATOR, node, command));
     };
     for &(node, txn) in &world.unresolved {
-        if is_decidable(state, model, node, txn) {
+        if !plan.has_operator || is_decidable(state, model, node, txn) {
             continue;
         }
         let known = world.decision(txn);

@@ -79,7 +79,7 @@ pub(super) enum Start {
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) outlives_member: bool,
-    /// Whether the audit also offers each message in invalid variants.
+    /// See [`audited::Config::probes`].
     pub(super) probes: bool,
     pub(super) remembered: usize,
     pub(super) max_coordinated: usize,

@@ -139,11 +139,11 @@ fn ci() -> Vec<Search> {
             &[DECIDED, ANSWERED, IDLE],
         ),
         (
-            "a query or a second Begin after the answer",
+            "a crash, and a query or a second Begin after the answer",
             Plan {
                 extras: 1,
                 goals: &[Goal::RepeatedCommit, Goal::Presumed, Goal::Unknown],
-                ..fresh(&[N2])
+                ..crashing(fresh(&[N2]))
             },
             &[DECIDED, ANSWERED, IDLE],
         ),
@@ -308,6 +308,7 @@ fn lost_resource() -> Plan {
     let voted = voted(Mode::Blocking, &[N2, N3]);
     let mut plan = Plan {
         records: vec![(N2, voted.clone()), (N3, voted)],
+        extras: 1,
         goals: &[Goal::ResourceCommits],
         ..changed(Mode::Blocking, &[N2, N3], &[N2, N3])
     };

@@ -99,7 +99,27 @@ impl CoordinatorAudit {
             !matches!(timer, Timer::Votes(_)) || *ticks == step.config.vote_ticks
         });
         step.require(is_timed, TIMEOUTS, "wait for `vote_ticks`")?;
+        self.check_proposals(step)?;
         self.check_accessors(step)
+    }
+
+    /// Checks that only a non-blocking transaction goes to Paxos, and that its proposal is repeated until it is decided.
+    fn check_proposals(&self, step: &Step<'_>) -> Checked {
+        for (&txn, open) in &self.open {
+            let timer = Timer::Votes(txn);
+            if open.mode == Mode::Blocking {
+                let mut sent = step.messages().map(|(_, message)| message);
+                let proposes =
+                    sent.any(|one| matches!(one, Message::Consensus(_)) && one.txn() == txn);
+                step.require(!proposes, ANNOUNCED, "decide without Paxos")?;
+            } else if open.stage == Stage::Proposed
+                && (step.event.is_none() || step.timeout() == Some(timer))
+            {
+                let is_armed = step.armed().any(|(armed, _)| armed == timer);
+                step.require(is_armed, TIMEOUTS, "arm a timer to propose again")?;
+            }
+        }
+        Ok(())
     }
 
     fn may_have_begun(&self, txn: TxnId) -> bool {
@@ -272,6 +292,8 @@ impl CoordinatorAudit {
         let Some(open) = self.open.get_mut(&txn) else {
             if vote == Vote::Yes && matches!(self.outcome(step, txn), Outcome::Aborted(_)) {
                 repeats(Decision::Abort)?;
+            } else if txn.coordinator == step.config.id {
+                step.require(step.fx.is_empty(), ANNOUNCED, "ignore the vote")?;
             }
             return Ok(None);
         };

@@ -86,6 +86,11 @@ impl ParticipantAudit {
         self.joined.get(&txn).map(|part| &part.participants[..])
     }
 
+    /// Whether the node takes part in `txn`, or has inherited it.
+    pub(super) fn has(&self, txn: TxnId) -> bool {
+        self.joined.contains_key(&txn) || self.inherited.contains_key(&txn)
+    }
+
     pub(super) fn check(&mut self, step: &Step<'_>) -> Checked {
         for record in step.fx.records() {
             if let Record::Voted { txn, .. } | Record::Refused(txn) = *record {
@@ -142,6 +147,10 @@ impl ParticipantAudit {
                 require_inquiries(step, txn, lagging(step, part))?;
             }
         }
+        let is_early = step.messages().any(|(_, message)| {
+            matches!(message, Message::Inquire { txn } if !self.is_unresolved(step, *txn))
+        });
+        step.require(!is_early, INQUIRIES, "wait for a timeout before it asks")?;
         self.check_timers(step)
     }
 
@@ -224,6 +233,15 @@ impl ParticipantAudit {
             due.push((txn, decision));
             return Ok(());
         }
+        let proposes = step
+            .messages()
+            .any(|(_, sent)| matches!(sent, Message::Consensus(_)));
+        let is_early = proposes && step.is_member(txn.coordinator);
+        step.require(
+            !is_early,
+            INQUIRIES,
+            "leave the decision to the coordinator",
+        )?;
         let members = step.config.members.iter().copied();
         let asked = members.filter(|id| *id != step.config.id || *id == txn.coordinator);
         require_inquiries(step, txn, asked)
