@@ -324,7 +324,10 @@ impl<W: Work> Machine for External<W> {
         let mut inner = Effects::new();
         let event = match event {
             Event::Command(Command::Resolve { txn, decision }) => {
-                self.resolve(&config.commit, txn, decision, &mut inner);
+                // Without `outlives_member`, the participants decide by themselves and report nothing as unresolved.
+                if config.outlives_member {
+                    self.resolve(&config.commit, txn, decision, &mut inner);
+                }
                 None
             }
             Event::Command(Command::Commit(command)) => Some(Event::Command(command)),

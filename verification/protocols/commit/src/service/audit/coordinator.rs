@@ -290,9 +290,12 @@ impl CoordinatorAudit {
             step.require(is_sent, ANNOUNCED, "repeat its decision to the voter")
         };
         let Some(open) = self.open.get_mut(&txn) else {
-            if vote == Vote::Yes && matches!(self.outcome(step, txn), Outcome::Aborted(_)) {
+            // A voter that is still uncertain keeps a commit open, so the abort is presumed for a forgotten id too.
+            let is_own = txn.coordinator == step.config.id;
+            let is_presumed = is_own && self.may_have_begun(txn) && !self.ended.contains_key(&txn);
+            if vote == Vote::Yes && is_presumed {
                 repeats(Decision::Abort)?;
-            } else if txn.coordinator == step.config.id {
+            } else if is_own {
                 step.require(step.fx.is_empty(), ANNOUNCED, "ignore the vote")?;
             }
             return Ok(None);
