@@ -4,11 +4,16 @@ use quorate_machine::{NodeId, Ticks};
 use std::fmt;
 
 /// The configuration of one node. All nodes must list the same members.
+///
+/// The durations are checked by the property *only attempts have timers, with the configured durations*, and the limits
+/// by *a request is refused exactly for the documented reasons*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// This node.
     pub id: NodeId,
     /// All members including this node, in ascending order and without duplicates.
+    ///
+    /// Property: *messages from non-members are ignored*.
     pub members: Vec<NodeId>,
     /// How long a proposer waits before it resends its request to the acceptors that have not answered.
     pub retry_ticks: Ticks,
@@ -23,10 +28,15 @@ pub struct Config {
     /// The maximum number of requests that wait for one key. Further requests are refused.
     pub waiting_max: usize,
     /// The maximum number of keys that the node stores. At this limit it refuses requests for new keys, and ignores
-    /// messages about them, until some keys are released.
+    /// messages about them, until some keys are released. A restore or a repair copies the keys of other nodes regardless
+    /// of this limit, so the node may start with more. It then adds none.
+    ///
+    /// Property: *a node at keys_max stores no further key*.
     pub keys_max: usize,
     /// The node's ballots use only rounds greater than this value. Raise the value whenever a member rejoins with the
     /// same id but an empty disk. Otherwise the member could reuse a ballot that it has forgotten.
+    ///
+    /// Property: *a new ballot exceeds every known round*.
     pub above_round: u64,
 }
 

@@ -28,6 +28,10 @@
 //! | An acceptor writes to stable storage before it replies. The reply is held back, and is sent once the record is durable. | [`Effects::persist`], then [`Effects::send`] | `Persist`, `Send`, and the action `Sync` | a released message is backed by its sender's disk |
 //! | A preempted proposer tries again with a higher ballot. | [`on_refused`](Paxos::on_refused) and [`on_retry`](Paxos::on_retry) in `proposer.rs` | `OnRefused`, `OnRetry` | a request is answered |
 //!
+//! The documentation of commands, outputs, settings and accessors names a property beside each further promise. Most of
+//! those properties compare every step of a node with what its earlier events and effects require
+//! (`verification/protocols/paxos/src/audit.rs`).
+//!
 //! # Differences from the paper
 //!
 //! - **There is no distinguished proposer**, so no leader election is needed. Two proposers can then preempt each other
@@ -110,6 +114,8 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 /// One Paxos node, which is a proposer, an acceptor and a learner. See the [crate's introduction](crate).
+///
+/// Property of all accessors: *the accessors agree with the node's inputs and effects*.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Paxos<K: Ord, V> {
     /// The state that the node keeps on disk, plus the changes that are not synced yet.

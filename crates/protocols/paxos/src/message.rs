@@ -8,6 +8,9 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<K, V> {
     /// Proposes `value` for `key`. The answer is the decided value, which may be another proposer's.
+    ///
+    /// Properties: *a request is answered once, as soon as its result is known*;
+    /// *a request is answered without a retry*.
     Propose {
         /// The caller's id for the request, which the answer repeats. A duplicate of a waiting request is ignored.
         request: u64,
@@ -18,6 +21,8 @@ pub enum Command<K, V> {
     },
     /// Reads the decided value of `key`. If no value was decided when the read began, the answer may be
     /// [`Output::Undecided`].
+    ///
+    /// The properties of [`Command::Propose`] apply to reads too.
     Read {
         /// The caller's id for the request, which the answer repeats. A duplicate of a waiting request is ignored.
         request: u64,
@@ -25,6 +30,8 @@ pub enum Command<K, V> {
         key: K,
     },
     /// Permanently drops all keys below a bound. This node refuses later requests for them.
+    ///
+    /// Properties: *a release is stored, and ends all writes for its keys*; *a released key stays released*.
     Release {
         /// The lowest key that is kept.
         below: K,
@@ -35,6 +42,8 @@ pub enum Command<K, V> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<K, V> {
     /// Answers a proposal or a read with the decided value, which never changes.
+    ///
+    /// Properties: *agreement*; *clients see a linearizable history*.
     Decided {
         /// The caller's request id.
         request: u64,
@@ -42,6 +51,8 @@ pub enum Output<K, V> {
         value: V,
     },
     /// Answers a read: no value was decided when the read began.
+    ///
+    /// Property: *clients see a linearizable history*.
     Undecided {
         /// The caller's request id.
         request: u64,
@@ -55,6 +66,8 @@ pub enum Output<K, V> {
     },
     /// This node has learned the decided value of a key. The value may come from any node's proposal. A node reports each
     /// key at most once between restarts.
+    ///
+    /// Properties: *a node reports each decision that it learns once*; *agreement*.
     Learned {
         /// The key of the decision.
         key: K,
@@ -64,6 +77,8 @@ pub enum Output<K, V> {
 }
 
 /// The reason why a request was refused.
+///
+/// Property: *a request is refused exactly for the documented reasons*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// Too many requests are in progress: the node has reached [`waiting_max`](crate::Config::waiting_max) or
@@ -73,11 +88,15 @@ pub enum Refusal {
     Full,
     /// This node or a peer has permanently dropped the key with `Command::Release`, so the request cannot complete.
     Released,
-    /// The round has reached `u64::MAX`, so no higher ballot exists. Only a faulty peer can cause this.
+    /// The round has reached `u64::MAX`, so no higher ballot exists. Only a faulty peer can cause this, or an
+    /// [`above_round`](crate::Config::above_round) close to that value.
     Exhausted,
 }
 
 /// A message between peers.
+///
+/// Properties: *an acceptor replies according to its records*; *a proposer sends to exactly the peers that have not
+/// answered*.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<K, V> {
     /// Phase 1a: asks an acceptor to promise `ballot`, and to report its last accepted proposal.
@@ -264,5 +283,7 @@ pub struct Slot(pub u32);
 pub enum Timer {
     /// The retry timer for the key that this `Slot` stands for. When the timer fires, the proposer resends its unanswered
     /// messages. A proposer that was backing off tries a higher ballot instead.
+    ///
+    /// Property: *only attempts have timers, with the configured durations*.
     Retry(Slot),
 }

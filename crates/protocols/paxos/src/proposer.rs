@@ -12,6 +12,8 @@ use crate::{Slot, Timer};
 use quorate_machine::{Effects, NodeId, Ticks, Value, majority};
 
 /// A node's attempt to decide or to learn the value of one key.
+///
+/// Property of all accessors: *the accessors agree with the node's inputs and effects*.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Attempt<V> {
     pub(crate) slot: Slot,

@@ -6,6 +6,8 @@
 //!   any lost promise to them, because a proposer stores its ballot before it sends `Prepare`.
 //! - **The accepted value.** The node adopts the accepted proposal with the highest ballot among the other nodes. If a
 //!   value was decided, this proposal has that value, because the rest of the deciding majority has accepted it too.
+//!
+//! Property: *a restore keeps the highest promise, proposal and release of both disks*.
 
 use crate::{Durable, Instance, Record};
 use quorate_machine::Value;

@@ -344,6 +344,7 @@ impl Protocol for PaxosModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety();
         all.extend(audit::properties().filter(|_| self.limits.audited));
+        all.extend((self.limits.audited && self.nodes.len() == 2).then(properties::restore));
         all.extend(properties::reachable(&self.limits));
         all.extend(quorate_check::overlaps(self.overlapping));
         all

@@ -2,9 +2,11 @@
 
 use super::clients::Answer;
 use super::{Audited, Key, Limits, Op, PaxosModel};
-use quorate_machine::NodeId;
+use quorate_machine::{Machine, NodeId};
 use quorate_model::{Envelope, Node, Property, Protocol, State, ensure};
-use quorate_paxos::{Ballot, Durable, Instance, Message, Phase, Proposal, Refusal, invariants};
+use quorate_paxos::{
+    Acceptor, Ballot, Durable, Instance, Message, Phase, Proposal, Refusal, invariants,
+};
 
 type Found = State<PaxosModel>;
 
@@ -68,6 +70,47 @@ pub(super) fn safety() -> Vec<Property<PaxosModel>> {
             },
         ),
     ]
+}
+
+/// Returns the invariant that a restore would merge the disks of any two nodes correctly. It is much cheaper than a search in
+/// which disks are lost, but too slow for a simulation.
+pub(super) fn restore() -> Property<PaxosModel> {
+    let name = "a restore keeps the highest promise, proposal and release of both disks";
+    Property::always_because(name, |state: &Found, model: &PaxosModel| {
+        for (id, own) in model.nodes().iter().zip(state.nodes().map(Node::durable)) {
+            for peer in state.nodes().map(Node::durable).filter(|peer| *peer != own) {
+                let mut restored = own.clone();
+                let records = Audited::restore(model.config(*id), own, peer);
+                for record in records.iter().flatten() {
+                    Audited::apply(&mut restored, record);
+                }
+                ensure(restored == merged(own, peer), || {
+                    format!("{own:?}, restored from {peer:?}, becomes {restored:?}")
+                })?;
+            }
+        }
+        Ok(())
+    })
+}
+
+fn merged(own: &Durable<Key, u8>, peer: &Durable<Key, u8>) -> Durable<Key, u8> {
+    let mut all = own.clone();
+    for (key, theirs) in &peer.instances {
+        let ours = all.instances.entry(*key).or_default();
+        *ours = match (&*ours, theirs) {
+            (Instance::Open(ours), Instance::Open(theirs)) => {
+                let accepted = ours.accepted.iter().chain(&theirs.accepted);
+                Instance::Open(Acceptor {
+                    promised: ours.promised.max(theirs.promised),
+                    accepted: accepted.max_by_key(|proposal| proposal.ballot).cloned(),
+                })
+            }
+            (decided @ Instance::Decided(_), _) | (_, decided) => decided.clone(),
+        };
+    }
+    all.released = own.released.max(peer.released);
+    all.instances.retain(|key, _| Some(*key) >= all.released);
+    all
 }
 
 /// Returns all proposals in the network, in the nodes' memory and on their disks.
@@ -297,6 +340,9 @@ fn promises_report_different_values(state: &Found) -> bool {
         _ => None,
     };
     let promised: Vec<_> = state.network().filter_map(promises).collect();
+    if promised.is_empty() {
+        return false; // This saves a simulation from reading every key of every node.
+    }
     let own = state.machines().flat_map(|paxos| {
         let instances = paxos.state().instances.values();
         let acceptors = instances.filter_map(Instance::acceptor);

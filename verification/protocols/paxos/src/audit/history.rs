@@ -14,6 +14,9 @@ use quorate_paxos::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The outline is compared only while a node has at most this many keys, because the comparison hashes them all.
+const OUTLINED_KEYS_MAX: usize = 2;
+
 /// What the events and effects of a node have established.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
@@ -64,7 +67,8 @@ impl History {
             None => require_equal(REQUESTS, &step.sent(), &owed.sent)?,
         }
         self.follow_timers(step, key, armed, &owed)?;
-        self.check_accessors(key, paxos)
+        self.check_accessors(key, paxos)?;
+        self.check_outline(step.config, paxos)
     }
 
     fn key_of(&self, event: &Event<Member>) -> Option<Key> {
@@ -278,6 +282,15 @@ impl History {
         })?;
         let mut pairs = self.proposers.values().zip(attempts.values());
         pairs.try_for_each(|(proposer, attempt)| proposer.check_accessors(attempt))
+    }
+
+    /// Checks that the outline depends only on the records: a node that starts from them has the same one.
+    fn check_outline(&self, config: &Config, paxos: &Member) -> Checked {
+        if self.stored.instances.len() > OUTLINED_KEYS_MAX {
+            return Ok(());
+        }
+        let restarted = Member::start(config, &self.stored, &mut Effects::new());
+        require_equal(ACCESSORS, &paxos.outline(), &restarted.outline())
     }
 }
 
