@@ -130,10 +130,10 @@
 //! | [`Output::Unreadable`] reports a snapshot that cannot be decoded, or an entry of a later version. | a node reports data that it cannot read |
 //! | [`Output::Members`] reports every change of [`Raft::members`] and [`Raft::members_at`]. | the last output of members equals the node's members |
 //! | [`Command::ChangeMembers`] changes nothing unless `after` names the latest configuration. | a change that is based on another configuration is refused |
-//! | A change is refused only for its documented reasons, and then never takes effect. | a change is begun or refused as documented; a refused change does not take effect |
+//! | A change is refused only for its documented reasons, and then never takes effect. | a change is begun or refused as documented; a refused change does not take effect; an abandoned change is refused when that decision is committed |
 //! | A change ends, also if a new member stays down and the leader changes. | a change ends with the requested voters or the former ones; a change of members ends |
 //! | New members catch up before they vote, and get time as long as all of them reply. | a new member gets a vote only after it has the log; only the replies of all learners restart their timeout |
-//! | [`Command::HandOver`] chooses the most up-to-date voter, or is refused. A slow successor may be elected after the refusal. | a hand-over goes to a suitable successor, or is refused |
+//! | [`Command::HandOver`] chooses the most up-to-date voter, or is refused. A slow successor may be elected after the refusal. | a hand-over goes to a suitable successor, or is refused; a hand-over releases the followers of its term |
 //! | A leader respects the limits of [`Config`] on batches and unacknowledged entries. | a leader fills the window of a follower, and does not exceed it |
 //! | [`Consensus::commit_timer`] may be fired early. | the commit timer sends the commit index, and hastens nothing else |
 //! | With pre-vote, [`Consensus::election_timer`] may be fired early. | the election timer asks for pre-votes, and disturbs no leader |

@@ -57,11 +57,12 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<RaftModel>> {
     all
 }
 
-/// Whether the model records each node's last `Output::Members`. It does so only if the initial disks have a change, and
-/// no node restarts, because the record would add states. The simulation checks the outputs in all other situations.
+/// Whether the model records each node's last `Output::Members`. The record would add states to large searches. So it is
+/// kept only if all changes are on the initial disks, and no node restarts. The simulation covers the other situations.
 pub(super) fn records_reports(limits: &Limits) -> bool {
     let mut entries = limits.disks.iter().flat_map(|disk| disk.log.entries());
-    limits.crashes == 0
+    limits.changes.is_empty()
+        && limits.crashes == 0
         && limits.lost_disks == 0
         && entries.any(|entry| matches!(entry.payload, Payload::Members(_)))
 }

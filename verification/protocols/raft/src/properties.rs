@@ -145,7 +145,9 @@ fn members_match_log<S: StateMachine>(raft: &Raft<S>) -> bool {
     let saved = raft
         .snapshot()
         .and_then(|it| Replicated::<S>::load(&it.parts));
+    // A snapshot that omits the members of its own node violates "a node knows the members that it has committed".
     let saved = saved.as_ref().and_then(Replicated::members);
+    let saved = saved.or(raft.replicated().members());
     saved.is_some_and(|(index, members)| *index == at && **members == *raft.members())
 }
 

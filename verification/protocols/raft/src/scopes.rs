@@ -269,6 +269,23 @@ fn quick() -> Vec<(&'static str, Limits)> {
                 ..base()
             },
         ),
+        (
+            "the only member is replaced",
+            Limits {
+                terms: 3,
+                crashes: 1,
+                ..changing(1, 1, &[2])
+            },
+        ),
+        (
+            "a member is removed and added again",
+            Limits {
+                terms: 1,
+                entries: 7,
+                changes: vec![vec![1, 2], vec![1, 2, 3]],
+                ..changing(3, 0, &[])
+            },
+        ),
     ]
 }
 
@@ -365,14 +382,6 @@ fn ci() -> Vec<(&'static str, Limits)> {
             },
         ),
         (
-            "the only member is replaced",
-            Limits {
-                terms: 3,
-                crashes: 1,
-                ..changing(1, 1, &[2])
-            },
-        ),
-        (
             "a member is added",
             Limits {
                 terms: 1,
@@ -397,15 +406,6 @@ fn ci() -> Vec<(&'static str, Limits)> {
             Limits {
                 entries: 4,
                 ..changing(3, 0, &[1])
-            },
-        ),
-        (
-            "a member is removed and added again",
-            Limits {
-                terms: 1,
-                entries: 7,
-                changes: vec![vec![1, 2], vec![1, 2, 3]],
-                ..changing(3, 0, &[])
             },
         ),
         (

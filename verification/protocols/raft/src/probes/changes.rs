@@ -10,6 +10,7 @@ use quorate_raft::{
 
 pub(crate) const AFTER: &str = "a change that is based on another configuration is refused";
 pub(crate) const LEARNERS: &str = "only the replies of all learners restart their timeout";
+pub(crate) const ABANDONED: &str = "an abandoned change is refused when that decision is committed";
 pub(crate) const ANSWER: &str = "a change is begun or refused as documented";
 
 /// Checks that a request whose `after` is not the index of the latest configuration changes nothing.
@@ -90,6 +91,47 @@ pub(crate) fn learners<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> R
             config.id
         )
     })
+}
+
+/// Lets a leader abandon its change, and then lets one member after the other acknowledge that. The refusal must come with
+/// the commit, just before its `Output::Members`. There is none if an operator has meanwhile asked for the former members.
+pub(crate) fn abandoned<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
+    let members = raft.members();
+    let former = Members::new(members.voters.iter().copied(), members.context.clone());
+    if !raft.is_leader() || members.next.is_empty() || !can_begin(raft, &former) {
+        return Ok(());
+    }
+    for is_requested in [false, true] {
+        let mut probe = Probe::new(config, raft, Event::Timeout(Timer::Learners));
+        let (index, _) = probe.raft.members_at();
+        let mut outputs = Vec::from_iter(probe.outputs().cloned());
+        let is_early = refusal(&probe).is_some();
+        if is_requested {
+            probe = request(config, &probe.raft, index, &former);
+        }
+        for voter in &former.voters {
+            probe.acknowledge_log(*voter);
+            outputs.extend(probe.outputs().cloned());
+        }
+        let refusal = Output::busy(Request::ChangeMembers);
+        outputs.retain(|output| *output == refusal || matches!(output, Output::Members { .. }));
+        let report = |is_committed| Output::Members {
+            index,
+            members: former.clone().into(),
+            is_committed,
+        };
+        let is_right = match is_requested {
+            true => outputs == [report(false), report(true)],
+            false => outputs == [report(false), refusal, report(true)],
+        };
+        ensure(is_right && !is_early, || {
+            format!(
+                "{} abandons {members:?}, and outputs {outputs:?}",
+                config.id
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// The members to ask for: the goal of the current change, the current voters, one voter fewer, one more, and none.

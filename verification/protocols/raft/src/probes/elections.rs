@@ -25,8 +25,10 @@ pub(crate) fn votes<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Resu
         let (from, request) = (STRANGER, message.clone());
         let probe = Probe::new(config, raft, Event::Receive { from, message });
         let has_written = !probe.fx.records().is_empty();
+        let is_granted = matches!(reply, Some(Message::Voted { granted: true, .. }));
+        let has_right_vote = (probe.raft.vote() == Some(from)) == is_granted;
         ensure(
-            probe.sent_to(from).eq(&reply) && has_written == writes,
+            probe.sent_to(from).eq(&reply) && has_written == writes && has_right_vote,
             || {
                 let (id, sent) = (config.id, Vec::from_iter(probe.sent()));
                 format!("{id} answers {request:?} with {sent:?}, and not with {reply:?}")

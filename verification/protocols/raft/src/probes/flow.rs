@@ -4,7 +4,7 @@ use super::Probe;
 use crate::members::progress;
 use quorate_machine::Event;
 use quorate_model::ensure;
-use quorate_raft::{Command, Config, Flow, Message, Payload, Raft, Role, SessionId, Timer};
+use quorate_raft::{Command, Config, Flow, Message, Output, Payload, Raft, Role, SessionId, Timer};
 use quorate_replicated::batch::WINDOW_BATCHES;
 use quorate_verify_consensus::simulation::Ledger;
 
@@ -14,7 +14,8 @@ pub(crate) const WINDOW: &str = "a leader fills the window of a follower, and do
 const BURST: u64 = 20;
 
 /// Gives a leader a burst of commands, once with small limits on entries and once with small limits on bytes. Each follower
-/// whose log is known to match must be sent as many commands as the limits allow.
+/// whose log is known to match must be sent as many commands as the limits allow, and more once it has acknowledged
+/// them. A command beyond the limit of the queue must be refused.
 pub(crate) fn window(config: &Config<Ledger>, raft: &Raft<Ledger>) -> Result<(), String> {
     if !matches!(raft.role(), Role::Leader(leader) if leader.successor().is_none()) {
         return Ok(());
@@ -35,7 +36,27 @@ pub(crate) fn window(config: &Config<Ledger>, raft: &Raft<Ledger>) -> Result<(),
         ..wide
     };
     burst(&by_entries, raft, (3, 7))?;
-    burst(&by_bytes, raft, (1, WINDOW_BATCHES))
+    burst(&by_bytes, raft, (1, WINDOW_BATCHES))?;
+    let full = Config {
+        max_waiting: 1,
+        ..config.clone()
+    };
+    let mut probe = Probe::new(&full, raft, write(0));
+    probe.step(write(1));
+    let is_refused = probe
+        .outputs()
+        .any(|output| matches!(output, Output::Refused { .. }));
+    ensure(is_refused, || {
+        format!("{} does not refuse a command beyond its limit", config.id)
+    })
+}
+
+fn write(sequence: u64) -> Event<Raft<Ledger>> {
+    Event::Command(Command::Write {
+        session: SessionId(u64::MAX),
+        sequence,
+        command: sequence,
+    })
 }
 
 /// `batch` and `window` are the limits of `config`, as numbers of commands.
@@ -44,13 +65,6 @@ fn burst(
     raft: &Raft<Ledger>,
     (batch, window): (usize, usize),
 ) -> Result<(), String> {
-    let write = |sequence| {
-        Event::Command(Command::Write {
-            session: SessionId(u64::MAX),
-            sequence,
-            command: sequence,
-        })
-    };
     let mut probe = Probe::new(config, raft, write(0));
     (1..BURST).for_each(|sequence| probe.step(write(sequence)));
     probe.step(Event::Timeout(Timer::Replicate));
@@ -77,6 +91,19 @@ fn burst(
             let (id, to) = (config.id, of.member);
             format!(
                 "{id} has room for {room} entries in batches of {batch}, and sends {to} {sizes:?}"
+            )
+        })?;
+        let (from, matched) = (of.member, of.matched.plus(window));
+        let message = Message::Appended {
+            term: raft.term(),
+            matched,
+            round: of.round.max(of.since),
+        };
+        let next = Probe::new(config, &probe.raft, Event::Receive { from, message });
+        ensure(room == 0 || next.sent_to(from).next().is_some(), || {
+            format!(
+                "{} sends nothing when {from} acknowledges {matched}",
+                config.id
             )
         })?;
     }

@@ -1,14 +1,16 @@
-//! Probes of the answers to `Command::HandOver`.
+//! Probes of leadership transfers: the answers to `Command::HandOver`, and the reactions to `Message::HandOver`.
 
 use super::Probe;
 use crate::members::progress;
 use quorate_machine::{Event, NodeId};
 use quorate_model::ensure;
 use quorate_raft::{
-    Command, Config, Flow, Message, Output, Progress, Raft, Request, Role, StateMachine, Timer,
+    Command, Config, Flow, Message, Output, Progress, Promise, Raft, Request, Role, StateMachine,
+    Term, Timer,
 };
 
 pub(crate) const HAND_OVER: &str = "a hand-over goes to a suitable successor, or is refused";
+pub(crate) const RELEASES: &str = "a hand-over releases the followers of its term";
 
 /// Checks a request for each possible successor, and one that leaves the choice to the leader.
 pub(crate) fn hand_over<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
@@ -30,6 +32,34 @@ pub(crate) fn hand_over<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> 
     Ok(())
 }
 
+/// Checks that a follower forgets its leader and its promise when that leader hands over, and that only the successor
+/// starts an election at once. A message of an earlier term must change nothing.
+pub(crate) fn releases<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
+    let Some(from) = raft.leader().filter(|_| !raft.is_leader()) else {
+        return Ok(());
+    };
+    let (id, term) = (config.id, raft.term());
+    let receive = |term, to| {
+        let message = Message::HandOver { term, to };
+        Probe::new(config, raft, Event::Receive { from, message })
+    };
+    ensure(receive(Term(term.0 - 1), id).raft == *raft, || {
+        format!("{id} reacts to a hand-over from before {term}")
+    })?;
+    let promise = raft
+        .promise()
+        .filter(|promise| *promise != Promise::To(from));
+    for (to, term_after) in [(id, term.next()), (NodeId(id.0 + 1), term)] {
+        let probe = receive(term, to);
+        let after = (probe.raft.term(), probe.raft.leader(), probe.raft.promise());
+        ensure(
+            after == (term_after, None, promise) && probe.arms(Timer::Election),
+            || format!("{id} has {after:?} after {from} has handed {term} over to {to}"),
+        )?;
+    }
+    Ok(())
+}
+
 /// The most up-to-date voter that `to` allows, among those whose logs are known to match the leader's. Voters that have
 /// replied recently come first.
 fn best_successor<S: StateMachine>(
@@ -45,7 +75,7 @@ fn best_successor<S: StateMachine>(
 }
 
 /// Whether a leader that has accepted a transfer has chosen a successor as good as `best`, notifies the members exactly
-/// when that successor has the whole log, and refuses the request at the timeout.
+/// when that successor has the whole log, and at the timeout refuses the request and resumes its commands.
 fn proceeds<S: StateMachine>(mut probe: Probe<'_, S>, best: &Progress) -> bool {
     let Role::Leader(leader) = probe.raft.role() else {
         return false;
@@ -67,8 +97,9 @@ fn proceeds<S: StateMachine>(mut probe: Probe<'_, S>, best: &Progress) -> bool {
             return false;
         }
     }
+    probe.step(Event::Command(Command::Open { nonce: 0 }));
     probe.step(Event::Timeout(Timer::HandOver));
-    is_refused(&probe)
+    is_refused(&probe) && probe.arms(Timer::Replicate)
 }
 
 fn notifies_all<S: StateMachine>(probe: &Probe<'_, S>, to: NodeId) -> bool {

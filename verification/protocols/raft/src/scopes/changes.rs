@@ -1,14 +1,16 @@
 //! Small configurations for the promises of a membership change: its outputs, its refusals and its timeout.
 
 use super::{base, changing, configuration, disk, members, no_clients, noop};
-use crate::probes::changes::{AFTER, ANSWER, LEARNERS, latest_base, learners, other_base};
+use crate::probes::changes::{
+    ABANDONED, AFTER, ANSWER, LEARNERS, abandoned, latest_base, learners, other_base,
+};
 use crate::{Digits, Limits, RaftModel};
 use quorate_machine::NodeId;
 use quorate_model::{Property, Protocol, State};
 use quorate_raft::{Config, Raft, Term};
 
 pub(super) fn all() -> Vec<RaftModel> {
-    let abandoned = Limits {
+    let with_crash = Limits {
         candidates: 1,
         crashes: 1,
         gives_up: true,
@@ -16,7 +18,7 @@ pub(super) fn all() -> Vec<RaftModel> {
         ..changing(1, 1, &[1, 2])
     };
     let probed = [
-        ("a change that is abandoned, and a crash", abandoned),
+        ("a change that is abandoned, and a crash", with_crash),
         (
             "a learner that stays down, and two leaders",
             absent_learner(),
@@ -73,6 +75,9 @@ fn probes() -> Vec<Property<RaftModel>> {
             each_leader(state, model, latest_base)
         }),
         Property::always_because(LEARNERS, |state, model| each_leader(state, model, learners)),
+        Property::always_because(ABANDONED, |state, model| {
+            each_leader(state, model, abandoned)
+        }),
     ]
 }
 

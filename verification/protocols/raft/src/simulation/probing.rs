@@ -37,6 +37,9 @@ const PROBES: &[(&str, Probe)] = &[
     (hand_over::HAND_OVER, |it| {
         hand_over::hand_over(it.config, it.raft)
     }),
+    (hand_over::RELEASES, |it| {
+        hand_over::releases(it.config, it.raft)
+    }),
     (flow::WINDOW, |it| flow::window(it.config, it.raft)),
     (runtime::COMMIT_TIMER, |it| {
         runtime::commit_timer(it.config, it.raft)
