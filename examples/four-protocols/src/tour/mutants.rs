@@ -181,7 +181,7 @@ fn each_row_of_the_tour_has_a_mutant_that_fits_the_source() {
 
 #[test]
 #[ignore = "builds a copy of the repository; CI runs it"]
-fn each_search_of_the_tour_finds_its_mutant() {
+fn matrix_of_mutants_fails_each_search_of_the_tour() {
     let program = build_with_mutants();
     let (code, text) = run_tour(&program, "none");
     assert_eq!(code, Some(0), "{text}");
