@@ -263,7 +263,7 @@ OnSupply(t, m) ==
     IN  IF any /\ Lacks(u.n.ledger, m.holds) THEN Ask(u, m.from) ELSE u
 
 OnRepair(t) ==
-    LET u == [t EXCEPT !.n.asking = FALSE]
+    LET u == CollectHeld([t EXCEPT !.n.asking = FALSE])
         v == IF u.n.unrecorded THEN Record(u, <<>>) ELSE u
         behind == {p \in Peers(t) : ~Covers(t.n.rows[p], t.n.ledger.holds)}
     IN  Promise(v, {Message(v, "Offer", p, <<>>) : p \in behind})

@@ -83,7 +83,12 @@ pub struct Delivery<P> {
     /// The position of the first message in this member's delivery order, counted from 1. A message that is delivered
     /// again after a restart has the same position.
     pub position: u64,
-    /// The full vector timestamp of the first message. It counts that message and all messages that happened before it.
+    /// The full vector timestamp of the first message. It counts that message and all messages that happened before it,
+    /// and is the same at every member.
+    ///
+    /// There are two exceptions. A [lost](crate::Output::Lost) message is certain to be counted only if the sender had
+    /// delivered it since its last restore or repair. And a member that has joined, or was restored or repaired, may count
+    /// too few messages for a batch that a release before 0.9 has broadcast.
     pub clock: Clock,
     /// The delivered messages.
     pub batch: Arc<Batch<P>>,

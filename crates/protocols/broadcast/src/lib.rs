@@ -62,7 +62,7 @@
 //! only on the member's records, so each message has the same position after a restart. The application reports the
 //! position up to which it has [consumed](Command::Consumed) messages, and a restarted member delivers the later ones
 //! again. So delivery is **at least once, always in the same order, and exactly once for an application that remembers
-//! the last position that it has processed.**
+//! the last position that it has processed.** The loss of the member's disk, described below, is an exception.
 //!
 //! **Durability.** An [accepted](Output::Accepted) message is on its sender's disk, and may be lost with that disk. A
 //! [stable](Output::Stable) message is on every disk.
@@ -79,16 +79,52 @@
 //! result, **a member that stays down stops the group** once all windows are full, and [`Refusal::Full`] names that
 //! member. An application that never consumes its messages eventually stops the group too.
 //!
-//! **Membership changes.** The crate `quorate-views` adds and removes members. Any member that has messages of a former
-//! member relays them to the peers that lack them. If a pending message waits for one that no member has, the missing
-//! message is reported as [lost](Output::Lost), and other messages stop waiting for it.
+//! **Membership changes** (`lost.rs`). The crate `quorate-views` adds and removes members. Any member that has messages of
+//! a former member relays them to the peers that lack them. If a pending message waits for one that no member has, the
+//! missing message is reported as [lost](Output::Lost), and other messages stop waiting for it.
+//!
+//! `quorate-views` gives a member that returns a new id. If you change the members yourself, stop all of them, and start
+//! them with the new configuration. A former member may return under its old id, with an empty disk that is restored. Add
+//! it only once all members have delivered the same messages. Otherwise a message that waits for a lost one may wait forever.
 //!
 //! **A lost disk** ([`Machine::restore`], in `restore.rs`). The member copies the messages that its peers keep, and
-//! delivers them at new positions, which are higher than any that it has used before. So its application may receive a
-//! message twice. The member's own messages that had reached no peer are lost.
+//! delivers them at new positions. So its application may receive a message twice. The member's own messages that had
+//! reached no peer are lost.
+//!
+//! The new positions are higher than any that the member has used before, with one exception (`positions.rs`). If the
+//! member was restored or repaired before, the first peer that it learns from must have received more messages than the
+//! group had then. One message is usually enough. An application that remembers its position must therefore call
+//! [`Ledger::check_new_positions`] after a restore.
 //!
 //! **A damaged log** ([`Machine::repair`], in `repair.rs`). The member keeps its intact messages, and copies the others
 //! from any log that has them.
+//!
+//! # Promises and their properties
+//!
+//! `quorate-verify-broadcast` checks these promises against the commands, outputs, messages and records of whole groups.
+//!
+//! | promise | property |
+//! |---|---|
+//! | [`Output::Accepted`], and the answer to each command | each broadcast is answered once, in its turn; a number is reused only if no member has its message |
+//! | [`Output::Refused`] has no effect. | only accepted messages are delivered, with their numbers |
+//! | the variants of [`Refusal`]; the window in messages and in bytes | a broadcast is refused exactly if it is empty, too large or beyond the window |
+//! | `waiting_for` of [`Refusal::Full`] | a full window names the member that it waits for |
+//! | the order of [`Output::Delivered`], also with former members | a message is delivered after each cause that was not reported lost |
+//! | [`Delivery::clock`] and [`Delivery::clock_of`] | the clock of a delivery equals the causes that the applications recorded |
+//! | [`Delivery::position`], [`Delivery::last`] and [`Delivery::messages`] | positions are consecutive, and a restart keeps them |
+//! | [`Command::Consumed`] | a restart delivers the unconsumed messages again |
+//! | [`Output::Stable`] | a message is reported stable once every member has acknowledged it |
+//! | [`Output::Lost`] | a message that a member has is not reported lost |
+//! | [`Config::batch_messages`] and [`Config::batch_bytes`] | batches and supplies are within their limits; the commands of a turn share a batch if they fit |
+//! | [`Config::hold_messages`] and [`Config::hold_bytes`] | a member accepts and requests messages exactly up to its limit |
+//! | Retransmission ends, and needs no timer after a later update. | a connected group delivers and discards every message, and becomes quiet; connected members exchange their messages without a further timeout |
+//! | A member ignores messages that no correct peer sends. | an invalid message has no effect |
+//! | [`Machine::hash_retransmitted`] | only a repeated supply counts as a retransmission |
+//! | [`Machine::compact`] | a compaction can be continued after any of its records |
+//! | [`Machine::restore`] | a restore copies every message that a peer has; a recovery skips only messages that an application has consumed |
+//! | the positions after a restore or a repair; [`Ledger::check_new_positions`] | a recovery raises the positions, or their reuse is reported; a repair of one gap with one sender keeps the positions |
+//! | the messages after [`Machine::repair`] | a repair skips no unconsumed message that has an intact copy; a repair does not bring back discarded messages |
+//! | [`Repair::Lost`] | a repair reports every loss that the logs show; a repair reports only messages without an intact copy |
 
 #![allow(
     rustdoc::private_intra_doc_links,

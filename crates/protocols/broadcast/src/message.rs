@@ -76,7 +76,7 @@ pub enum Output<P> {
         sequence: u64,
     },
     /// Messages of a former member are lost, because no current member has them. Messages that depend on them are
-    /// delivered without them.
+    /// delivered without them. A member that copies the loss from a peer's disk does not report it again.
     Lost {
         /// The former member.
         sender: NodeId,

@@ -15,7 +15,7 @@ use std::fmt;
 /// restore if the messages that it copied, and the windows of all members, are together at most this many.
 ///
 /// The value must never decrease, so it does not depend on the configuration.
-const STRIDE: u64 = 1 << 20;
+pub(crate) const STRIDE: u64 = 1 << 20;
 
 /// The limit on the skipped positions, which leaves room for further deliveries. It is reached after 2^42 messages.
 const SKIPPED_MAX: u64 = 1 << 62;
@@ -33,7 +33,10 @@ pub(crate) fn after_restore(config: &Config, received: &Clock, skipped: &Clock) 
     let former = senders.filter(|(sender, _)| config.slot(*sender).is_none());
     let senders = (config.members.len() + former.count()) as u64;
     let parts = [
-        total(received).saturating_mul(STRIDE).min(SKIPPED_MAX),
+        total(received)
+            .saturating_add(1)
+            .saturating_mul(STRIDE)
+            .min(SKIPPED_MAX),
         // The next two bound the member's deliveries, because no sender is more than a window ahead of the peer.
         total(received),
         senders.saturating_mul(config.window_messages as u64),

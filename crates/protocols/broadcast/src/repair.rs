@@ -21,15 +21,21 @@
 //! | a message without any intact copy | The repair reports the sender and the sequence numbers, and the member does not start. |
 //! | a message without any intact copy, which is stable and which some member has consumed | The member skips that message and the earlier ones of its sender, and continues. |
 //!
+//! The member keeps its positions only if the gap has no record of a compaction, a restore or a lost message, and the log
+//! does not begin with the restore of a group without messages. A member without any intact record skips the messages
+//! that all peers have discarded.
+//!
 //! The repair cannot always detect the loss of the member's latest broadcasts. It misses those that were written after
 //! the stored summary (the outline) and had reached no other member. The member reuses their sequence numbers, as it does
-//! after losing its disk.
+//! after losing its disk. It also misses the loss of another member's last messages, unless an intact record marks them as
+//! stable, or one of the member's own messages depends on them.
 
 #[cfg(test)]
 mod tests;
 
 use crate::lost::{Returns, is_return};
 use crate::positions::{self, total};
+use crate::restore::copy_rank;
 use crate::{Batch, Broadcast, Clock, Config, Ledger, Payload, Record};
 use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,6 +110,8 @@ struct Evidence {
     forgotten: Clock,
     /// The highest delivery position that occurs in the log.
     position: u64,
+    /// Whether the records before the first damaged place have a message. A restore chooses its positions before that.
+    has_beginning: bool,
 }
 
 /// See [`Machine::repair`].
@@ -150,11 +158,16 @@ pub(crate) fn repair<P: Payload>(
             evidence.forgotten.set(sender, forgotten.min().unwrap_or(0));
         }
     }
-    if evidence.position == 0 {
+    if !evidence.is_exact && !evidence.has_beginning {
         // The lost records may have been those of a restore, which skips many positions.
         let mut received = evidence.received.clone();
         peers.iter().for_each(|peer| received.merge(&peer.received));
-        evidence.position = positions::after_restore(config, &received, &evidence.forgotten);
+        let restored = positions::after_restore(config, &received, &evidence.forgotten);
+        evidence.position = evidence.position.max(restored);
+    }
+    if !evidence.is_exact && (config.has_former || peers.is_empty()) {
+        // The lost records may have had any number of messages that no other log shows.
+        evidence.position = evidence.position.saturating_add(positions::STRIDE);
     }
     let (ledger, losses) = pool.rebuild(config, &evidence);
     let records = ledger.compacted_after(None);
@@ -206,19 +219,19 @@ impl<P: Payload> Pool<P> {
                     let received = &evidence.received;
                     evidence.is_exact = [total(received), hash(received)] == [count, counts];
                     evidence.position = position;
-                    offset = Some(position.saturating_sub(count));
+                    offset = (count > 0).then(|| position.saturating_sub(count));
                 }
                 _ => (has_gaps, evidence.is_exact) = (true, false),
             }
         }
         self.consumed.merge(prefix.consumed_of_each());
         // Compute `offset`, the number of delivery positions that a restore or an earlier repair has skipped. The n-th
-        // delivered message has the position `n + offset`.
-        let offset = offset
-            .unwrap_or(0)
-            .max(prefix.position().saturating_sub(total(prefix.delivered())));
+        // delivered message has the position `n + offset`. Without that number, `consumed` says nothing about messages.
+        evidence.has_beginning = !prefix.received().is_empty();
+        let skipped = prefix.position().saturating_sub(total(prefix.delivered()));
+        let offset = offset.max(evidence.has_beginning.then_some(skipped));
         for (count, sender, before) in later {
-            if count.saturating_add(offset) <= consumed {
+            if offset.is_some_and(|offset| count.saturating_add(offset) <= consumed) {
                 raise(&mut self.consumed, sender, before);
             }
         }
@@ -391,6 +404,7 @@ impl<P: Payload> Pool<P> {
         let causes = skipped.map(|(sender, number)| (sender, self.timestamp(sender, number)));
         ledger.restore_causes(&Vec::from_iter(causes.chain(self.returns.entries())));
         ledger.skip_to(&start, position);
+        batches.sort_by_cached_key(|it| copy_rank(it.sender, &ledger.causes(it.sender), &start));
         for batch in batches {
             ledger.take(batch.clone());
         }

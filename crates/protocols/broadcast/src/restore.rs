@@ -9,7 +9,8 @@
 //! A new member starts in the same way. At a membership change, `quorate-views` also calls this function for the members
 //! that stay, which keep their positions.
 
-use crate::{Config, Ledger, Payload, Record, positions};
+use crate::{Clock, Config, Ledger, Payload, Record, positions};
+use quorate_machine::NodeId;
 
 /// See [`Machine::restore`](quorate_machine::Machine::restore).
 pub(crate) fn records<P: Payload>(
@@ -48,7 +49,9 @@ pub(crate) fn records<P: Payload>(
         });
     }
     let mut floor = known.stable().clone();
-    for (sender, _) in peer.received().iter() {
+    let mut senders = Vec::from_iter(peer.causes_before_kept());
+    senders.sort_by_key(|(sender, causes)| copy_rank(*sender, causes, known.received()));
+    for (sender, _) in senders {
         let lacking = peer.kept_after(sender, known.received().get(sender));
         records.extend(lacking.map(|batch| Record {
             batches: vec![batch.clone()],
@@ -60,4 +63,16 @@ pub(crate) fn records<P: Payload>(
     floor.merge(peer.stable());
     records.push(Record::without_batches(&floor, 0));
     records
+}
+
+/// The rank of `sender` in the order in which a member copies the batches of each sender. `causes` is the timestamp of
+/// the last of its messages that the member skips.
+///
+/// A compressed batch of a release before 0.9 does not repeat these causes, so the ledger would not wait for them. The
+/// senders of those that are not `skipped` must come first. Their last skipped messages have smaller timestamps.
+pub(crate) fn copy_rank(sender: NodeId, causes: &Clock, skipped: &Clock) -> u64 {
+    match causes <= skipped {
+        true => 0,
+        false => positions::total(causes).saturating_add(skipped.get(sender)),
+    }
 }

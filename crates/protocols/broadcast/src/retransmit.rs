@@ -36,6 +36,16 @@ impl<P: Payload> Broadcast<P> {
     ) {
         let slot = config.slot(from);
         if let Some(row) = slot.and_then(|slot| self.rows.get_mut(slot)) {
+            if config.has_former {
+                // A peer that has lost its disk may not get a former member's messages back. Keep its latest counts for
+                // such senders instead of its highest, so that `detect_lost_messages` does not wait for that peer forever.
+                let former = row
+                    .iter()
+                    .filter(|(sender, _)| config.slot(*sender).is_none());
+                for (sender, count) in Vec::from_iter(former) {
+                    row.set(sender, count.min(holds.get(sender)));
+                }
+            }
             if matches!(holds.compare(row), Causality::Before | Causality::Equal) {
                 return; // The row already covers this acknowledgement.
             }
@@ -171,6 +181,7 @@ impl<P: Payload> Broadcast<P> {
     pub(crate) fn on_repair(&mut self, config: &Config, fx: &mut Effects<Self>) {
         self.asking = false;
         self.detect_lost_messages(config, fx);
+        self.advance_stable(config, fx); // The last member of a group receives no acknowledgement that would do this.
         if self.unrecorded {
             self.record(Vec::new(), fx);
         }

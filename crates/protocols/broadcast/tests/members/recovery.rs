@@ -166,7 +166,10 @@ fn a_recovered_member_computes_the_senders_clock() {
     }
 }
 
-fn record(batches: &[(u32, u64, &[(u32, u64)])], floor: Clock, consumed: u64) -> Record<u8> {
+/// The sender, the number and the timestamp of a batch.
+type Written = (u32, u64, &'static [(u32, u64)]);
+
+fn record(batches: &[Written], floor: Clock, consumed: u64) -> Record<u8> {
     let batches = batches.iter().map(|(sender, first, after)| Batch {
         sender: NodeId(*sender),
         first: *first,
@@ -190,7 +193,7 @@ fn a_recovered_member_completes_the_compressed_clocks_of_earlier_releases() {
         .flat_map(|it| [(it, false), (it, true)])
     {
         let mut group = Group::new(3);
-        let batches: [(u32, u64, &[_]); 5] = [
+        let batches: [Written; 5] = [
             (3, 1, &[]),
             (1, 1, &[(3, 1)]),
             (1, 2, &[]),
@@ -209,13 +212,45 @@ fn a_recovered_member_completes_the_compressed_clocks_of_earlier_releases() {
     }
 }
 
+#[test]
+fn a_compressed_batch_follows_the_causes_of_a_skipped_one() {
+    for recover in RECOVERIES {
+        let mut group = Group::new(3);
+        let batches: [Written; 3] = [(3, 1, &[]), (1, 1, &[(3, 1)]), (1, 2, &[])];
+        group.node(1).log = vec![record(&batches, clock(&[(1, 1)]), 3)];
+        recover(&mut group, 2, &[1]);
+        assert_eq!(
+            group.clocks(2),
+            [clock(&[(3, 1)]), clock(&[(1, 2), (3, 1)])]
+        );
+    }
+}
+
+/// The peer has discarded a message between the restores, and has received none.
+#[test]
+fn a_second_restore_without_new_messages_keeps_the_positions_and_reports_their_reuse() {
+    let mut group = Group::new(2);
+    group.broadcast(1, 1, &[1, 2]);
+    group.settle(&[1, 2]);
+    group.broadcast(1, 2, &[1]);
+    group.restore(2, &[1]);
+    let first = group.delivered(2);
+    group.consume(1);
+    group.restore(2, &[1]);
+    assert_eq!(group.delivered(2), first[1..]);
+    let ledger = group.node(2).machine.ledger();
+    assert_eq!(ledger.check_new_positions(first[0].0), Ok(()));
+    let reused = ledger.check_new_positions(first[1].0).unwrap_err();
+    assert_eq!((reused.first, reused.processed), (first[1].0, first[1].0));
+}
+
 /// A compaction by a release before 0.9 stores the clock of a sender's last consumed batch, even if it keeps earlier ones.
 #[test]
 fn an_earlier_releases_compaction_adds_no_false_causes() {
     for recover in RECOVERIES {
         let (mut group, floor) = (Group::new(3), clock(&[(1, 1)]));
         let causes = vec![(NodeId(1), clock(&[(3, 1)])), (NodeId(3), clock(&[(1, 2)]))];
-        let batches: [(u32, u64, &[_]); 3] = [(1, 2, &[]), (1, 3, &[(3, 1)]), (3, 1, &[(1, 2)])];
+        let batches: [Written; 3] = [(1, 2, &[]), (1, 3, &[(3, 1)]), (3, 1, &[(1, 2)])];
         group.node(1).log = vec![
             Record {
                 causes,
