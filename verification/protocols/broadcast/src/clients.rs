@@ -1,7 +1,8 @@
 //! The model's applications: their requests to causal broadcast, and the outputs that they receive.
 
-use quorate_broadcast::Delivered;
 use quorate_broadcast::invariants::{Misdelivery, delivery};
+use quorate_broadcast::{Clock, Delivered};
+use quorate_machine::NodeId;
 
 /// A violation of the protocol's guarantees, found in the outputs that an application received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -11,6 +12,10 @@ pub(super) enum Violation {
     Created,
     /// Two messages of one sender have the same sequence number.
     NumberReused,
+    /// A message was delivered with a vector clock that differs from its causes.
+    WrongClock,
+    /// A message was reported as lost, although this model has no former members.
+    ReportedLost,
 }
 
 /// A set of messages. Each message of the model has a unique one-byte payload, so the set has one bit per payload.
@@ -41,6 +46,10 @@ impl Payloads {
             *word &= *word - 1;
             Some(at * 64 + bit)
         })
+    }
+
+    fn contains(&self, payload: u8) -> bool {
+        self.0[usize::from(payload / 64)] >> (payload % 64) & 1 == 1
     }
 
     fn is_subset(&self, of: &Payloads) -> bool {
@@ -80,6 +89,11 @@ struct Application {
     /// The payloads of this member's messages, in the order of their sequence numbers. An entry is `None` until some
     /// application is notified that the message was accepted or delivered.
     numbers: Vec<Option<u8>>,
+    /// The payloads of `numbers` as a set, which is cached like `told_set`.
+    numbered: Payloads,
+    /// The vector clocks with which this member's messages were first delivered, in the order of their sequence numbers.
+    /// Each has one count for each member. All counts are 0 until the message is delivered.
+    clocks: Vec<u8>,
     /// The highest sequence number that was reported to this application as stable.
     stable: u64,
 }
@@ -157,8 +171,11 @@ impl Applications {
         // an application's history, so also include the messages that were saved at earlier losses.
         let earlier = self.each.iter().filter_map(|one| one.renewed.as_ref());
         let existed = earlier.fold(existing, |all, (_, existed)| all.union(existed));
+        let members = self.each.len();
         let application = &mut self.each[slot];
         application.numbers.truncate(surviving as usize);
+        application.numbered = application.numbers.iter().flatten().collect();
+        application.clocks.truncate(surviving as usize * members);
         application.told.clear();
         application.told_set = Payloads::default();
         application.renewed = Some((None, existed));
@@ -185,8 +202,9 @@ impl Applications {
         let at = number as usize - 1;
         numbers.resize(numbers.len().max(at + 1), None);
         if *numbers[at].get_or_insert(payload) != payload {
-            self.record_violation(Violation::NumberReused);
+            return self.record_violation(Violation::NumberReused);
         }
+        self.each[sender].numbered = self.each[sender].numbered.with(&[payload]);
     }
 
     /// Checks and records the delivery of `message` to the application at `slot`.
@@ -212,7 +230,9 @@ impl Applications {
             before = *first.get_or_insert(message.position - 1);
             excused = *existed;
         }
-        let causes = self.each[sender].causes[usize::from(nth)].without(excused);
+        // Only the causes that were not delivered matter, and the set finds them faster than `delivery` would.
+        let met = excused.union(&self.each[slot].told_set);
+        let causes = self.each[sender].causes[usize::from(nth)].without(met);
         // `later` has the payloads of this message and of all later messages of its sender. They form a range, because
         // each application uses consecutive numbers as payloads.
         let later = payload..payload - nth + self.broadcast_count(sender);
@@ -222,10 +242,66 @@ impl Applications {
         for violation in delivery(told, at, payload, causes, |other| later.contains(other)) {
             self.record_violation(Violation::Delivery(violation));
         }
-        self.each[slot].told_set = self.each[slot].told.iter().collect();
+        let application = &mut self.each[slot];
+        let last = application.told.last().copied();
+        application.told_set = application.told_set.with(last.as_slice());
     }
 
-    fn record_violation(&mut self, wrong: Violation) {
+    /// Checks the vector clock of a `message` that was just [delivered](Self::delivered) to the application at `slot`. The
+    /// message is the `nth` that its sender's application has submitted.
+    ///
+    /// At its sender, the clock must count exactly the messages that the application has received up to this one. Every
+    /// other delivery must have the same clock.
+    pub(super) fn check_clock(
+        &mut self,
+        slot: usize,
+        message: &Delivered<'_, u8>,
+        nth: u8,
+        clock: &Clock,
+    ) {
+        let (sender, members) = (message.sender.0 as usize - 1, self.each.len());
+        let counts = (1..=members as u32).map(|id| clock.get(NodeId(id)).min(255) as u8);
+        let counts = Vec::from_iter(counts);
+        let start = (message.sequence as usize - 1) * members;
+        let clocks = &mut self.each[sender].clocks;
+        clocks.resize(clocks.len().max(start + members), 0);
+        let first = &mut clocks[start..start + members];
+        let is_right = if first[sender] > 0 {
+            first == counts
+        } else {
+            first.copy_from_slice(&counts);
+            slot != sender || self.counts_causes(slot, *message.payload, nth, &counts)
+        };
+        if !is_right {
+            self.record_violation(Violation::WrongClock);
+        }
+    }
+
+    /// Whether `counts` is the right clock for `payload`, the `nth` message of the application at `slot`.
+    ///
+    /// After a lost disk, the application does not know which messages its member has skipped or reordered. The messages
+    /// that it had received before its request are then only a lower bound. The module `histories` checks the exact clock.
+    fn counts_causes(&self, slot: usize, payload: u8, nth: u8, counts: &[u8]) -> bool {
+        let application = &self.each[slot];
+        let mut causes = Payloads::default().with(&[payload]);
+        if let Some((_, existed)) = application.renewed {
+            let requested = application.causes.get(usize::from(nth)).copied();
+            causes = causes.with(&Vec::from_iter(
+                requested.unwrap_or_default().without(existed),
+            ));
+        } else {
+            let earlier = application.told.iter().take_while(|it| **it != payload);
+            causes = causes.union(&earlier.collect());
+        }
+        self.each.iter().zip(counts).all(|(member, count)| {
+            let mut numbers = member.numbers.iter();
+            let last = numbers.rposition(|it| it.is_some_and(|it| causes.contains(it)));
+            let (last, count) = (last.map_or(0, |at| at + 1), usize::from(*count));
+            count == last || (application.renewed.is_some() && count > last)
+        })
+    }
+
+    pub(super) fn record_violation(&mut self, wrong: Violation) {
         if !self.wrong.contains(&wrong) {
             self.wrong.push(wrong);
         }
@@ -255,9 +331,8 @@ impl Applications {
     /// Whether any application has broadcast a message after receiving a message from another member.
     pub(super) fn has_answer(&self) -> bool {
         let answers = |application: &Application| {
-            let own = application.numbers.iter().flatten().collect();
             let mut causes = application.causes.iter();
-            causes.any(|causes| !causes.is_subset(&own))
+            causes.any(|causes| !causes.is_subset(&application.numbered))
         };
         self.each.iter().any(answers)
     }
@@ -265,11 +340,8 @@ impl Applications {
     /// Whether all applications have received every message that any member has accepted or delivered. The check skips
     /// members that have lost their disks, because they cannot fetch messages that all peers have discarded.
     pub(super) fn all_delivered(&self) -> bool {
-        let numbers = self
-            .each
-            .iter()
-            .flat_map(|application| &application.numbers);
-        let known: Payloads = numbers.flatten().collect();
+        let each = self.each.iter();
+        let known = each.fold(Payloads::default(), |all, one| all.union(&one.numbered));
         let mut sets = self.delivered_sets().enumerate();
         sets.all(|(slot, told)| self.has_lost_disk(slot) || known.is_subset(&told))
     }

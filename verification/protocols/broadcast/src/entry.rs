@@ -1,7 +1,7 @@
 //! Registers causal broadcast with the model checker, the simulator and the command-line tools. Unit tests are built
 //! without this module, because it instantiates the generic checkers, which are slow to compile.
 
-use crate::{liveness, simulation};
+use crate::{histories, liveness, simulation};
 use quorate_broadcast::Ledger;
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
@@ -12,7 +12,11 @@ pub static ENTRY: Entry = Entry {
     name: "broadcast",
     promise: "every member delivers every message, each after its causes, despite crashes",
     tour: "a question and its answer",
-    configurations: |scope| boxed(crate::scope(scope)),
+    configurations: |scope| {
+        let mut all = boxed(crate::scope(scope));
+        all.extend(boxed(histories::scope(scope)));
+        all
+    },
     liveness: |scope| liveness_checks(liveness::scope(scope)),
     simulations: &[
         Simulated {

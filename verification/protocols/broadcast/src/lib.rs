@@ -7,14 +7,18 @@
 //!
 //! The properties do not trust the machine's vector clocks. They derive causality from the applications alone: the
 //! causes of a message are all messages that were delivered to its sender's application before the broadcast request.
+//! The clock of each delivery is compared with these histories.
 //!
-//! This model does not check the limit on the messages that a member keeps of each sender, because correct senders never
-//! reach it. `tests/members/flood.rs` in `quorate-broadcast` tests the limit with a sender that ignores flow control.
+//! This model has fixed members, and excuses a member that has lost its disk from the messages that existed at that time.
+//! The module `histories` checks membership changes, the exact promises of restores and repairs, and all size limits.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
 mod features;
+#[cfg(any(feature = "entry", feature = "hunt"))]
+#[doc(hidden)]
+pub mod histories;
 mod limits;
 pub mod liveness;
 #[cfg(feature = "entry")]
@@ -36,6 +40,7 @@ pub use limits::Limits;
 pub use playground::playground;
 pub use scopes::scope;
 
+use clients::Violation;
 use limits::bounds;
 use quorate_broadcast::{Broadcast, Command, Config, Ledger, Message, Output, Timer, invariants};
 use quorate_machine::NodeId;
@@ -192,12 +197,15 @@ impl Protocol for BroadcastModel {
                 }
             }
             Output::Stable { sequence } => applications.stable(slot, *sequence),
-            // This model has no former members, so the machine never reports a lost message.
-            Output::Lost { .. } => {}
+            Output::Lost { .. } => applications.record_violation(Violation::ReportedLost),
             Output::Delivered(delivery) => {
                 for message in delivery.messages() {
                     let owner = self.owner(*message.payload);
                     applications.delivered(slot, &message, owner);
+                    if let Some((_, nth)) = owner {
+                        let clock = delivery.clock_of(message.sequence);
+                        applications.check_clock(slot, &message, nth, &clock);
+                    }
                 }
             }
         }
@@ -266,7 +274,7 @@ impl Protocol for BroadcastModel {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut all = properties::safety();
+        let mut all = properties::safety(&self.limits);
         all.extend(properties::reachable(&self.limits));
         all.extend(quorate_check::overlaps(self.overlapping));
         all

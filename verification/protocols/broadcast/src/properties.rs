@@ -12,7 +12,7 @@ type ModelState = State<BroadcastModel>;
 /// The safety properties. The properties about deliveries are from Cachin, Guerraoui and Rodrigues (2011), modules 3.3
 /// and 3.9. The remaining properties check the disks. For example, a message must be on every disk before any member
 /// treats it as stable or discards it.
-pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
+pub(super) fn safety(limits: &Limits) -> Vec<Property<BroadcastModel>> {
     let never = |name, wrong| {
         Property::always_because(name, move |state: &ModelState, model| {
             let applications = state.clients();
@@ -27,7 +27,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             })
         })
     };
-    vec![
+    let mut all = vec![
         never(
             "a message is delivered after its causes",
             Violation::Delivery(Misdelivery::CauseMissing),
@@ -42,6 +42,10 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
         ),
         never("only broadcast messages are delivered", Violation::Created),
         never("a message number is used once", Violation::NumberReused),
+        never(
+            "a message that a member has is not reported lost",
+            Violation::ReportedLost,
+        ),
         never(
             "redelivery keeps the order",
             Violation::Delivery(Misdelivery::OrderChanged),
@@ -162,7 +166,15 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                 })
             },
         ),
-    ]
+    ];
+    // Without faults, a wrong clock would only hide the wrong order of delivery that it leads to.
+    if limits.crashes > 0 || limits.lost_disks > 0 {
+        all.push(never(
+            "the clock of a delivery equals the causes that the applications recorded",
+            Violation::WrongClock,
+        ));
+    }
+    all
 }
 
 /// Describes the messages that each disk has received, for the report of a violation.
