@@ -46,6 +46,8 @@ pub struct Config<S: StateMachine> {
     /// Property: *a refusal has its documented reason*.
     pub max_waiting: usize,
     /// Bytes of commands that may wait at the leader, at most (one command always may).
+    ///
+    /// Property: *a refusal has its documented reason*.
     pub max_waiting_bytes: usize,
     /// Open sessions; beyond it the least recently used expire. Property: *outcomes follow the table of sessions*.
     pub max_sessions: u32,

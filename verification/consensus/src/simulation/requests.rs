@@ -212,9 +212,16 @@ impl Accepted {
     fn check_limits(&self, step: &Step<'_, impl Consensus<Ledger>>) -> Result<(), Violation> {
         let logged = self.last_index.0.saturating_sub(step.machine.commit().0);
         let queued = self.writes.len().saturating_sub(logged as usize);
-        let reads = self.reads.len();
+        let (config, reads) = (step.config, self.reads.len());
+        // The opening of a session has no command, and so no size.
+        let openings = self
+            .writes
+            .iter()
+            .filter(|(request, _)| matches!(request, Request::Open { .. }));
+        let commands = queued.saturating_sub(openings.count());
+        let is_small = commands <= 1 || commands * size_of::<u64>() <= config.max_waiting_bytes;
         step.ensure(
-            reads.max(queued) <= step.config.max_waiting,
+            reads.max(queued) <= config.max_waiting && is_small,
             REFUSAL_REASON,
             || format!("has accepted {reads} reads, and {queued} writes that are not in its log"),
         )

@@ -48,6 +48,13 @@ pub(crate) const BEHIND: &[Disk] = &[
 /// As [`BEHIND`], but `n3` has missed the slots, and the next candidate has them.
 pub(crate) const LAGGING: &[Disk] = &[BEHIND[0], BEHIND[2], BEHIND[1]];
 
+/// Ballot 3 has chosen two slots, which `n2` and `n3` know. The next candidate, `n1`, has other values of ballot 1 there.
+pub(crate) const OUTDATED: &[Disk] = &[
+    (1, 0, &[(1, 1), (2, 1)]),
+    (3, 2, &[(1, 3), (2, 3)]),
+    (3, 2, &[(1, 3), (2, 3)]),
+];
+
 /// The value that `ballot` has proposed in `slot`. It opens a session that no client uses, so the digits do not change.
 pub(crate) fn value(slot: u64, ballot: u64) -> Payload<u8> {
     let (nonce, limit) = (100 * ballot + slot, u32::MAX);

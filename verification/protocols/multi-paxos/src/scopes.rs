@@ -1,6 +1,6 @@
 //! The configurations in which the safety of Multi-Paxos is checked. Each has one subject, because states multiply.
 
-use crate::past::{BEHIND, Disk, FIVE_RIVALS, GAP, LAGGING, OFFSETS, RIVALS};
+use crate::past::{BEHIND, Disk, FIVE_RIVALS, GAP, LAGGING, OFFSETS, OUTDATED, RIVALS};
 use crate::properties::{
     AHEAD, CAUGHT_UP, NO_OP, OUT_OF_ORDER, PAGES, RECOVERED, REPAIRED, TWO_LEADERS,
 };
@@ -100,6 +100,10 @@ fn quick() -> Vec<MultiPaxosModel> {
             after(GAP, none().in_flight(1)).reaching(&[NO_OP, PAGES, RECOVERED]),
         ),
         ("votes of two ballots", after(RIVALS, write())),
+        (
+            "a leader behind the chosen prefix",
+            after(OUTDATED, none()).reaching(&[CAUGHT_UP]),
+        ),
         ("a lost disk", Limits::new(1, write().lost_disks(1))),
     ])
 }

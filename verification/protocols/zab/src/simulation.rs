@@ -5,7 +5,7 @@ mod flow;
 use self::flow::Flow;
 use crate::{ZabProtocol, display};
 use quorate_machine::NodeId;
-use quorate_replicated::{Command, Config, Consensus, Index};
+use quorate_replicated::{Command, Config, Consensus, Index, Outcome, Output};
 use quorate_simulator::{Happened, Random, View, Violation};
 use quorate_verify_consensus::simulation::{Ledger, Mutant, Setup, Simulate};
 use quorate_zab::invariants::{History, Mark};
@@ -24,6 +24,9 @@ pub struct ZabRun {
     /// Steps after which a follower has transactions of its leader, but not yet its epoch.
     diffs: u64,
     read_indices: u64,
+    /// The latest write that was the first of its session. A copy of it arrives late now and then.
+    first_write: Option<Command<Ledger>>,
+    superseded: u64,
     flow: Flow,
 }
 
@@ -102,7 +105,28 @@ impl Simulate for ZabRun {
         self.flow.receives(NodeId(node as u32 + 1), from, message);
     }
 
+    fn told(&mut self, _: usize, output: &Output<Ledger>) {
+        if let Output::Applied {
+            session,
+            sequence: sequence @ 1,
+            command,
+            ref outcome,
+            ..
+        } = *output
+        {
+            self.first_write = Some(Command::Write {
+                session,
+                sequence,
+                command,
+            });
+            self.superseded += u64::from(*outcome == Outcome::Superseded);
+        }
+    }
+
     fn operate(&mut self, _: usize, random: &mut Random) -> Option<Command<Ledger>> {
+        if random.percent(3) {
+            return self.first_write.clone();
+        }
         random.percent(5).then(|| {
             self.read_indices += 1;
             Command::read_index(FIRST_READ_ID + self.read_indices)
@@ -112,6 +136,7 @@ impl Simulate for ZabRun {
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("histories truncated", self.truncations),
+            ("late writes reported as superseded", self.superseded),
             ("steps of a DIFF or SNAP", self.diffs),
         ]
     }

@@ -240,7 +240,11 @@ pub fn a_write_without_a_copy_is_named<P: ScriptedConsensus>() {
     group.write(4);
     let logs = [0, 1, 2].map(|member| group.stopped(member, &group.holding(member, 1)));
     let what = format!("entry {}", group.session.0 + 2);
-    assert_eq!(group.loss(0, &logs), (what, 0b1101));
+    assert_eq!(group.loss(0, &logs), (what.clone(), 0b1101));
+    // The peers know where the log ends, so a member that does not know it reports no further loss.
+    let [_, second, third] = logs;
+    let own = group.crashed(0, &[group.holding(0, 1), group.holding(0, 3)].concat());
+    assert_eq!(group.loss(0, &[own, second, third]), (what, 0b1101));
     let logs = [0, 1, 2].map(|member| group.stopped(member, &group.find(member, "open")));
     assert_eq!(group.loss(0, &logs).1, 0b1111);
 }
@@ -308,6 +312,9 @@ pub fn parts_of_a_snapshot_are_combined<P: ScriptedConsensus>() {
     group.write(1);
     let log = |member, part: usize| group.stopped(member, &[group.find(member, "Part")[part]]);
     group.assert_all_recover(&[log(0, 0), log(1, 1), log(2, 2)]);
+    // The copy that is read last has no final part, and only that copy has the first one.
+    let last = group.find(2, "Part").len() - 1;
+    group.assert_all_recover(&[log(0, 0), log(1, 0), log(2, last)]);
     let (what, value) = group.loss(0, &[log(0, 1), log(1, 1), log(2, 1)]);
     assert!(what.starts_with("entries 1 to "), "{what}");
     assert_eq!(value, 0b10000);

@@ -68,3 +68,10 @@ fn a_vote_after_a_gap_does_not_limit_the_slots_in_the_gap() {
     let what = loss(&[damaged.clone(), damaged, intact]);
     assert_eq!(what.as_deref(), Some("any entries after 2"));
 }
+
+#[test]
+fn a_hole_that_the_member_itself_vouches_for_is_no_loss() {
+    let own = vec![Piece::Gap, outline(1, 0), vote(1, 2, 0)];
+    let damaged = vec![promise(1), Piece::Gap, vote(1, 2, 0)];
+    assert_eq!(loss(&[own, damaged.clone(), damaged]), None);
+}

@@ -271,3 +271,35 @@ impl Trail {
         self.end
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    struct Nothing;
+
+    impl StateMachine for Nothing {
+        type Command = ();
+        type Query = ();
+        type Response = ();
+
+        fn apply(&mut self, _: Index, (): &()) {}
+
+        fn query(&self, (): &()) {}
+    }
+
+    #[test]
+    fn only_an_own_snapshot_reveals_the_end_of_a_log_after_a_gap() {
+        let at = Position {
+            term: Term(1),
+            index: Index(5),
+        };
+        for (is_own, end) in [(true, Some(at)), (false, None)] {
+            let (mut pool, mut trail) = (Pool::<Nothing>::default(), Trail::default());
+            trail.gap(&mut pool);
+            trail.begin_snapshot(&mut pool, at, is_own);
+            assert_eq!(trail.finish(&mut pool), end);
+        }
+    }
+}

@@ -174,3 +174,20 @@ impl Negotiator {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_below_lists_older_and_silent_members() {
+        let [me, older, silent] = [1, 2, 3].map(NodeId);
+        let members = Members::new([me, older, silent], Default::default());
+        let start = |id, supported| Negotiator::start(id, supported, FIRST, 0).unwrap();
+        let mut leader = start(me, 2);
+        let question = leader.begin_round();
+        leader.record(older, start(older, FIRST).answer(question));
+        assert_eq!(leader.members_below(&members, FIRST), [silent]);
+        assert_eq!(leader.members_below(&members, 2), [older, silent]);
+    }
+}

@@ -2,5 +2,6 @@
 
 mod golden;
 mod repairs;
+mod steps;
 mod versions;
 mod wire;
