@@ -107,16 +107,23 @@ impl CoordinatorAudit {
     fn check_proposals(&self, step: &Step<'_>) -> Checked {
         for (&txn, open) in &self.open {
             let timer = Timer::Votes(txn);
+            let mut records = step.fx.records().iter();
+            let is_new =
+                records.any(|one| matches!(one, Record::Committed { txn: of, .. } if *of == txn));
             if open.mode == Mode::Blocking {
                 let mut sent = step.messages().map(|(_, message)| message);
                 let proposes =
                     sent.any(|one| matches!(one, Message::Consensus(_)) && one.txn() == txn);
                 step.require(!proposes, ANNOUNCED, "decide without Paxos")?;
             } else if open.stage == Stage::Proposed
-                && (step.event.is_none() || step.timeout() == Some(timer))
+                && (is_new || step.event.is_none() || step.timeout() == Some(timer))
             {
                 let is_armed = step.armed().any(|(armed, _)| armed == timer);
-                step.require(is_armed, TIMEOUTS, "arm a timer to propose again")?;
+                step.require(
+                    is_armed,
+                    TIMEOUTS,
+                    "propose, and arm a timer to do so again",
+                )?;
             }
         }
         Ok(())
