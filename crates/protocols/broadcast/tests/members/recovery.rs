@@ -26,7 +26,8 @@ fn replayed(log: &[Record<u8>]) -> Ledger<u8> {
 }
 
 fn clock(entries: &[(u32, u64)]) -> Clock {
-    Clock::from_entries(entries.iter().map(|(id, count)| (NodeId(*id), *count))).unwrap()
+    Clock::from_entries(entries.iter().map(|(id, count)| (NodeId(*id), *count)))
+        .expect("a valid clock")
 }
 
 impl Group {
@@ -110,7 +111,7 @@ impl Group {
             let peer = replayed(&self.node(*peer).log);
             let node = self.node(id);
             let records = Member::restore(&node.config, &replayed(&node.log), &peer);
-            node.log.extend(records.unwrap());
+            node.log.extend(records.expect("broadcast can be restored"));
         }
         self.restart(id);
     }
