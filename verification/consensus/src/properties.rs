@@ -27,9 +27,9 @@ pub const STEADY: &str = "a retry gets the first answer";
 /// No command takes effect twice.
 pub const ONCE: &str = "each command is applied once";
 
-/// Simulation: after each step, the latest `Became` has the node's term, role and leader. *Strict:* each one reports a change.
+/// Simulation, *strict:* after each step, the latest `Became` has the node's term, role and leader. Each one reports a change.
 pub const BECAME: &str = "outputs report every change of term, role and leader";
-/// Simulation: a leader names itself. *Strict:* a node names only a leader that has led the node's term.
+/// Simulation, *strict:* a leader names itself, and another node names only a leader that has led the node's term.
 pub const KNOWN_LEADER: &str = "a known leader has led the term";
 /// Simulation: a request is not applied or answered if all its submissions were refused. *Strict:* it takes effect at
 /// most once for each submission that was not refused.

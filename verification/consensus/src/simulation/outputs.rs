@@ -2,6 +2,9 @@
 //!
 //! An output may wait for a sync while the node takes further steps. It is judged with the step that *emitted* it, so the
 //! outputs of a step are those that it released at once, and those that it added to the node's gate.
+//!
+//! A user's `Subject` that wraps a `Group` may forward only some of its methods. So a check that needs the commands or the
+//! messages of the steps begins only when the first one is observed.
 
 use super::Ledger;
 use super::reads::ReadOrder;
@@ -82,6 +85,8 @@ struct Node {
 /// The outputs of all nodes in one run.
 pub(super) struct Outputs {
     is_strict: bool,
+    sees_commands: bool,
+    sees_messages: bool,
     nodes: Vec<Node>,
     /// Whether the event in progress is a step or a start, whose outputs are collected in `emitted`.
     is_stepping: bool,
@@ -101,6 +106,8 @@ impl Outputs {
     pub(super) fn new(nodes: usize, is_strict: bool) -> Self {
         Outputs {
             is_strict,
+            sees_commands: false,
+            sees_messages: false,
             nodes: (0..nodes).map(|_| Node::default()).collect(),
             is_stepping: false,
             emitted: Vec::new(),
@@ -115,6 +122,7 @@ impl Outputs {
 
     /// Notes the command that `node` is about to step.
     pub(super) fn commanded(&mut self, node: usize, command: &Command<Ledger>) {
+        self.sees_commands = true;
         self.submissions.submitted(command.request());
         if let Request::Read { id } = command.request() {
             self.reads.submitted(id);
@@ -129,6 +137,7 @@ impl Outputs {
         machine: &M,
         message: &M::Message,
     ) {
+        self.sees_messages = true;
         self.nodes[node].received = Some(Received {
             contents: M::contents(message),
             progress: machine.progress_in(message),
@@ -143,6 +152,7 @@ impl Outputs {
     where
         M: Consensus<Ledger>,
     {
+        self.emitted.clear();
         self.is_stepping = matches!(what, Happened::Started | Happened::Stepped);
         if what == Happened::Started {
             self.reads.started(node);
@@ -161,6 +171,9 @@ impl Outputs {
     ) -> Result<(), Violation> {
         if self.is_stepping {
             self.emitted.push(output.clone());
+        }
+        if !self.sees_commands {
+            return Ok(());
         }
         if self.is_strict {
             self.reads.released(node, output)?;
@@ -199,16 +212,20 @@ impl Outputs {
             command: command.as_ref(),
             outputs: &outputs,
         };
-        self.check_status(node, &step)?;
         if self.is_strict {
+            self.check_status(node, &step)?;
             self.check_entries(node, &step)?;
             self.check_last_index(&step)?;
             if let Some(received) = received {
                 check_contents(&step, &received)?;
                 self.check_progress(&step, &received)?;
             }
-            self.nodes[node].snapshots.check(&step)?;
-            self.nodes[node].accepted.check(&step, is_calm)?;
+            if self.sees_commands && self.sees_messages {
+                self.nodes[node].snapshots.check(&step)?;
+            }
+            if self.sees_commands {
+                self.nodes[node].accepted.check(&step, is_calm)?;
+            }
         }
         outputs.clear();
         self.emitted = outputs;
@@ -234,7 +251,7 @@ impl Outputs {
         for output in step.outputs {
             if let Output::Became { term, role, leader } = *output {
                 let is_change = reported.replace((term, role, leader)) != *reported;
-                step.ensure(is_change || !self.is_strict, BECAME, || {
+                step.ensure(is_change, BECAME, || {
                     "reports a change, but nothing has changed".to_owned()
                 })?;
             }
@@ -248,7 +265,7 @@ impl Outputs {
             leader == Some(step.config.id)
         } else {
             let has_led = |other| other != step.config.id && self.leaders.contains(&(term, other));
-            !self.is_strict || leader.is_none_or(has_led)
+            leader.is_none_or(has_led)
         };
         step.ensure(is_right, KNOWN_LEADER, || format!("has {actual:?}"))
     }
