@@ -14,7 +14,7 @@
 //! abandon a change only while the new members are still learners. It does so if one of them stops replying
 //! ([`Timer::Learners`]), or if the operator requests a change back to the old voters. It appends the old configuration
 //! again. Until that entry is committed, a successor that lacks it can still complete the change. So after a timeout,
-//! the leader refuses the change only once the entry is committed.
+//! the leader refuses the change, and any retry of it, only once the entry is committed.
 //!
 //! A leader that is being removed transfers its leadership once the joint configuration is committed. Its successor
 //! appends the final configuration. So a leader is always a voter, and counts towards its own majorities.
@@ -81,6 +81,10 @@ impl<S: StateMachine> Raft<S> {
             }
             return;
         }
+        if self.owes_refusal_of(&target) {
+            // A successor can still complete this change, so the retry must wait for the same refusal.
+            return;
+        }
         let is_abandoned = members.voters == target.voters && !members.next.is_empty();
         let is_free = (members.is_settled() || is_abandoned) && after == self.members_at().0;
         if !is_free || !self.may_append_members() || target.voters.is_empty() {
@@ -95,6 +99,12 @@ impl<S: StateMachine> Raft<S> {
             learning.joint()
         };
         self.append_members(config, next, fx);
+    }
+
+    /// Whether this leader has abandoned the change to `target`, and has not committed that decision yet.
+    fn owes_refusal_of(&self, target: &Members) -> bool {
+        let is_owed = matches!(&self.role, Role::Leader(leader) if leader.owes_refusal);
+        is_owed && self.members.committed().settled() == *target
     }
 
     /// Whether this node is a leader that may append a configuration. The previous configuration must be committed, and

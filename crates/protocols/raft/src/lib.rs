@@ -130,7 +130,7 @@
 //! | [`Output::Unreadable`] reports a snapshot that cannot be decoded, or an entry of a later version. | a node reports data that it cannot read |
 //! | [`Output::Members`] reports every change of [`Raft::members`] and [`Raft::members_at`]. | the last output of members equals the node's members |
 //! | [`Command::ChangeMembers`] changes nothing unless `after` names the latest configuration. | a change that is based on another configuration is refused |
-//! | A change is refused only for its documented reasons, and then never takes effect. | a change is begun or refused as documented; a refused change does not take effect; an abandoned change is refused when that decision is committed |
+//! | A change is refused only for its documented reasons. It then takes effect only through another submission that was not refused. | a change is begun or refused as documented; a refused change does not take effect; an abandoned change is refused when that decision is committed |
 //! | A change ends, also if a new member stays down and the leader changes. | a change ends with the requested voters or the former ones; a change of members ends |
 //! | New members catch up before they vote, and get time as long as all of them reply. | a new member gets a vote only after it has the log; only the replies of all learners restart their timeout |
 //! | [`Command::HandOver`] chooses the most up-to-date voter, or is refused. A slow successor may be elected after the refusal. | a hand-over goes to a suitable successor, or is refused; a hand-over releases the followers of its term |

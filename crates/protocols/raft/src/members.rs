@@ -33,6 +33,11 @@ impl Configurations {
         self.pending.last().unwrap_or(&self.committed)
     }
 
+    /// The members of the latest committed configuration.
+    pub(crate) fn committed(&self) -> &Members {
+        &self.committed.1
+    }
+
     /// The members that are in effect, if their entry is not committed.
     pub(crate) fn uncommitted(&self) -> Option<&Arc<Members>> {
         self.pending.last().map(|(_, members)| members)

@@ -53,7 +53,13 @@ pub enum Command<S: StateMachine> {
     ///
     /// A leader refuses it at once as busy if `voters` is empty, another change is in progress or was made in the meantime,
     /// a leadership transfer is in progress, or the leader has just been elected. If a new member does not answer, the leader
-    /// abandons the change, and refuses it once that decision is committed. A refused change never takes effect.
+    /// abandons the change, and refuses it once that decision is committed. That refusal also answers the retries that
+    /// this leader has received meanwhile, and none of these submissions takes effect.
+    ///
+    /// An immediate refusal applies only to its own submission. If the same change was submitted before and has had no
+    /// answer, for example at a former leader, it may still take effect.
+    ///
+    /// Properties: *a refused change does not take effect*; *an abandoned change is refused when that decision is committed*.
     ///
     /// A change has no answer if its leader steps down, because the next leader may complete it. It has none either if
     /// another command takes it back: [`Output::Members`] then reports the former voters.
@@ -212,7 +218,7 @@ pub enum Request {
     ChangeMembers,
 }
 
-/// Why a request was refused. It had no effect and will have none.
+/// Why a request was refused. This submission had no effect and will have none, but an earlier one of the same request may.
 ///
 /// The only exception is a [`Command::HandOver`] that has timed out: its successor may still be elected.
 ///

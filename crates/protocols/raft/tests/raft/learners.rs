@@ -2,8 +2,8 @@
 //! state, so the timeout restarts as long as all new members keep replying.
 
 use crate::nothing::Nothing;
-use quorate_machine::{Effects, Event, Machine, NodeId, TimerEffect};
-use quorate_raft::{Command, Config, Durable, Index, Message, Raft, Term, Timer};
+use quorate_machine::{Effects, Event, Machine, NodeId, Promise, TimerEffect};
+use quorate_raft::{Command, Config, Durable, Index, Message, Output, Raft, Request, Term, Timer};
 
 const OWN: NodeId = NodeId(1);
 const NEW: NodeId = NodeId(2);
@@ -27,12 +27,7 @@ impl Leader {
         let (from, message) = (OWN, Message::Voted { term, granted });
         leader.restarts_timeout(Event::Receive { from, message });
         leader.restarts_timeout(acknowledgement(OWN, 1));
-        let change = Command::ChangeMembers {
-            after: Index(0),
-            voters: voters.to_vec(),
-            context: Default::default(),
-        };
-        assert!(leader.restarts_timeout(Event::Command(change)));
+        assert!(leader.restarts_timeout(change_to(voters)));
         leader
     }
 
@@ -43,6 +38,22 @@ impl Leader {
         let mut timers = fx.timers().iter();
         timers.any(|timer| matches!(timer, TimerEffect::Arm(Timer::Learners, _)))
     }
+
+    /// Handles `event`, and returns whether that has refused a change.
+    fn refuses(&mut self, event: Event<Raft<Nothing>>) -> bool {
+        let mut fx = Effects::new();
+        self.raft.step(&self.config, event, &mut fx);
+        let refusal = Promise::Output(Output::busy(Request::ChangeMembers));
+        fx.promises().any(|promise| *promise == refusal)
+    }
+}
+
+fn change_to(voters: &[NodeId]) -> Event<Raft<Nothing>> {
+    Event::Command(Command::ChangeMembers {
+        after: Index(0),
+        voters: voters.to_vec(),
+        context: Default::default(),
+    })
 }
 
 fn acknowledgement(from: NodeId, matched: u64) -> Event<Raft<Nothing>> {
@@ -70,4 +81,15 @@ fn answers_of_one_new_member_give_no_time_to_another() {
         assert!(!leader.restarts_timeout(acknowledgement(NEW, 0)));
         assert!(leader.restarts_timeout(acknowledgement(OTHER, 0)));
     }
+}
+
+#[test]
+fn the_retry_of_an_abandoned_change_is_refused_only_with_the_commit() {
+    let mut leader = Leader::changing_to(&[OWN, NEW]);
+    assert!(!leader.refuses(acknowledgement(OWN, 2)));
+    assert!(!leader.refuses(Event::Timeout(Timer::Learners)));
+    assert!(!leader.refuses(change_to(&[OWN, NEW])));
+    assert!(leader.refuses(change_to(&[OWN, OTHER])), "another change");
+    assert!(leader.refuses(acknowledgement(OWN, 3)));
+    assert!(leader.refuses(change_to(&[OWN, NEW])), "its base is old");
 }

@@ -95,19 +95,22 @@ pub(crate) fn learners<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> R
 
 /// Lets a leader abandon its change, and then lets one member after the other acknowledge that. The refusal must come with
 /// the commit, just before its `Output::Members`. There is none if an operator has meanwhile asked for the former members.
+/// A retry of the change has no answer of its own.
 pub(crate) fn abandoned<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
     let members = raft.members();
     let former = Members::new(members.voters.iter().copied(), members.context.clone());
     if !raft.is_leader() || members.next.is_empty() || !can_begin(raft, &former) {
         return Ok(());
     }
-    for is_requested in [false, true] {
+    let retry = members.settled();
+    for target in [None, Some(&retry), Some(&former)] {
         let mut probe = Probe::new(config, raft, Event::Timeout(Timer::Learners));
         let (index, _) = probe.raft.members_at();
         let mut outputs = Vec::from_iter(probe.outputs().cloned());
-        let is_early = refusal(&probe).is_some();
-        if is_requested {
-            probe = request(config, &probe.raft, index, &former);
+        let mut is_early = refusal(&probe).is_some();
+        if let Some(target) = target {
+            probe = request(config, &probe.raft, index, target);
+            is_early |= refusal(&probe).is_some();
         }
         for voter in &former.voters {
             probe.acknowledge_log(*voter);
@@ -120,13 +123,13 @@ pub(crate) fn abandoned<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> 
             members: former.clone().into(),
             is_committed,
         };
-        let is_right = match is_requested {
+        let is_right = match target == Some(&former) {
             true => outputs == [report(false), report(true)],
             false => outputs == [report(false), refusal, report(true)],
         };
         ensure(is_right && !is_early, || {
             format!(
-                "{} abandons {members:?}, and outputs {outputs:?}",
+                "{} abandons {members:?}, is asked for {target:?}, and outputs {outputs:?}; early refusal: {is_early}",
                 config.id
             )
         })?;
