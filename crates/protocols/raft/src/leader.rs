@@ -1,5 +1,6 @@
 //! A leader's volatile state.
 
+use crate::snapshot::Silence;
 use crate::{Config, Index, Lease, Members, Payload, Position, StateMachine};
 use quorate_machine::NodeId;
 use quorate_replicated::batch::Proposals;
@@ -41,7 +42,8 @@ pub struct Progress {
     pub flow: Flow,
     /// The latest [read round](Leader::round) that the member has acknowledged.
     pub round: u64,
-    /// Whether the member has replied since the last quorum check.
+    /// Whether the member has replied since the last quorum check. Without quorum checks, this is false only for the
+    /// receiver of a snapshot that has not replied for 30 election timeouts.
     pub active: bool,
     /// The value of `Leader::round` just after this leader added the member, or 0 if the node was already a member at
     /// the election.
@@ -90,6 +92,7 @@ pub struct Leader<S: StateMachine> {
     pub(crate) replied_learners: Vec<NodeId>,
     /// Whether this leader has abandoned a membership change, and must refuse it once that decision is committed.
     pub(crate) owes_refusal: bool,
+    pub(crate) silence: Silence,
 }
 
 impl<S: StateMachine> Leader<S> {
@@ -107,6 +110,7 @@ impl<S: StateMachine> Leader<S> {
             lease: Lease::default(),
             replied_learners: Vec::new(),
             owes_refusal: false,
+            silence: Silence::default(),
         }
     }
 

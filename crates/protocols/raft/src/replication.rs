@@ -117,6 +117,7 @@ impl<S: StateMachine> Raft<S> {
             let members = &self.members.latest().1;
             leader.compare_disks(config, members, self.log.last().index);
             self.count_snapshot_wait();
+            self.expire_silent_receivers(config);
             self.send_appends(config, true, fx);
             self.schedule_lease_request(config, fx);
             // During a leadership transfer, send `HandOver` again after each heartbeat. A heartbeat makes the followers
@@ -403,6 +404,7 @@ impl<S: StateMachine> Raft<S> {
         if round >= progress.since {
             progress.active = true;
             progress.round = progress.round.max(round);
+            leader.silence.on_reply(from);
         }
         Some(leader)
     }

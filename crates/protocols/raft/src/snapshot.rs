@@ -15,6 +15,10 @@
 //! ([`Message::Installing`]). A transfer is valid only in the term in which it began. The follower keeps its state and
 //! its log until it has all parts. If the follower receives the snapshot's last entry through AppendEntries in the
 //! meantime, it discards the partial snapshot when the next part arrives.
+//!
+//! **A receiver that fails.** A leader takes no new snapshot during a transfer, because the transfer would have to start
+//! again. It stops waiting for a receiver that has not replied since the last quorum check. Without quorum checks, it stops
+//! after 30 election timeouts without a reply. The searches and the TLA+ specification omit that timeout.
 
 use crate::{
     Config, Flow, Message, Output, Position, Raft, Record, Refusal, Replicated, Request, Role,
@@ -24,7 +28,34 @@ use quorate_machine::{Effects, NodeId};
 use quorate_replicated::batch::fit_one_step;
 use quorate_replicated::transfer::{Incoming, RESEND_HEARTBEATS};
 use quorate_replicated::{Part, Snapshot, StateCopy};
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+
+/// The number of election timeouts without a reply after which a leader without quorum checks gives up the receiver of a
+/// snapshot. The time is long because a live receiver sends no reply while it syncs a part or loads the state.
+const RECEIVER_ELECTION_TIMEOUTS: u32 = 30;
+
+/// For each receiver of a snapshot, the ticks since its last reply. Comparisons of two states ignore this clock, so that it
+/// adds no states to a search.
+#[derive(Clone, Debug, Default, Eq)]
+pub(crate) struct Silence(BTreeMap<NodeId, u32>);
+
+impl PartialEq for Silence {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Hash for Silence {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Silence {
+    pub(crate) fn on_reply(&mut self, from: NodeId) {
+        self.0.remove(&from);
+    }
+}
 
 impl<S: StateMachine> Raft<S> {
     /// The snapshot that precedes the log, or `None` if the log has never been compacted.
@@ -78,9 +109,8 @@ impl<S: StateMachine> Raft<S> {
         fx.output_before_sync(Output::Copied { at, state });
     }
 
-    /// Whether this node is a leader that is sending its snapshot to a responsive follower. A follower is responsive if
-    /// it has replied since the last quorum check. `on_snapshot` then refuses to take a new snapshot, because the
-    /// transfer would have to start again.
+    /// Whether this node is a leader that is sending its snapshot to a follower that is
+    /// [active](crate::Progress::active).
     fn is_sending_snapshot(&self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -283,6 +313,27 @@ impl<S: StateMachine> Raft<S> {
             for progress in &mut leader.progress {
                 if let Flow::Snapshot { waited, .. } = &mut progress.flow {
                     *waited = waited.saturating_add(1);
+                }
+            }
+        }
+    }
+
+    /// Counts a heartbeat interval for each receiver of a snapshot, and marks those that have been silent for too long as
+    /// inactive. Otherwise a failed receiver would prevent snapshots for ever in a group without quorum checks.
+    pub(crate) fn expire_silent_receivers(&mut self, config: &Config<S>) {
+        let (Role::Leader(leader), false) = (&mut self.role, config.check_quorum) else {
+            return;
+        };
+        let timeout = config.election_ticks.end();
+        let timeout = timeout.saturating_mul(RECEIVER_ELECTION_TIMEOUTS);
+        let before = std::mem::take(&mut leader.silence.0);
+        for progress in &mut leader.progress {
+            if let Flow::Snapshot { .. } = progress.flow {
+                let ticks = before.get(&progress.member).copied().unwrap_or_default();
+                let ticks = ticks.saturating_add(config.heartbeat_ticks);
+                leader.silence.0.insert(progress.member, ticks);
+                if ticks >= timeout {
+                    progress.active = false;
                 }
             }
         }

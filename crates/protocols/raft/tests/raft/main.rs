@@ -12,6 +12,7 @@ mod random;
 mod released;
 mod repairs;
 mod slow_disks;
+mod transfers;
 
 /// Returns `full` if the environment variable `QUORATE_TEST_SCALE` is above 1, as in `.ci/release`, and `default` otherwise.
 fn scaled<T>(default: T, full: T) -> T {

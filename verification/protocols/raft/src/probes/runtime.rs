@@ -5,7 +5,8 @@ use crate::members::progress;
 use quorate_machine::Event;
 use quorate_model::ensure;
 use quorate_raft::{
-    Command, Config, Consensus, Flow, Message, Output, Raft, Role, StateMachine, Timer,
+    Command, Config, Consensus, Flow, Index, Message, Output, Position, Raft, Role, StateMachine,
+    Timer,
 };
 
 pub(crate) const COMMIT_TIMER: &str =
@@ -18,6 +19,9 @@ pub(crate) const LIKE_A_READ: &str = "a request for the read index is handled li
 /// The number of times that a probe fires the commit timer. It exceeds the heartbeats after which a snapshot part is
 /// sent again.
 const REPETITIONS: u32 = 12;
+
+/// The number of election timeouts for which a leader without quorum checks waits for the receiver of a snapshot.
+const SILENT_TIMEOUTS: u32 = 30;
 
 /// Checks `Consensus::commit_timer`. Only a leader offers it, and firing it sends the commit index to all other members.
 /// Firing it repeatedly neither repeats a snapshot part nor counts against the leader's disk.
@@ -119,16 +123,49 @@ pub(crate) fn snapshot<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> R
     let receives = incoming.is_some_and(|incoming| incoming.leader == Some(raft.term()));
     let mut followers = progress(raft).iter();
     let sends = followers.any(|of| of.active && matches!(of.flow, Flow::Snapshot { .. }));
-    let is_possible = raft.commit() > raft.log().base().index && !receives && !sends;
-    let probe = Probe::new(config, raft, Event::Command(Command::Snapshot));
-    let is_begun = probe
-        .outputs()
-        .any(|output| matches!(output, Output::Copied { .. }));
-    ensure(is_begun == is_possible, || {
-        format!(
-            "{} outputs {:?}",
-            config.id,
-            Vec::from_iter(probe.outputs())
-        )
+    let is_due = raft.commit() > raft.log().base().index && !receives;
+    ensure(begins_snapshot(config, raft) == (is_due && !sends), || {
+        format!("{} has {:?}", config.id, progress(raft))
+    })?;
+    match is_due && sends && !config.check_quorum {
+        true => silent_receivers(config, raft),
+        false => Ok(()),
+    }
+}
+
+/// Lets the receivers of a snapshot reply once more, and then no longer. They may be slow, so the leader must refuse
+/// snapshots for [`SILENT_TIMEOUTS`]. They may have failed, so it must accept one after that.
+fn silent_receivers<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> Result<(), String> {
+    let Role::Leader(leader) = raft.role() else {
+        return Ok(());
+    };
+    // One heartbeat per election timeout keeps the probe short.
+    let config = &Config {
+        heartbeat_ticks: *config.election_ticks.end(),
+        ..config.clone()
+    };
+    let mut probe = Probe::new(config, raft, Event::Timeout(Timer::Heartbeat));
+    for from in leader.progress().iter().map(|of| of.member) {
+        let message = Message::Conflicted {
+            term: raft.term(),
+            refused: Index(0),
+            hint: Position::default(),
+            round: leader.round(),
+        };
+        probe.step(Event::Receive { from, message });
+    }
+    (1..=SILENT_TIMEOUTS).try_for_each(|timeouts| {
+        probe.step(Event::Timeout(Timer::Heartbeat));
+        let is_begun = begins_snapshot(config, &probe.raft);
+        ensure(is_begun == (timeouts == SILENT_TIMEOUTS), || {
+            let (id, answer) = (config.id, if is_begun { "begins" } else { "refuses" });
+            format!("{id} {answer} a snapshot after {timeouts} election timeouts without a reply")
+        })
     })
+}
+
+fn begins_snapshot<S: StateMachine>(config: &Config<S>, raft: &Raft<S>) -> bool {
+    let probe = Probe::new(config, raft, Event::Command(Command::Snapshot));
+    let mut outputs = probe.outputs();
+    outputs.any(|output| matches!(output, Output::Copied { .. }))
 }
