@@ -1,6 +1,5 @@
 //! A member recognises data of a later version of the state machine, and does not take it for its own.
 
-use bytes::Bytes;
 use quorate_machine::{Effects, Event, Machine, NodeId, Promise};
 use quorate_multi_paxos::{Ballot, Consensus, Durable, Message, MultiPaxos, Record, Run, Timer};
 use quorate_replicated::{Config, Index, Output, Part, Payload, Position, Term, versions};
@@ -46,7 +45,7 @@ fn sent_to(id: u32, promises: Vec<Promise<Member>>) -> Message<Op> {
 
 /// The only part of a snapshot of version 2.
 fn later_snapshot() -> Box<Part> {
-    let data = Bytes::from_static(&[3, 2, 0]);
+    let data = vec![3, 2, 0].into();
     Box::new(Part {
         at: AT,
         number: 0,
