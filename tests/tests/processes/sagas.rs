@@ -3,6 +3,7 @@
 //! `QUORATE_TEST_SCALE=100` runs more than 1 000 sagas.
 
 pub(super) mod requests;
+mod waits;
 
 use axum::extract::State;
 use axum::{Json, Router, routing};

@@ -2,12 +2,12 @@
 
 use std::future::pending;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use quorate_coordination::saga::{
-    self, Allowed, Caller, NO_ATTEMPT_LIMIT, Origin, RunResult, StoredSaga, Worker, retry,
+    self, Allowed, Caller, Mark, NO_ATTEMPT_LIMIT, Origin, RunResult, StoredSaga, Worker, retry,
 };
 use quorate_kv::{Client, KeyPair, Tls};
 use quorate_saga::{End, Next};
@@ -68,6 +68,7 @@ has done, atomically with the effect. Keys
 contain the saga's name, so never use a name again. A finished saga stays in the list until `quorate kv delete saga/NAME`.
 
 With --json, the field `status` is one of doing, undoing, stuck, done and undone; `run` and `retry` can also give unknown and taken.
+A saga that waits to retry also has the field `waiting` in `list`, with `why`, `since` and `until`.
 
 Exit status of `run`: 0 if all steps are done, 1 if they were undone, 3 if the saga waits for an operator. Of `undo`: 0 if
 they are undone, 1 if the saga was done already.
@@ -98,10 +99,10 @@ enum Request {
     },
     /// Run submitted sagas and those whose client was lost, until interrupted.
     Work(WorkArgs),
-    /// Print all sagas and their progress.
+    /// Print all sagas and their progress, and why, since when and until when they wait to retry.
     #[command(alias = "status")]
     List,
-    /// Continue a saga that waits for an operator.
+    /// Continue a saga that waits for an operator, or end its pause before a retry.
     Retry(RetryArgs),
     /// Undo a saga that is not done yet.
     Undo(RetryArgs),
@@ -204,8 +205,8 @@ impl SagaArgs {
                 }
                 Request::Work(args) => runner.work(args).await,
                 Request::List => {
-                    for (name, kept, overdue) in saga::list_with_overdue(&runner.store).await? {
-                        print(&line(&name, &kept, overdue.as_ref(), json))?;
+                    for (name, kept, mark) in saga::list_with_marks(&runner.store).await? {
+                        print(&line(&name, &kept, &mark, json))?;
                     }
                     Ok(Outcome::Holds)
                 }
@@ -334,7 +335,7 @@ fn print_result(name: &str, result: &RunResult, json: bool) -> Result<Outcome, F
 }
 
 /// A line of the list.
-fn line(name: &str, kept: &StoredSaga, overdue: Option<&String>, json: bool) -> String {
+fn line(name: &str, kept: &StoredSaga, mark: &Mark, json: bool) -> String {
     let count = kept.steps.len();
     let far = match kept.progress.next() {
         Ok(Next::Do(step)) => format!("{step} of {count} steps are done"),
@@ -349,13 +350,30 @@ fn line(name: &str, kept: &StoredSaga, overdue: Option<&String>, json: bool) -> 
         Err(End::Done) => "done",
         Err(End::Undone) => "undone",
     };
-    match (json, kept.stuck.as_ref().or(overdue)) {
-        (true, why) => {
-            json!({ "saga": name, "status": status, "steps": count, "state": far, "why": why })
-                .to_string()
+    let why = kept.stuck.as_ref().or(mark.overdue.as_ref());
+    let wait = mark.waiting.as_ref();
+    let wait = wait.map(|it| (&it.why, utc(it.since_ms), utc(it.until_ms)));
+    if json {
+        let mut line =
+            json!({ "saga": name, "status": status, "steps": count, "state": far, "why": why });
+        if let Some((why, since, until)) = wait {
+            line["waiting"] = json!({ "why": why, "since": since, "until": until });
         }
-        (false, Some(why)) if kept.stuck.is_some() => format!("{name}  {far}, stuck: {why}"),
-        (false, Some(why)) => format!("{name}  {far}, overdue and still retried: {why}"),
-        (false, None) => format!("{name}  {far}"),
+        return line.to_string();
     }
+    let line = match why {
+        Some(why) if kept.stuck.is_some() => format!("{name}  {far}, stuck: {why}"),
+        Some(why) => format!("{name}  {far}, overdue and still retried: {why}"),
+        None => format!("{name}  {far}"),
+    };
+    match wait {
+        Some((why, since, until)) => format!("{line}, waiting since {since} until {until}: {why}"),
+        None => line,
+    }
+}
+
+/// A time in the format of RFC 3339, which ends with the year 9999.
+fn utc(unix_ms: u64) -> String {
+    let time = UNIX_EPOCH + Duration::from_millis(unix_ms.min(253_402_300_799_000));
+    humantime::format_rfc3339_seconds(time).to_string()
 }

@@ -7,6 +7,7 @@
 #[cfg(feature = "worker")]
 mod caller;
 pub(crate) mod execution;
+mod mark;
 mod pending;
 #[cfg(feature = "worker")]
 pub(crate) mod request;
@@ -27,10 +28,12 @@ pub use self::{
     steps::{Allowed, Origin, StepsError, parse_steps},
     worker::Worker,
 };
+#[doc(hidden)]
+pub use mark::{Mark, Wait};
 pub use pending::Pending;
 pub use quorate_saga::{End, Next, Part};
 
-use self::execution::{Attempt, encoded_as_started, execute, overdue};
+use self::execution::{Attempt, Start, execute};
 use self::retries::Reply;
 use self::slots::Slot;
 use crate::waiting::warn_if_long;
@@ -150,7 +153,9 @@ pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<boo
 pub fn is_new(value: &[u8]) -> bool {
     serde_json::from_slice(value).is_ok_and(|saga: StoredSaga| {
         let steps = u32::try_from(saga.steps.len()).unwrap_or(u32::MAX);
-        saga.progress == Saga::new(steps) && saga.stuck.is_none()
+        saga.progress == Saga::new(steps)
+            && saga.stuck.is_none()
+            && Mark::of(&saga, value).waiting.is_none()
     })
 }
 
@@ -160,7 +165,8 @@ pub fn needs_operator(value: &[u8]) -> bool {
     // Finished sagas end like this, and are too many to parse.
     !value.ends_with(br#""stuck":null}"#)
         && read(value).is_ok_and(|saga| {
-            saga.progress.next().is_ok() && saga.stuck.is_some() || overdue(&saga, value).is_some()
+            saga.progress.next().is_ok() && saga.stuck.is_some()
+                || Mark::of(&saga, value).overdue.is_some()
         })
 }
 
@@ -204,14 +210,12 @@ pub async fn list(store: &Client) -> Result<Vec<(String, StoredSaga)>, Error> {
     list_by(store, |name, saga, _| Some((name, saga))).await
 }
 
-/// [`list`], with the reason why a compensation that is still being retried needs an operator.
+/// [`list`], with the reasons why sagas wait to retry or are overdue.
 #[doc(hidden)]
-pub async fn list_with_overdue(
-    store: &Client,
-) -> Result<Vec<(String, StoredSaga, Option<String>)>, Error> {
+pub async fn list_with_marks(store: &Client) -> Result<Vec<(String, StoredSaga, Mark)>, Error> {
     let entry = |name, saga, value: &[u8]| {
-        let why = overdue(&saga, value);
-        Some((name, saga, why))
+        let mark = Mark::of(&saga, value);
+        Some((name, saga, mark))
     };
     list_by(store, entry).await
 }
@@ -254,16 +258,17 @@ pub async fn run(
 ) -> Result<Option<RunResult>, Error> {
     // Before it can be seen, or another client could begin with it.
     let hold = lock(session, name).await?;
-    if !create(&hold.store(), name, steps, encoded_as_started).await? {
+    let as_started = |saga: &StoredSaga| Mark::default().encode(saga);
+    if !create(&hold.store(), name, steps, as_started).await? {
         return Ok(None);
     }
-    let stands = execute(&hold, name, participants, true, Slot::default()).await?;
+    let stands = execute(&hold, name, participants, Start::Created, Slot::default()).await?;
     hold.release().await?;
     Ok(Some(stands))
 }
 
-/// Continues a saga that waits for an operator, or compensates its steps if `undo` is set. If a worker is running
-/// the saga, this waits for its result.
+/// Continues a saga that waits for an operator or to retry, or compensates its steps if `undo` is set. If a worker is
+/// running the saga, this waits until that worker releases it.
 ///
 /// # Errors
 ///
@@ -285,7 +290,7 @@ pub async fn retry(
         }
     };
     unblock(&hold.store(), name, undo).await?;
-    let stands = execute(&hold, name, participants, false, Slot::default()).await?;
+    let stands = execute(&hold, name, participants, Start::Requested, Slot::default()).await?;
     hold.release().await?;
     Ok(stands)
 }
@@ -310,7 +315,7 @@ pub async fn get(store: &Client, name: &str) -> Result<Option<StoredSaga>, Error
     item.map(|item| read(&item.value)).transpose()
 }
 
-/// Clears the reason for waiting, and turns to the compensations if `undo` is set.
+/// Ends the wait for an operator or for a retry, and turns to the compensations if `undo` is set.
 ///
 /// This is safe without the lock. A runner requests a step only after it has stored the progress to that step by a
 /// compare-and-swap, so the compensations begin at the last step that can have been requested. Each repetition here
@@ -319,14 +324,19 @@ async fn unblock(store: &Client, name: &str, undo: bool) -> Result<(), Error> {
     while let Some(item) = store.get(place(name)).await? {
         let mut kept = read(&item.value)?;
         let was_stuck = kept.stuck.take().is_some();
-        match kept.progress.next() {
-            Ok(Next::Do(step)) if undo => kept.progress.refused(step),
-            _ if was_stuck => {}
+        let mut mark = Mark::of(&kept, &item.value);
+        match (kept.progress.next(), &mut mark.waiting) {
+            (Ok(Next::Do(step)), _) if undo => {
+                kept.progress.refused(step);
+                mark = Mark::default();
+            }
+            _ if was_stuck => mark = Mark::default(),
+            (_, Some(wait)) if !wait.pause().is_zero() => wait.end(Duration::ZERO),
             _ => break,
         }
         let unchanged = quorate_kv::Expected::Revision(item.revision);
         // Without the mark, a saga that was stuck at its first step would look as if it had sent no request.
-        let swapped = store.compare_and_swap(place(name), unchanged, encoded_as_started(&kept));
+        let swapped = store.compare_and_swap(place(name), unchanged, mark.encode(&kept));
         if swapped.await?.revision.is_some() {
             break;
         }
@@ -334,7 +344,8 @@ async fn unblock(store: &Client, name: &str, undo: bool) -> Result<(), Error> {
     Ok(())
 }
 
-/// Runs a saga from its stored progress to its end, unless another worker holds its lock.
+/// Runs a saga from its stored progress to its end, unless another worker holds its lock. The first attempt is made at
+/// once, and the lock is kept during all pauses, so run each saga in a task of its own.
 ///
 /// # Errors
 ///
@@ -344,11 +355,19 @@ pub async fn carry_out(
     name: &str,
     participants: &impl Participants,
 ) -> Result<RunResult, Error> {
-    carry_out_in(Slot::default(), session, name, participants).await
+    carry_out_in(
+        Slot::default(),
+        Start::Requested,
+        session,
+        name,
+        participants,
+    )
+    .await
 }
 
 async fn carry_out_in(
     mut slot: Slot,
+    start: Start,
     session: &Session,
     name: &str,
     participants: &impl Participants,
@@ -357,7 +376,7 @@ async fn carry_out_in(
     let Some(hold) = try_lock(session, name).await? else {
         return Ok(RunResult::Taken);
     };
-    let stands = execute(&hold, name, participants, false, slot).await?;
+    let stands = execute(&hold, name, participants, start, slot).await?;
     hold.release().await?;
     Ok(stands)
 }

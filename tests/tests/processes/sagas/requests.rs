@@ -55,10 +55,10 @@ async fn respond(
     }
 }
 
-struct Scene {
-    cluster: Cluster,
-    address: String,
-    requests: Requests,
+pub(super) struct Scene {
+    pub(super) cluster: Cluster,
+    pub(super) address: String,
+    pub(super) requests: Requests,
 }
 
 /// Starts a participant. Returns its address and its requests.
@@ -72,7 +72,7 @@ pub(crate) async fn participant() -> (String, Requests) {
 }
 
 impl Scene {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let (address, requests) = participant().await;
         let cluster = Cluster::start(Setup::default());
         cluster.leader().await;
@@ -83,7 +83,7 @@ impl Scene {
         }
     }
 
-    fn step(&self, responses: &str) -> String {
+    pub(super) fn step(&self, responses: &str) -> String {
         format!(
             "do = 'http://{0}/{responses}'\nundo = 'http://{0}/204'\n",
             self.address
@@ -100,7 +100,7 @@ impl Scene {
         self.command(&format!("run {name} saga.toml --ttl 60 {options}"))
     }
 
-    fn command(&self, words: &str) -> (i32, String) {
+    pub(super) fn command(&self, words: &str) -> (i32, String) {
         let mut command = quorate(&self.cluster);
         command
             .args(words.split_whitespace())
@@ -116,7 +116,7 @@ impl Scene {
         Process::start(&mut command, &self.cluster.dir().join("worker.log"))
     }
 
-    async fn submit(&self, name: &str, responses: &str) {
+    pub(super) async fn submit(&self, name: &str, responses: &str) {
         let step = json!({ "do": format!("http://{}/{responses}", self.address), "undo": [] });
         let store = self.cluster.retrying_client();
         assert!(begin(&store, name, vec![step.to_string()]).await.unwrap());
@@ -296,9 +296,10 @@ async fn sagas_that_need_an_operator_are_a_finding_that_fails_no_status() {
         "{listed}"
     );
 
-    // The next worker continues the compensation without an operator.
+    // The next worker obeys the stored pause, which is an hour long.
     worker.signal(rustix::process::Signal::TERM);
     let _next = scene.worker("--ttl 60");
+    assert_eq!(scene.command("retry late --detach").0, 0);
     assert_eq!(
         settled(&store, "late").await.progress.next(),
         Err(End::Undone)

@@ -7,10 +7,11 @@ use quorate_kv::Expected;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::is_denied;
 use quorate_saga::Saga;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
+use super::mark::{Mark, Wait};
+use super::pending::Seen;
 use super::retries::{Decision, Retries};
 use super::slots::Slot;
 use super::spans::{saga_span, step_span};
@@ -24,6 +25,12 @@ const UNDO_POLL: Duration = Duration::from_secs(5);
 /// The interval at which a saga checks whether the restore of a backup is complete.
 const RESTORE_POLL: Duration = Duration::from_millis(250);
 
+/// A step that has to wait for longer than this in all stores each further pause, and a worker then releases its saga.
+const UNSTORED_TIME: Duration = Duration::from_secs(5);
+
+/// The shortest pause that is stored. Each one costs a worker three writes.
+const STORED_PAUSE_MIN: Duration = Duration::from_secs(3);
+
 /// One request for a step or its compensation.
 pub struct Attempt<'a> {
     pub(super) key: &'a str,
@@ -33,55 +40,29 @@ pub struct Attempt<'a> {
     pub(super) lock: Option<Retained>,
 }
 
-/// The stored value with the fields that [`StoredSaga`] cannot get, and that earlier releases ignore.
-#[derive(Serialize)]
-struct Marked<'a> {
-    #[serde(flatten)]
-    saga: &'a StoredSaga,
-    #[serde(flatten)]
-    mark: Mark,
+/// How the holder of a saga's lock has come to run it.
+#[derive(Clone, Copy)]
+pub(super) enum Start {
+    /// The holder has stored the saga under this lock.
+    Created,
+    /// The saga is to continue now, even if it waits to retry.
+    Requested,
+    /// A worker was offered the saga in this state.
+    #[cfg_attr(not(feature = "worker"), expect(dead_code))]
+    Offered(Seen),
 }
 
-#[derive(Default, Serialize, Deserialize)]
-struct Mark {
-    /// Whether the first step may have been requested. For later steps, the progress shows that.
-    #[serde(default)]
-    started: bool,
-    /// The reason why the current compensation has not succeeded for an hour.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    overdue: Option<String>,
-}
-
-/// The stored value of a saga whose first step may have been requested, or is about to be.
-pub(super) fn encoded_as_started(saga: &StoredSaga) -> Vec<u8> {
-    encoded_with(saga, None)
-}
-
-fn encoded_with(saga: &StoredSaga, overdue: Option<String>) -> Vec<u8> {
-    let started = true;
-    let mark = Mark { started, overdue };
-    serde_json::to_vec(&Marked { saga, mark }).unwrap_or_default()
-}
-
-/// The reason why a compensation that is still being retried needs an operator. `value` is the stored form of `saga`.
-pub(super) fn overdue(saga: &StoredSaga, value: &[u8]) -> Option<String> {
-    let Ok(Next::Undo(_)) = saga.progress.next() else {
-        return None;
-    };
-    serde_json::from_slice::<Mark>(value).ok()?.overdue
-}
-
-/// Runs a saga from its stored progress. `is_new` means that the caller has stored it under this `hold`.
+/// Runs a saga from its stored progress. The result is [`RunResult::Taken`] if a worker is to release it.
 pub(super) async fn execute(
     hold: &Hold,
     name: &str,
     participants: &impl Participants,
-    mut is_new: bool,
+    mut start: Start,
     mut slot: Slot,
 ) -> Result<RunResult, Error> {
     let mut span = Fallible::new(saga_span());
     loop {
-        let executed = execute_stored(hold, name, participants, is_new, &mut slot);
+        let executed = execute_stored(hold, name, participants, start, &mut slot);
         if let Some(result) = executed.instrument(span.clone()).await.transpose() {
             span.failure = match &result {
                 Ok(RunResult::Ended(End::Undone)) => Some("undone"),
@@ -91,7 +72,9 @@ pub(super) async fn execute(
             };
             return result;
         }
-        is_new = false;
+        if let Start::Created = start {
+            start = Start::Requested;
+        }
         let wait = Fallible::new(child_span!(&*span, "wait for restore"));
         let waited = tokio::select! {
             biased;
@@ -129,6 +112,7 @@ struct Place<'a> {
     hold: &'a Hold,
     key: String,
     revision: u64,
+    mark: Mark,
 }
 
 impl Place<'_> {
@@ -178,7 +162,7 @@ async fn execute_stored(
     hold: &Hold,
     name: &str,
     participants: &impl Participants,
-    is_new: bool,
+    start: Start,
     slot: &mut Slot,
 ) -> Result<Option<RunResult>, Error> {
     let item = hold.store().get(place(name)).await?;
@@ -189,23 +173,32 @@ async fn execute_stored(
     let Some(item) = item else {
         return Ok(Some(RunResult::Unknown));
     };
-    let (key, revision) = (place(name), item.revision);
+    let mut kept = read(&item.value)?;
+    let mut mark = Mark::of(&kept, &item.value);
+    match (&mut mark.waiting, start) {
+        (None, _) => {}
+        // Another worker has made the attempt that was due.
+        (Some(wait), Start::Offered(seen)) if seen.until_ms != Some(wait.until_ms) => {
+            return Ok(Some(RunResult::Taken));
+        }
+        (Some(wait), Start::Offered(seen)) => wait.end(seen.at.elapsed()),
+        (Some(wait), _) => wait.end(Duration::ZERO),
+    }
+    let is_untouched = !mark.started && kept.progress == Saga::new(kept.progress.steps());
     let mut stored = Place {
         hold,
-        key,
-        revision,
+        key: place(name),
+        revision: item.revision,
+        mark,
     };
-    let mut kept = read(&item.value)?;
-    let mark: Mark = serde_json::from_slice(&item.value).unwrap_or_default();
-    let is_untouched = !mark.started && kept.progress == Saga::new(kept.progress.steps());
     if is_untouched
         && kept.stuck.is_none()
         && kept.progress.next().is_ok()
-        && !stored.update(encoded_as_started(&kept)).await?
+        && !stored.update(Mark::default().encode(&kept)).await?
     {
         return Ok(None);
     }
-    let mut is_resumed = !is_new && !is_untouched;
+    let mut is_resumed = !matches!(start, Start::Created) && !is_untouched;
     loop {
         if let Some(why) = kept.stuck {
             return Ok(Some(RunResult::Stuck(why)));
@@ -219,7 +212,10 @@ async fn execute_stored(
             return Ok(Some(RunResult::Taken));
         }
         let (Next::Do(number) | Next::Undo(number)) = next;
-        let retries = Retries::new(participants.attempts(), std::mem::take(&mut is_resumed));
+        let retries = match &stored.mark.waiting {
+            Some(wait) => Retries::restored(participants.attempts(), wait.history, Instant::now()),
+            None => Retries::new(participants.attempts(), is_resumed),
+        };
         let requests = request(&mut stored, name, &kept, next, participants, retries, slot);
         let mut span = Fallible::new(step_span(next));
         let decision = tokio::select! {
@@ -249,8 +245,9 @@ async fn execute_stored(
             (Decision::Stuck(why), Next::Undo(_)) => {
                 kept.stuck = Some(format!("step {number} cannot be undone: {why}"));
             }
-            (Decision::Retry(_) | Decision::Overdue(..), _) => continue,
+            (Decision::Retry(_) | Decision::Overdue(..), _) => return Ok(Some(RunResult::Taken)),
         }
+        (stored.mark, is_resumed) = (Mark::default(), false);
         let has_more = kept.stuck.is_none() && kept.progress.next().is_ok();
         if !stored.update(encoded(&kept)).await? || has_more && is_restoring(hold).await? {
             return Ok(None);
@@ -258,7 +255,8 @@ async fn execute_stored(
     }
 }
 
-/// Repeats the request for `next` until it has a result. Returns `None` if a restore has begun or the key was replaced.
+/// Repeats the request for `next` until it has a result, or a worker has stored a pause. Returns `None` if a restore has
+/// begun or the key was replaced.
 async fn request(
     stored: &mut Place<'_>,
     name: &str,
@@ -271,7 +269,7 @@ async fn request(
     let (Next::Do(number) | Next::Undo(number)) = next;
     let step = saga.steps.get(number as usize).map_or("", String::as_str);
     let key = format!("{name}/{number}");
-    let (mut has_warned, mut is_overdue) = (false, false);
+    let mut has_warned = stored.mark.waiting.is_some();
     if !slot.try_acquire() && !stored.wait(Duration::ZERO, slot).await? {
         return Ok(None);
     }
@@ -284,16 +282,14 @@ async fn request(
         };
         let reply = participants.attempt(attempt).await;
         let reason = reply.reason().unwrap_or_default().to_owned();
-        let pause = match retries.decide(reply, next, Instant::now()) {
+        let mut pause = match retries.decide(reply, next, Instant::now()) {
             Decision::Retry(pause) => pause,
-            Decision::Overdue(pause, _) if is_overdue => pause,
             Decision::Overdue(pause, why) => {
-                is_overdue = true;
-                let why = format!("step {number} cannot be undone: {why}");
-                tracing::warn!("saga {name} needs an operator, and is still retried: {why}");
-                if !stored.update(encoded_with(saga, Some(why))).await? {
-                    return Ok(None);
-                }
+                stored.mark.overdue.get_or_insert_with(|| {
+                    let why = format!("step {number} cannot be undone: {why}");
+                    tracing::warn!("saga {name} needs an operator, and is still retried: {why}");
+                    why
+                });
                 pause
             }
             decision => return Ok(Some(decision)),
@@ -302,6 +298,20 @@ async fn request(
             tracing::warn!("saga {name}: step {number} waits for its participant: {reason}");
         }
         slot.release();
+        let waited = Duration::from_millis(retries.history.elapsed_ms);
+        if waited + pause > UNSTORED_TIME || slot.is_crowded() {
+            pause = pause.max(STORED_PAUSE_MIN);
+            let earlier = stored.mark.waiting.take();
+            stored.mark.waiting = Some(Wait::new(&reason, pause, retries.history, earlier));
+            let value = stored.mark.encode(saga);
+            match stored.update(value).await {
+                Ok(false) => return Ok(None),
+                Ok(true) if slot.is_of_worker() => return Ok(Some(Decision::Retry(pause))),
+                Ok(true) => {}
+                // The store may be short of space, for example. The saga then waits here, as in a short pause.
+                Err(error) => tracing::debug!("saga {name}: its wait is not stored: {error}"),
+            }
+        }
         if !stored.wait(pause, slot).await? {
             return Ok(None);
         }

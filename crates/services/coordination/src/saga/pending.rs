@@ -1,11 +1,13 @@
 //! The sagas that need a worker.
 
+use super::mark::{Mark, Wait};
 use super::slots::Slots;
 use super::{AFTER, PREFIX, StoredSaga, list_by, read};
 use crate::Error;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
 use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -16,6 +18,9 @@ use tokio::time::{Instant, sleep_until};
 const OFFER_AGAIN_MIN: Duration = Duration::from_secs(1);
 const OFFER_AGAIN_MAX: Duration = Duration::from_secs(10);
 
+/// Each worker adds a random time below this to a stored pause, so that usually only one of them asks for the lock.
+const JITTER_MS: u64 = 1000;
+
 /// The sagas that have not ended and do not wait for an operator. A worker passes each to [`carry_out`](super::carry_out).
 ///
 /// The store is read once and then watched, so finished sagas cost an idle worker nothing.
@@ -23,18 +28,35 @@ pub struct Pending {
     store: Client,
     changes: mpsc::Receiver<Result<Event, ClientError>>,
     unfinished: BTreeMap<String, Unfinished>,
-    /// The names in `unfinished`, by their participant and the time of their next offer. No set is empty.
-    offers: BTreeMap<String, BTreeSet<(Instant, String)>>,
+    /// The names in `unfinished`. No queue is empty.
+    queues: BTreeMap<QueueKey, Queue>,
     /// With these, only the sagas of participants that have room are offered.
     slots: Option<Arc<Slots>>,
 }
 
+/// A participant, and whether the sagas wait to retry. Queues take turns, so slow retries cannot keep new sagas from starting.
+type QueueKey = (String, bool);
+
+#[derive(Default)]
+struct Queue {
+    /// Names by the time of their next offer.
+    offers: BTreeSet<(Instant, String)>,
+    last_turn: Option<Instant>,
+}
+
 struct Unfinished {
     kept: StoredSaga,
-    participant: String,
-    /// The time of its latest change.
-    since: Instant,
+    queue: QueueKey,
+    seen: Seen,
     due: Instant,
+}
+
+/// The latest change of a saga that a worker knows.
+#[derive(Clone, Copy)]
+pub(super) struct Seen {
+    pub(super) at: Instant,
+    /// Identifies the stored wait, if there is one.
+    pub(super) until_ms: Option<u64>,
 }
 
 impl Pending {
@@ -55,9 +77,11 @@ impl Pending {
         let changes = forward(store.watch(PREFIX, AFTER).await?);
         let mut pending = Pending::with_changes(store.clone(), changes);
         pending.slots = slots;
-        let unfinished = |name, kept, _: &[u8]| needs_worker(&kept).then_some((name, kept));
-        for (name, kept) in list_by(store, unfinished).await? {
-            pending.update(name, Some(kept));
+        let unfinished = |name, kept, value: &[u8]| {
+            needs_worker(&kept).then(|| (name, Mark::of(&kept, value).waiting, kept))
+        };
+        for (name, wait, kept) in list_by(store, unfinished).await? {
+            pending.update(name, kept, wait, Wait::remaining);
         }
         Ok(pending)
     }
@@ -71,7 +95,7 @@ impl Pending {
             store,
             changes,
             unfinished: BTreeMap::new(),
-            offers: BTreeMap::new(),
+            queues: BTreeMap::new(),
             slots: None,
         }
     }
@@ -79,15 +103,20 @@ impl Pending {
     /// The number of sagas that will be offered, for tests.
     #[doc(hidden)]
     pub fn offer_count(&self) -> usize {
-        self.offers.values().map(BTreeSet::len).sum()
+        self.queues.values().map(|queue| queue.offers.len()).sum()
     }
 
-    /// The next saga with its name: a new one at once, and each unfinished one again after some seconds. Cancel safe.
+    /// The next saga with its name: a new one at once, and each unfinished one again after some seconds. A saga that
+    /// waits to retry comes when its pause is over. Cancel safe.
     ///
     /// # Errors
     ///
     /// If no member can be reached.
     pub async fn next(&mut self) -> Result<(String, StoredSaga), Error> {
+        self.next_seen().await.map(|(name, kept, _)| (name, kept))
+    }
+
+    pub(super) async fn next_seen(&mut self) -> Result<(String, StoredSaga, Seen), Error> {
         loop {
             let (first, slots) = (self.first_offer(), self.slots.clone());
             let due = first.as_ref().map(|(due, _)| *due);
@@ -101,7 +130,15 @@ impl Pending {
                 change = self.changes.recv() => match change {
                     Some(Ok(event)) => {
                         let name = String::from_utf8_lossy(&event.key[PREFIX.len()..]).into_owned();
-                        self.update(name, event.value.and_then(|value| read(&value).ok()));
+                        let value = event.value.unwrap_or_default();
+                        match read(&value) {
+                            // The pause has just begun, so the clocks of the workers need not agree.
+                            Ok(kept) => {
+                                let wait = Mark::of(&kept, &value).waiting;
+                                self.update(name, kept, wait, Wait::pause);
+                            }
+                            Err(_) => self.skip(&name),
+                        }
                     }
                     None | Some(Err(ClientError::Lagged(_))) => *self = Pending::watch_for(&self.store, self.slots.clone()).await?,
                     Some(Err(error)) => return Err(error.into()),
@@ -123,49 +160,68 @@ impl Pending {
 
     fn first_offer(&self) -> Option<(Instant, String)> {
         let slots = self.slots.as_ref();
-        let all = self.offers.iter();
-        let open = all.filter(|(participant, _)| slots.is_none_or(|it| it.has_room(participant)));
-        open.filter_map(|(_, offers)| offers.first()).min().cloned()
+        let all = self.queues.iter();
+        let open =
+            all.filter(|((participant, _), _)| slots.is_none_or(|it| it.has_room(participant)));
+        let firsts = open.filter_map(|(_, queue)| {
+            let (due, name) = queue.offers.first()?;
+            Some((queue.last_turn.unwrap_or(*due).max(*due), name))
+        });
+        firsts.min().map(|(due, name)| (due, name.clone()))
     }
 
-    fn offer(&mut self, name: String) -> Option<(String, StoredSaga)> {
+    fn offer(&mut self, name: String) -> Option<(String, StoredSaga, Seen)> {
         let mut saga = self.remove(&name)?;
-        saga.due =
-            Instant::now() + (saga.since.elapsed() / 4).clamp(OFFER_AGAIN_MIN, OFFER_AGAIN_MAX);
-        let kept = saga.kept.clone();
-        self.insert(name.clone(), saga);
-        Some((name, kept))
+        let now = Instant::now();
+        saga.due = now + (saga.seen.at.elapsed() / 4).clamp(OFFER_AGAIN_MIN, OFFER_AGAIN_MAX);
+        let offer = (name.clone(), saga.kept.clone(), saga.seen);
+        self.insert(name, saga).last_turn = Some(now);
+        Some(offer)
     }
 
+    /// Notes the state of a saga. `rest` gives the time until its wait ends.
     #[doc(hidden)]
-    pub fn update(&mut self, name: String, kept: Option<StoredSaga>) {
+    pub fn update(
+        &mut self,
+        name: String,
+        kept: StoredSaga,
+        wait: Option<Wait>,
+        rest: fn(&Wait) -> Duration,
+    ) {
         let earlier = self.remove(&name);
-        let Some(kept) = kept.filter(needs_worker) else {
+        if !needs_worker(&kept) {
             return;
+        }
+        let (at, until_ms) = (Instant::now(), wait.as_ref().map(|wait| wait.until_ms));
+        let jitter = || Duration::from_millis(RandomState::new().hash_one(&name) % JITTER_MS);
+        let due = match (wait, earlier) {
+            (Some(wait), _) => at + rest(&wait) + jitter(),
+            (None, Some(earlier)) if earlier.seen.until_ms.is_none() => earlier.due,
+            (None, _) => at,
         };
-        let since = Instant::now();
         let participant = self.slots.as_ref().map(|it| (it.participant_of)(&kept));
         let saga = Unfinished {
             kept,
-            participant: participant.unwrap_or_default(),
-            since,
-            due: earlier.map_or(since, |saga| saga.due),
+            queue: (participant.unwrap_or_default(), until_ms.is_some()),
+            seen: Seen { at, until_ms },
+            due,
         };
         self.insert(name, saga);
     }
 
-    fn insert(&mut self, name: String, saga: Unfinished) {
-        let offers = self.offers.entry(saga.participant.clone()).or_default();
-        offers.insert((saga.due, name.clone()));
+    fn insert(&mut self, name: String, saga: Unfinished) -> &mut Queue {
+        let queue = self.queues.entry(saga.queue.clone()).or_default();
+        queue.offers.insert((saga.due, name.clone()));
         self.unfinished.insert(name, saga);
+        queue
     }
 
     fn remove(&mut self, name: &str) -> Option<Unfinished> {
         let (name, saga) = self.unfinished.remove_entry(name)?;
-        let offers = self.offers.get_mut(&saga.participant)?;
+        let offers = &mut self.queues.get_mut(&saga.queue)?.offers;
         offers.remove(&(saga.due, name));
         if offers.is_empty() {
-            self.offers.remove(&saga.participant);
+            self.queues.remove(&saga.queue);
         }
         Some(saga)
     }

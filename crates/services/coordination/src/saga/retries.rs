@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{NO_ATTEMPT_LIMIT, Next, StepResult};
@@ -14,7 +15,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const ASKED_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The time for which one step or compensation can fail, or be postponed, before an operator is needed.
-const RETRY_TIME: Duration = Duration::from_secs(60 * 60);
+pub(super) const RETRY_TIME: Duration = Duration::from_secs(60 * 60);
 
 /// The number of conflicts that count as a refusal of a resumed step, if the attempts are not limited. They span 25 seconds
 /// or more.
@@ -60,102 +61,127 @@ pub enum Decision {
     Stuck(String),
 }
 
+/// The part of [`Retries`] that is stored with a waiting saga. Times count from the end of the first attempt.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct History {
+    pub(super) elapsed_ms: u64,
+    failed: u32,
+    first_failed_ms: Option<u64>,
+    conflicts: u32,
+    postponed: u32,
+    first_postponed_ms: Option<u64>,
+    /// Whether one of these attempts may still be running at the participant.
+    may_be_running: bool,
+    /// Whether an earlier worker may have sent a request before these attempts.
+    is_resumed: bool,
+}
+
 /// The attempts at one step or compensation.
 pub struct Retries {
     /// `None` if time limits the retries instead.
     attempts_max: Option<u32>,
-    failed: u32,
-    first_failed: Option<Instant>,
-    conflicts: u32,
-    postponed: u32,
-    first_postponed: Option<Instant>,
-    /// Whether a request of this worker may still be running at the participant.
-    may_be_running: bool,
-    /// Whether an earlier worker may have sent a request.
-    is_resumed: bool,
+    pub(super) history: History,
+    /// The time up to which the history is counted.
+    counted: Option<Instant>,
+    /// Whether the history was read from the store. It then lacks the request of a worker that has stopped since.
+    is_restored: bool,
 }
 
 impl Retries {
     pub fn new(attempts: u32, is_resumed: bool) -> Self {
         Retries {
             attempts_max: (attempts != NO_ATTEMPT_LIMIT).then_some(attempts),
-            failed: 0,
-            first_failed: None,
-            conflicts: 0,
-            postponed: 0,
-            first_postponed: None,
-            may_be_running: false,
-            is_resumed,
+            history: History {
+                is_resumed,
+                ..History::default()
+            },
+            counted: None,
+            is_restored: false,
+        }
+    }
+
+    /// Continues the attempts of a stored wait that ends `now`.
+    pub(super) fn restored(attempts: u32, history: History, now: Instant) -> Self {
+        Retries {
+            history,
+            counted: Some(now),
+            is_restored: true,
+            ..Retries::new(attempts, false)
         }
     }
 
     pub fn decide(&mut self, reply: Reply, next: Next, now: Instant) -> Decision {
+        let passed = now - self.counted.replace(now).unwrap_or(now);
+        self.history.elapsed_ms = self.history.elapsed_ms.saturating_add(millis(passed));
         let can_refuse = matches!(next, Next::Do(_));
         match reply {
             Reply::Plain(StepResult::Done) => Decision::Done,
             Reply::Plain(StepResult::Refused(why)) if can_refuse => Decision::Refused(why),
-            Reply::Conflict(why) if can_refuse && !self.is_in_doubt(now) => Decision::Refused(why),
-            Reply::Plain(StepResult::Refused(why) | StepResult::Later(why)) => {
-                self.fail(why, next, now)
-            }
+            Reply::Conflict(why) if can_refuse && !self.is_in_doubt() => Decision::Refused(why),
+            Reply::Plain(StepResult::Refused(why) | StepResult::Later(why)) => self.fail(why, next),
             Reply::Conflict(why) => {
-                self.conflicts += 1;
-                self.fail(why, next, now)
+                let pause = back_off(&mut self.history.conflicts);
+                match self.fail(why, next) {
+                    // The long pauses of an earlier outage would delay the refusal by minutes.
+                    Decision::Retry(_) if can_refuse && !self.history.may_be_running => {
+                        Decision::Retry(pause)
+                    }
+                    decision => decision,
+                }
             }
             Reply::Unanswered(why) => {
-                self.may_be_running = true;
-                self.fail(why, next, now)
+                self.history.may_be_running = true;
+                self.fail(why, next)
             }
             Reply::Postponed {
                 why,
                 after,
                 is_running,
             } => {
-                self.may_be_running |= is_running;
-                self.postpone(&why, after, next, now)
+                self.history.may_be_running |= is_running;
+                self.postpone(&why, after, next)
             }
         }
     }
 
     /// Whether a conflict may mean that an earlier request is still running. Most requests of an earlier worker have
     /// ended, so a conflict that lasts is a refusal.
-    fn is_in_doubt(&self, now: Instant) -> bool {
+    fn is_in_doubt(&self) -> bool {
+        let history = &self.history;
+        let are_few = history.conflicts < CONFLICTS_MAX - 1;
         let has_lasted = match self.attempts_max {
-            Some(most) => self.failed + 1 >= most,
-            None => self.conflicts + 1 >= CONFLICTS_MAX || self.is_out_of_time(now),
+            Some(most) => history.failed.saturating_add(1) >= most,
+            None => !are_few || self.time_since(history.first_failed_ms) >= RETRY_TIME,
         };
-        self.may_be_running || (self.is_resumed && !has_lasted)
+        history.may_be_running || !has_lasted && (history.is_resumed || self.is_restored && are_few)
     }
 
-    fn is_out_of_time(&self, now: Instant) -> bool {
-        self.first_failed
-            .is_some_and(|first| now - first >= RETRY_TIME)
+    fn time_since(&self, first_ms: Option<u64>) -> Duration {
+        let now = self.history.elapsed_ms;
+        Duration::from_millis(now.saturating_sub(first_ms.unwrap_or(now)))
     }
 
-    fn fail(&mut self, why: String, next: Next, now: Instant) -> Decision {
-        self.failed += 1;
-        self.first_failed.get_or_insert(now);
+    fn fail(&mut self, why: String, next: Next) -> Decision {
+        let history = &mut self.history;
+        let pause = back_off(&mut history.failed);
+        history.first_failed_ms.get_or_insert(history.elapsed_ms);
         let is_exhausted = match self.attempts_max {
-            Some(most) => self.failed >= most,
-            None => self.is_out_of_time(now),
+            Some(most) => history.failed >= most,
+            None => self.time_since(self.history.first_failed_ms) >= RETRY_TIME,
         };
         match is_exhausted {
-            true => self.escalate(why, next, backoff(self.failed)),
-            false => Decision::Retry(backoff(self.failed)),
+            true => self.escalate(why, next, pause),
+            false => Decision::Retry(pause),
         }
     }
 
-    fn postpone(
-        &mut self,
-        why: &str,
-        after: Option<Duration>,
-        next: Next,
-        now: Instant,
-    ) -> Decision {
-        self.postponed += 1;
-        let pause = after.unwrap_or_else(|| backoff(self.postponed));
-        let pause = pause.max(ASKED_PAUSE_MIN);
-        let waited = now - *self.first_postponed.get_or_insert(now);
+    fn postpone(&mut self, why: &str, after: Option<Duration>, next: Next) -> Decision {
+        let history = &mut self.history;
+        let pause = back_off(&mut history.postponed);
+        let pause = after.unwrap_or(pause).max(ASKED_PAUSE_MIN);
+        history.first_postponed_ms.get_or_insert(history.elapsed_ms);
+        let waited = self.time_since(self.history.first_postponed_ms);
         if waited.saturating_add(pause) <= RETRY_TIME {
             return Decision::Retry(pause);
         }
@@ -175,6 +201,12 @@ impl Retries {
     }
 }
 
-fn backoff(retry: u32) -> Duration {
-    (FIRST_PAUSE * 2_u32.saturating_pow(retry - 1)).min(LONGEST_PAUSE)
+/// Counts one more retry, and returns the pause before it.
+fn back_off(retries: &mut u32) -> Duration {
+    *retries = retries.saturating_add(1);
+    (FIRST_PAUSE * 2_u32.saturating_pow(*retries - 1)).min(LONGEST_PAUSE)
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,7 +1,7 @@
 //! Divides a worker's capacity among the participants, so that one that hangs or fails cannot take all of it.
 //!
 //! A saga counts for the participant of its next request. Two things are limited: the requests in progress, and the sagas
-//! that the worker holds, which include those that wait to retry.
+//! that the worker holds, which include those that wait for their turn or in a short pause.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,6 +133,19 @@ impl Slot {
             return true;
         };
         slots.admit(saga).map(|slot| *self = slot).is_some()
+    }
+
+    pub(super) fn is_of_worker(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether the worker can take no further saga of this one's participant.
+    pub(super) fn is_crowded(&self) -> bool {
+        let is_full = |it: &Admitted| {
+            !it.slots
+                .may_hold(&mut it.slots.held.lock(), &it.participant)
+        };
+        self.0.as_ref().is_some_and(is_full)
     }
 
     /// Returns whether the saga may send a request without waiting.

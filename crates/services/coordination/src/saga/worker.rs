@@ -11,6 +11,7 @@ use quorate_kv::{Client, ClientError};
 use tokio::task::{JoinError, JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 
+use super::execution::Start;
 use super::slots::{SAGAS_MAX, Slots};
 use super::steps::{Allowed, participant_of};
 use super::{Caller, Pending, RunResult, carry_out_in};
@@ -205,8 +206,8 @@ impl Worker {
                 );
             }
             tokio::select! {
-                next = pending.next(), if !is_full => {
-                    let (name, kept) = next?;
+                next = pending.next_seen(), if !is_full => {
+                    let (name, kept, seen) = next?;
                     if !kept.steps.iter().all(|step| self.caller.allowed.includes(step)) {
                         if !std::mem::replace(&mut warned, true) {
                             tracing::warn!("sagas such as {name} wait for another worker: this one may not call all their participants");
@@ -217,7 +218,7 @@ impl Worker {
                     } else if !running.contains(&name) && let Some(slot) = slots.admit(&kept) {
                         running.insert(name.clone());
                         let (session, caller) = (session.clone(), self.caller.clone());
-                        tasks.spawn_boxed(async move { (carry_out_in(slot, &session, &name, &caller).await, name) });
+                        tasks.spawn_boxed(async move { (carry_out_in(slot, Start::Offered(seen), &session, &name, &caller).await, name) });
                     }
                 }
                 Some(ended) = tasks.join_next() => {

@@ -3,6 +3,7 @@
 use quorate_coordination::saga::{PREFIX, Pending, StoredSaga};
 use quorate_kv::client::{Client, ClientOptions, Event};
 use quorate_saga::Saga;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 #[tokio::test]
@@ -17,7 +18,7 @@ async fn a_backlog_that_others_have_finished_is_not_offered() {
         stuck: None,
     };
     for number in 0..12 {
-        pending.update(number.to_string(), Some(kept.clone()));
+        pending.update(number.to_string(), kept.clone(), None, |_| Duration::ZERO);
     }
     for revision in 0..10 {
         let key = format!("{PREFIX}{revision}").into();
