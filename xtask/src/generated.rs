@@ -8,7 +8,7 @@ mod checker;
 mod plant;
 mod sites;
 
-use self::checker::{Checker, Task};
+use self::checker::{Checker, Task, TestFailure};
 use self::plant::Mutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -140,13 +140,16 @@ struct Finding {
     result: String,
     /// The task and the property that have failed.
     by_check: Option<String>,
-    by_test: Option<String>,
+    by_test: Option<TestFailure>,
 }
 
 const NEVER_EXECUTED: &str = "never executed";
 const NEVER_DIFFERS: &str = "changes no value";
 const NOT_TRIED: &str = "not tried";
 const SURVIVED: &str = "survived";
+
+/// A mutant is given up after this many undecided tasks, because one that loops would reach the limit of every task.
+const UNDECIDED_MAX: usize = 3;
 
 impl Finding {
     /// What the control run shows.
@@ -166,20 +169,30 @@ impl Finding {
         }
     }
 
-    /// Tries the mutant until a task fails.
+    /// Tries the mutant until a task refutes it.
     fn of_check(checker: &Checker, mutant: &Mutant, tasks: &[&Task]) -> Result<Finding, String> {
         let mut finding = Finding::of_control(mutant, tasks);
         let differs = |task: &&&Task| task.executed.get(&mutant.number) == Some(&true);
+        let mut undecided = 0;
         for task in tasks.iter().filter(differs) {
             let outcome = checker.try_mutant(task, mutant)?;
             if outcome.verdict != "passed" {
                 finding.result = outcome.verdict;
                 finding.by_check = Some(format!("{}: {}", task.title, outcome.reason));
+                undecided += 1;
+            } else if undecided == 0 {
+                SURVIVED.clone_into(&mut finding.result);
+            }
+            if finding.is_found() || undecided == UNDECIDED_MAX {
                 break;
             }
-            SURVIVED.clone_into(&mut finding.result);
         }
         Ok(finding)
+    }
+
+    /// An undecided mutant does not count as found: without our limits, the check might pass it.
+    fn is_found(&self) -> bool {
+        self.result == "violated" || self.result == "unreached"
     }
 
     fn line(&self, mutant: &Mutant) -> String {
@@ -192,7 +205,7 @@ impl Finding {
         } = mutant;
         let (place, result) = (mutant.place(), &self.result);
         let test = self.by_test.as_ref().map(|test| format!("test: {test}"));
-        let found_by = self.by_check.clone().or(test).unwrap_or_default();
+        let found_by = test.or(self.by_check.clone()).unwrap_or_default();
         format!("{number}\t{place}\t{function}\t{change}\t{code}\t{result}\t{found_by}")
     }
 }
@@ -251,7 +264,7 @@ fn measure(
     }
     let findings = in_parallel(&drawn, options.jobs, |mutant| {
         let mut finding = Finding::of_check(checker, mutant, tasks)?;
-        if options.tests && finding.by_check.is_none() {
+        if options.tests && !finding.is_found() {
             finding.by_test = checker.failed_test(target, Some(mutant))?;
         }
         println!("{}", finding.line(mutant));
@@ -271,8 +284,8 @@ fn measure(
         drawn.len(),
     );
     if options.tests {
-        let by_tests = count(&|finding| finding.by_test.is_some());
-        summary += &format!("; tests find {by_tests} of those that pass");
+        let by_tests = count(&|finding| matches!(finding.by_test, Some(TestFailure::Named(_))));
+        summary += &format!("; tests find {by_tests} that pass or are undecided");
     }
 
     let (mut list, mut unexecuted) = (format!("{HEADER}\n"), 0);

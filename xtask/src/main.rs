@@ -6,6 +6,7 @@
 //! - `generated` (`mutants --generated`) counts the mechanical changes of the protocols that the default check detects.
 //! - `link_mutants` (`mutants --link`) counts the bugs that the proved rules detect alone.
 //! - `mutant_pages` (`mutants --pages`) writes lists of these bugs into `target`.
+//! - `mirror` keeps the copies of the source tree in which mutants are built.
 //! - `simulate` searches for faults of the real programs in the simulation.
 //! - `dist` builds the archive and the Debian package of a program.
 
@@ -16,6 +17,7 @@ mod dist;
 mod generated;
 mod layers;
 mod link_mutants;
+mod mirror;
 mod mutant_pages;
 mod mutants;
 mod simulate;

@@ -18,6 +18,7 @@
 //! --- a/crates/protocols/raft/src/…
 //! ```
 
+use crate::mirror;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
@@ -373,6 +374,7 @@ pub(crate) struct Scratch {
     pub(crate) build: PathBuf,
     /// Whether the actor model must find each mutant too.
     actors: bool,
+    _lock: fs::File,
 }
 
 impl Scratch {
@@ -382,8 +384,9 @@ impl Scratch {
             tree: target.join("mutants/tree"),
             build: target.join("mutants"),
             actors,
+            _lock: mirror::lock(&target.join("mutants"))?,
         };
-        mirror(root, &scratch.tree, |_, content| Ok(content))?;
+        mirror::update(root, &scratch.tree, |_, content| Ok(content))?;
         Ok(scratch)
     }
 
@@ -604,51 +607,4 @@ fn git_apply(tree: &Path, patch: &Path, options: &[&str]) -> Result<(), String> 
             String::from_utf8_lossy(&applied.stderr).trim()
         )),
     }
-}
-
-/// Copies the files of the repository to `tree`, each after `rewrite` has seen its name and content. Unchanged files are not
-/// touched, so that Cargo does not rebuild them.
-pub(crate) fn mirror(
-    root: &Path,
-    tree: &Path,
-    mut rewrite: impl FnMut(&str, Vec<u8>) -> Result<Vec<u8>, String>,
-) -> Result<(), String> {
-    let listed = Command::new("git")
-        .args([
-            "ls-files",
-            "-z",
-            "--cached",
-            "--others",
-            "--exclude-standard",
-        ])
-        .current_dir(root)
-        .output()
-        .map_err(|error| format!("git: {error}"))?;
-    if !listed.status.success() {
-        return Err(format!(
-            "git: {}",
-            String::from_utf8_lossy(&listed.stderr).trim()
-        ));
-    }
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    for name in BTreeSet::from_iter(listed.split_terminator('\0')) {
-        // A file is still listed if its deletion is not committed yet.
-        let Ok(content) = fs::read(root.join(name)) else {
-            continue;
-        };
-        let to = tree.join(name);
-        write_if_changed(&to, &rewrite(name, content)?)
-            .map_err(|error| format!("{}: {error}", to.display()))?;
-    }
-    Ok(())
-}
-
-fn write_if_changed(file: &Path, content: &[u8]) -> std::io::Result<()> {
-    if fs::read(file).is_ok_and(|there| there == content) {
-        return Ok(());
-    }
-    if let Some(folder) = file.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    fs::write(file, content)
 }

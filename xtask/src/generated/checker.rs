@@ -2,10 +2,12 @@
 
 use super::plant::{self, Mutant};
 use super::{Target, in_parallel};
-use crate::mutants::mirror;
+use crate::mirror;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 /// The variable that switches a mutant on.
 const VARIABLE: &str = "QUORATE_MUTANT";
@@ -16,14 +18,15 @@ const NUMBERS_PER_CRATE: usize = 10_000;
 /// The limit on the CPU time of a task without a mutant.
 const CONTROL_SECONDS_MAX: f64 = 600.0;
 
-/// The limit on the time of a crate's tests with a mutant.
-const TEST_SECONDS_MAX: &str = "300";
+/// Runs a command with at most 8 GiB and five minutes. `timeout` also ends a test program, which would outlive a killed Cargo.
+const WITH_TEST_LIMITS: &str = r#"ulimit -d 8388608 && exec timeout 300 "$@""#;
 
 /// The copy of the source tree, with its build.
 pub(super) struct Checker {
     pub(super) folder: PathBuf,
     /// The mutants of each crate.
     pub(super) mutants: BTreeMap<&'static str, Vec<Mutant>>,
+    _lock: File,
 }
 
 /// One search or simulation of the default check, as it ran without a mutant.
@@ -46,14 +49,32 @@ pub(super) struct Outcome {
     executed: BTreeMap<usize, bool>,
 }
 
+/// How a crate's tests have failed.
+pub(super) enum TestFailure {
+    Named(String),
+    /// No test has reported a failure, but the run has crashed or reached a limit.
+    Unfinished(ExitStatus),
+}
+
+impl fmt::Display for TestFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TestFailure::Named(name) => f.write_str(name),
+            TestFailure::Unfinished(status) => write!(f, "the tests have not finished ({status})"),
+        }
+    }
+}
+
 impl Checker {
     /// Updates the copy, and builds the checks of `protocols` in it.
     pub(super) fn build(root: &Path, protocols: &BTreeSet<&str>) -> Result<Checker, String> {
+        let folder = root.join("target/generated-mutants");
         let mut checker = Checker {
-            folder: root.join("target/generated-mutants"),
+            _lock: mirror::lock(&folder)?,
+            folder,
             mutants: BTreeMap::new(),
         };
-        mirror(root, &checker.folder.join("tree"), |name, content| {
+        mirror::update(root, &checker.folder.join("tree"), |name, content| {
             checker.rewrite(name, content)
         })?;
         let features = Vec::from_iter(protocols.iter().copied()).join(",");
@@ -156,7 +177,7 @@ impl Checker {
     pub(super) fn build_tests(&self, target: &Target) -> Result<(), String> {
         compile(self.tests(target).arg("--no-run"))?;
         match self.failed_test(target, None)? {
-            Some(test) => Err(format!("{}: {test} fails without a mutant", target.name)),
+            Some(test) => Err(format!("{} fails without a mutant: {test}", target.name)),
             None => Ok(()),
         }
     }
@@ -166,26 +187,27 @@ impl Checker {
         &self,
         target: &Target,
         mutant: Option<&Mutant>,
-    ) -> Result<Option<String>, String> {
-        // `timeout` also ends the test program, which would outlive a killed Cargo.
+    ) -> Result<Option<TestFailure>, String> {
         let cargo = self.tests(target);
-        let mut command = Command::new("timeout");
+        let mut command = Command::new("sh");
         command
-            .args([TEST_SECONDS_MAX, "cargo"])
+            .args(["-c", WITH_TEST_LIMITS, "sh", "cargo"])
             .args(cargo.get_args());
         self.in_copy(&mut command);
         command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");
         command.env("PROPTEST_MAX_SHRINK_ITERS", "0");
         let ran = with_mutant(command.stdin(Stdio::null()), mutant).output();
-        let ran = ran.map_err(|error| format!("timeout: {error}"))?;
+        let ran = ran.map_err(|error| format!("sh: {error}"))?;
         if ran.status.success() {
             return Ok(None);
         }
         let printed = String::from_utf8_lossy(&ran.stdout);
         let mut lines = printed.lines();
         let failed = lines.find_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
-        let unnamed = || format!("a test that hangs or aborts ({})", ran.status);
-        Ok(Some(failed.map_or_else(unnamed, str::to_owned)))
+        Ok(Some(match failed {
+            Some(name) => TestFailure::Named(name.to_owned()),
+            None => TestFailure::Unfinished(ran.status),
+        }))
     }
 
     fn tests(&self, target: &Target) -> Command {
