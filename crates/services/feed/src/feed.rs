@@ -318,6 +318,8 @@ impl Feed {
         })?;
         // Called once by whatever spawns.
         let (shared, ahead) = recovered.ok_or(GroupError::Stopped)?;
+        // The group keeps running after the next error, and its peers may yet show that its directory is an older copy.
+        data_loss::watch(node, group, &handle);
         if let Some(ahead) = ahead {
             return Err(ahead.into());
         }
@@ -326,7 +328,6 @@ impl Feed {
             let shared = finishing.clone();
             Box::pin(async move { shared.pending.finish().await })
         });
-        data_loss::watch(node, group, &handle);
         node.tasks().spawn(
             "feed consumption",
             consume_as_told(handle.clone(), consumable),

@@ -37,11 +37,16 @@ pub struct Missed {
 /// The member gives their numbers to its next messages, which the reader would skip. The saved state also has effects that no
 /// other member will have. Replace the state and the clock with a recent copy from another member.
 ///
+/// Two other causes make the clocks of all members too high. The restore of a backup publishes the messages again under new
+/// numbers, so every reader must start without its earlier state and clock. A member whose data directory was replaced by an
+/// older copy must be restored.
+///
 /// [`StartError::reader_ahead`](crate::StartError::reader_ahead) returns this error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the reader's saved clock counts {saved} messages of this member, but the feed has only {published}. The others were \
-     lost with the member's data: start with a recent copy of another member's state and clock"
+    "the reader's saved clock counts {saved} messages of this member, but the feed has only {published}. If the member was \
+     restored, start with a recent copy of another member's state and clock. If the cluster was restored from a backup, start \
+     without them"
 )]
 #[non_exhaustive]
 pub struct ReaderAhead {

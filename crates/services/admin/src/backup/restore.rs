@@ -266,7 +266,9 @@ fn published(saved: &[(String, Bytes)], retained: &[Message]) -> Option<usize> {
         return Some(0);
     };
     // The feed may have discarded the oldest messages of an earlier restore. It has not if it is the saved feed itself.
-    let discarded = usize::try_from(first.position.saturating_sub(1)).ok()?;
+    // Each of those messages follows all earlier ones, so its clock counts them. Its position jumps at a new or restored member.
+    let counted = first.clock.iter().map(|(_, count)| count);
+    let discarded = usize::try_from(counted.fold(0, u64::saturating_add).saturating_sub(1)).ok()?;
     let mut starts = [discarded, 0].into_iter();
     let start = starts.find(|start| *start < saved.len() && are_at(*start))?;
     Some(saved.len().min(start + retained.len()))
@@ -302,11 +304,13 @@ mod tests {
             (1, "a x", None),
             (70, "x", None),
         ] {
-            let message = |(position, body): (u64, &'static str)| Message {
-                sender: quorate::NodeId(1),
-                sequence: position,
-                position,
-                clock: quorate_feed::Clock::new(),
+            // The member was restored, so its positions are far above the numbers of the messages.
+            let sender = quorate::NodeId(1);
+            let message = |(sequence, body): (u64, &'static str)| Message {
+                sender,
+                sequence,
+                position: (1 << 20) + sequence,
+                clock: quorate_feed::Clock::from_entries([(sender, sequence)]).unwrap(),
                 author: String::new(),
                 body: body.into(),
             };
