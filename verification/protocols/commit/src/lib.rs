@@ -12,7 +12,7 @@
 //! coordinator.
 //!
 //! [`replacement`] is a second model, in which a new node replaces a lost member and takes over that member's resource.
-//! [`service`] is a third one, which checks the liveness of that design and the answers to callers and operators.
+//! `service` is a third one, which checks the liveness of that design and the answers to callers and operators.
 //!
 //! A resource that has undone a transaction can vote again if it receives another prepare request. Both this model and
 //! the TLA+ specification allow that second vote. The checker needs it to detect two mutants (deliberately injected
@@ -32,6 +32,7 @@ mod properties;
 pub mod refinement;
 pub mod replacement;
 mod scopes;
+#[doc(hidden)]
 pub mod service;
 pub mod simulation;
 #[doc(hidden)]
