@@ -143,11 +143,6 @@ pub trait Progress: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Whether `node` can crash.
-    fn may_crash(&self, _node: NodeId) -> bool {
-        true
-    }
-
     /// Whether an armed timer may fire at all.
     fn fires(
         &self,

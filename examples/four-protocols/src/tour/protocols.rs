@@ -96,12 +96,11 @@ fn raft_liveness(steady: &[u32]) -> raft::liveness::RaftLiveness {
     use raft::liveness::{Limits, Missing, RaftLiveness};
     let limits = Limits {
         crashes: 1,
-        steady: steady.to_vec(),
         restarts: false,
         ..Limits::default()
     };
     let name = "elections, and a node that stays down";
-    RaftLiveness::new(name, limits, Missing::Nothing(Vec::new()))
+    RaftLiveness::new(name, limits, Missing::Nothing(Vec::new())).with_steady_nodes(steady.to_vec())
 }
 
 const PAXOS: Protocol = Protocol {
@@ -126,15 +125,14 @@ const PAXOS: Protocol = Protocol {
 };
 
 /// Nodes 1 and 2 propose different values. One node that is not `steady` may crash.
-fn paxos_safety(steady: &[u32]) -> paxos::PaxosModel {
+fn paxos_safety(steady: &[u32]) -> impl quorate_model::Protocol + use<> {
     let limits = paxos::Limits {
         rounds: 1,
         crashes: 1,
-        steady: steady.to_vec(),
         in_flight: 1,
         ..paxos::Limits::default()
     };
-    paxos::PaxosModel::new("two proposers and a crash", limits)
+    paxos::tour::safety_model("two proposers and a crash", limits, steady.to_vec())
 }
 
 /// After a single loss, the other peer still completes the majority. So it takes two losses to need a retransmission.

@@ -24,6 +24,8 @@ pub struct Model<P: Progress> {
     limits: Limits,
     bounds: Bounds,
     missing: Missing,
+    /// The nodes that never crash.
+    steady: Vec<u32>,
     own: P,
 }
 
@@ -69,8 +71,17 @@ impl<P: Progress> Model<P> {
             nodes,
             limits,
             missing,
+            steady: Vec::new(),
             own,
         }
+    }
+
+    /// Sets the nodes that never crash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_steady_nodes(mut self, nodes: Vec<u32>) -> Self {
+        self.steady = nodes;
+        self
     }
 
     /// The protocol's part of the configuration.
@@ -195,7 +206,7 @@ impl<P: Progress> Protocol for Model<P> {
     }
 
     fn may_crash(&self, node: NodeId) -> bool {
-        self.own.may_crash(node)
+        !self.steady.contains(&node.0)
     }
 
     fn disk(&self, node: NodeId) -> <MachineOf<P> as Machine>::Durable {

@@ -10,15 +10,15 @@ mod history;
 mod proposer;
 mod step;
 
-use crate::{Key, Member, PaxosModel};
+use crate::{Key, Member, PaxosMachine, PaxosModel};
 use history::History;
 use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use quorate_model::{Property, State};
 use quorate_paxos::{Command, Config, Durable, Message, Output, Record, Timer};
+use std::borrow::{Borrow, BorrowMut};
 use std::convert::identity;
 use std::fmt;
 use std::hash::Hasher;
-use std::ops::Deref;
 use step::Step;
 
 const ANSWERS: &str = "a request is answered once, as soon as its result is known";
@@ -34,14 +34,15 @@ const STRANGERS: &str = "messages from non-members are ignored";
 const ACCESSORS: &str = "the accessors agree with the node's inputs and effects";
 
 /// Returns one invariant for each promise that the audit checks.
-pub(crate) fn properties() -> impl Iterator<Item = Property<PaxosModel>> {
+pub(crate) fn properties<M: PaxosMachine>() -> impl Iterator<Item = Property<PaxosModel<M>>> {
     let names = [
         ANSWERS, REFUSALS, LEARNED, KEYS_MAX, RELEASED, REPLIES, BALLOTS, REQUESTS, TIMERS,
         STRANGERS, ACCESSORS,
     ];
     names.into_iter().map(|name| {
-        Property::always_because(name, move |state: &State<PaxosModel>, _| {
-            let mut violations = state.machines().filter_map(|node| node.violation.as_ref());
+        Property::always_because(name, move |state: &State<PaxosModel<M>>, _| {
+            let audits = state.machines().filter_map(M::audit);
+            let mut violations = audits.filter_map(|node| node.violation.as_ref());
             let violation = violations.find(|violation| violation.property == name);
             violation.map_or(Ok(()), |violation| Err(violation.reason.clone()))
         })
@@ -73,9 +74,21 @@ fn require_equal<T: PartialEq + fmt::Debug>(
 
 /// The configuration of an [`Audited`] node.
 pub struct NodeConfig {
-    pub(crate) paxos: Config,
+    paxos: Config,
     /// If false, the wrapper only forwards calls.
-    pub(crate) is_audited: bool,
+    is_audited: bool,
+}
+
+impl Borrow<Config> for NodeConfig {
+    fn borrow(&self) -> &Config {
+        &self.paxos
+    }
+}
+
+impl BorrowMut<Config> for NodeConfig {
+    fn borrow_mut(&mut self) -> &mut Config {
+        &mut self.paxos
+    }
 }
 
 /// A Paxos node and its audit. It behaves and prints exactly as the node does.
@@ -88,11 +101,6 @@ pub struct Audited {
 }
 
 impl Audited {
-    /// Whether the node has received the request with this id since it started, and has not answered it.
-    pub(crate) fn owes_answer(&self, request: u64) -> bool {
-        self.unanswered().any(|waiting| waiting == request)
-    }
-
     /// The ids of the requests that the node has received since it started, and has not answered.
     pub(crate) fn unanswered(&self) -> impl Iterator<Item = u64> {
         self.history.iter().flat_map(History::unanswered)
@@ -106,11 +114,19 @@ impl Audited {
     }
 }
 
-impl Deref for Audited {
-    type Target = Member;
+impl PaxosMachine for Audited {
+    const HAS_AUDIT: bool = true;
 
-    fn deref(&self) -> &Member {
+    fn config(paxos: Config, is_audited: bool) -> NodeConfig {
+        NodeConfig { paxos, is_audited }
+    }
+
+    fn paxos(&self) -> &Member {
         &self.paxos
+    }
+
+    fn audit(&self) -> Option<&Audited> {
+        Some(self)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The clients of the Paxos model: their operations and the observed results.
 
-use super::{Audited, Key, PaxosModel};
+use super::{Key, PaxosMachine, PaxosModel, unanswered};
 use quorate_machine::NodeId;
 use quorate_model::{Request, State};
 use quorate_paxos::{Command, Refusal};
@@ -145,7 +145,7 @@ impl Refusals {
     }
 }
 
-impl PaxosModel {
+impl<M: PaxosMachine> PaxosModel<M> {
     /// Returns the operation at position `number` in the script of `client`.
     pub(super) fn op(&self, client: usize, number: usize) -> Option<Op> {
         self.limits.scripts.get(client)?.get(number).copied()
@@ -181,8 +181,8 @@ impl PaxosModel {
     /// period, it does not retry a request that a running node has received and not answered.
     pub(super) fn holds_back(&self, state: &State<Self>, client: usize, number: usize) -> bool {
         match state.clients().is_calm {
-            true => (state.machines()).any(|node| node.owes_answer(request_id(client, number))),
-            false => number + self.limits.calm_operations >= self.limits.scripts[client].len(),
+            true => unanswered(state).any(|request| request == request_id(client, number)),
+            false => number + self.options.calm_operations >= self.limits.scripts[client].len(),
         }
     }
 
@@ -191,15 +191,15 @@ impl PaxosModel {
         self.limits.scripts.len() as u8 + 1
     }
 
-    /// Offers to release the oldest key of each node that has reached [`keys_max`](crate::Limits::keys_max). Such a node
+    /// Offers to release the oldest key of each node that has reached [`keys_max`](crate::Options::keys_max). Such a node
     /// ignores new keys, so progress needs these commands.
-    pub(super) fn offer_evictions(&self, state: &State<Self>, out: &mut Vec<Request<Audited>>) {
-        let Some(keys_max) = self.limits.keys_max else {
+    pub(super) fn offer_evictions(&self, state: &State<Self>, out: &mut Vec<Request<M>>) {
+        let Some(keys_max) = self.options.keys_max else {
             return;
         };
         let nodes = self.nodes.iter().zip(state.nodes());
         out.extend(nodes.filter_map(|(id, node)| {
-            let instances = &node.machine()?.state().instances;
+            let instances = &node.machine()?.paxos().state().instances;
             let (oldest, _) = instances.first_key_value()?;
             (instances.len() >= keys_max).then(|| Request {
                 client: self.evicting_client(),

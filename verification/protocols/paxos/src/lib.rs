@@ -7,7 +7,8 @@
 //! Requests and answers travel between a client and a node without delay, which makes the linearizability check as strict
 //! as possible. Delays would make more operations overlap, and overlapping operations may take effect in either order.
 //!
-//! Where [`Limits::audited`] is set, `audit.rs` also compares each step of a node with the promises of its documentation.
+//! In the built-in simulations and some built-in configurations, `audit.rs` also compares each step of a node with the
+//! promises of its documentation. The models that this crate's functions return run Paxos without that audit.
 //!
 //! The checks are tested with *mutants*: patches that each add a deliberate bug. The following two changes to Paxos are
 //! not used as mutants, because they violate no safety property:
@@ -24,6 +25,8 @@ mod entry;
 mod features;
 mod limits;
 pub mod liveness;
+mod machine;
+mod options;
 #[cfg(feature = "entry")]
 mod playground;
 mod properties;
@@ -31,6 +34,8 @@ mod properties;
 pub mod refinement;
 mod scopes;
 pub mod simulation;
+#[doc(hidden)]
+pub mod tour;
 
 pub use clients::{Clients, Op};
 #[cfg(all(feature = "entry", not(test)))]
@@ -39,17 +44,22 @@ pub use limits::Limits;
 #[cfg(feature = "entry")]
 #[doc(hidden)]
 pub use playground::playground;
+#[doc(hidden)]
+pub use scopes::audited_scope;
 pub use scopes::scope;
 
-use audit::{Audited, NodeConfig};
+use audit::Audited;
 use clients::{Answer, Client, History, split_request_id};
 use limits::bounds;
+use machine::{PaxosMachine, unanswered};
+use options::Options;
 use quorate_machine::NodeId;
 use quorate_model::{Bound, Bounds, Field, Liveness, Node, Property, Protocol, Request, State, Up};
 use quorate_paxos::{
     Acceptor, Command, Config, Durable, Instance, Message, Output, Paxos, Phase, Refusal, Timer,
     invariants,
 };
+use std::borrow::{Borrow, BorrowMut};
 use std::collections::BTreeSet;
 
 /// The key that identifies a decision.
@@ -59,30 +69,39 @@ pub type Key = u8;
 pub(crate) type Member = Paxos<Key, u8>;
 
 /// A model of Paxos, with its nodes, client scripts and bounds.
-pub struct PaxosModel {
+///
+/// Omit the type parameter, which only this crate sets. The nodes then run [`Paxos<Key, u8>`].
+pub struct PaxosModel<M: PaxosMachine = Member> {
     name: String,
     nodes: Vec<NodeId>,
-    configs: Vec<NodeConfig>,
+    configs: Vec<M::Config>,
     /// All keys and values that the clients' scripts propose.
     proposals: BTreeSet<(Key, u8)>,
     limits: Limits,
+    options: Options,
     bounds: Bounds,
     /// The features of which every two must overlap in some state.
-    overlapping: &'static [features::Feature],
+    overlapping: &'static [features::Feature<M>],
 }
 
 impl PaxosModel {
     /// A model with these limits.
     pub fn new(name: impl Into<String>, limits: Limits) -> Self {
+        Self::with_options(name, limits, Options::default())
+    }
+}
+
+impl<M: PaxosMachine> PaxosModel<M> {
+    fn with_options(name: impl Into<String>, limits: Limits, mut options: Options) -> Self {
+        options.audited &= M::HAS_AUDIT;
         let nodes: Vec<NodeId> = (1..=limits.nodes).map(NodeId).collect();
-        let members = &nodes[..nodes.len() - usize::from(limits.stranger)];
+        let members = &nodes[..nodes.len() - usize::from(options.stranger)];
         let node_config = |mut paxos: Config| {
             if members.contains(&paxos.id) {
                 paxos.members = members.to_vec();
             }
-            limits.configure(&mut paxos);
-            let is_audited = limits.audited;
-            NodeConfig { paxos, is_audited }
+            options.configure(&mut paxos);
+            M::config(paxos, options.audited)
         };
         PaxosModel {
             name: name.into(),
@@ -93,10 +112,11 @@ impl PaxosModel {
                 .flatten()
                 .filter_map(Op::proposal)
                 .collect(),
-            bounds: bounds(&limits),
+            bounds: bounds(&limits, &options),
             overlapping: &[],
             nodes,
             limits,
+            options,
         }
     }
 
@@ -104,7 +124,7 @@ impl PaxosModel {
     #[must_use]
     pub fn configured(mut self, change: impl Fn(&mut Config)) -> Self {
         for config in &mut self.configs {
-            change(&mut config.paxos);
+            change(config.borrow_mut());
         }
         self
     }
@@ -144,8 +164,8 @@ pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8
     }
 }
 
-impl Protocol for PaxosModel {
-    type Machine = Audited;
+impl<M: PaxosMachine> Protocol for PaxosModel<M> {
+    type Machine = M;
     type Clients = Clients;
 
     fn name(&self) -> &str {
@@ -156,7 +176,7 @@ impl Protocol for PaxosModel {
         &self.nodes
     }
 
-    fn config(&self, node: NodeId) -> &NodeConfig {
+    fn config(&self, node: NodeId) -> &M::Config {
         &self.configs[node.0 as usize - 1]
     }
 
@@ -165,7 +185,7 @@ impl Protocol for PaxosModel {
     }
 
     fn may_crash(&self, node: NodeId) -> bool {
-        !self.limits.steady.contains(&node.0)
+        !self.options.steady.contains(&node.0)
     }
 
     fn lost_disks(&self) -> u8 {
@@ -193,7 +213,7 @@ impl Protocol for PaxosModel {
         }
     }
 
-    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Audited>>) {
+    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<M>>) {
         let clients = state.clients();
         for (slot, client) in clients.clients.iter().enumerate() {
             let number = client.answers.len();
@@ -233,7 +253,7 @@ impl Protocol for PaxosModel {
         self.offer_evictions(state, out);
     }
 
-    fn requested(&self, clients: &mut Clients, request: &Request<Audited>) {
+    fn requested(&self, clients: &mut Clients, request: &Request<M>) {
         let (Command::Propose { request: token, .. } | Command::Read { request: token, .. }) =
             request.command
         else {
@@ -278,11 +298,11 @@ impl Protocol for PaxosModel {
         &self,
         _: &Clients,
         node: NodeId,
-        before: &Audited,
-        after: &Audited,
+        before: &M,
+        after: &M,
     ) -> Result<Option<Clients>, &'static str> {
-        invariants::step(before, after)?;
-        invariants::node(&self.config(node).paxos, after)?;
+        invariants::step(before.paxos(), after.paxos())?;
+        invariants::node(self.config(node).borrow(), after.paxos())?;
         Ok(None)
     }
 
@@ -296,18 +316,18 @@ impl Protocol for PaxosModel {
         let machine = state.nodes().nth(index).and_then(Node::machine);
         let attempts = machine
             .into_iter()
-            .flat_map(|paxos| paxos.attempts().values());
+            .flat_map(|machine| machine.paxos().attempts().values());
         let mut waits = attempts.filter(|attempt| attempt.slot() == slot);
         self.limits.repeats || waits.any(|one| matches!(one.phase(), Phase::SetBack { .. }))
     }
 
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
-        let promises = |up: &Up<Audited>| up.gate().waiting().len() <= 6 * self.limits.unsynced;
-        let rounds = |up: &Up<Audited>| {
-            let instances = up.machine.state().instances.values();
+        let promises = |up: &Up<M>| up.gate().waiting().len() <= 6 * self.limits.unsynced;
+        let rounds = |up: &Up<M>| {
+            let instances = up.machine.paxos().state().instances.values();
             let promised = instances.filter_map(Instance::acceptor);
             let mut rounds = promised.map(|acceptor| acceptor.promised.round);
-            rounds.all(|round| round.saturating_sub(self.limits.above_round) <= self.limits.rounds)
+            rounds.all(|round| round.saturating_sub(self.options.above_round) <= self.limits.rounds)
         };
         let mut running = state.nodes().filter_map(Node::up);
         running.find_map(|up| match rounds(up) {
@@ -337,15 +357,15 @@ impl Protocol for PaxosModel {
             "lost disks" => Bound::assign(&mut limits.lost_disks, limit),
             _ => false,
         };
-        self.bounds = bounds(limits);
+        self.bounds = bounds(limits, &self.options);
         is_set
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety();
-        all.extend(audit::properties().filter(|_| self.limits.audited));
-        all.extend((self.limits.audited && self.nodes.len() == 2).then(properties::restore));
-        all.extend(properties::reachable(&self.limits));
+        all.extend(audit::properties().filter(|_| self.options.audited));
+        all.extend((self.options.audited && self.nodes.len() == 2).then(properties::restore));
+        all.extend(properties::reachable(&self.limits, &self.options));
         all.extend(quorate_check::overlaps(self.overlapping));
         all
     }
@@ -366,12 +386,12 @@ impl Protocol for PaxosModel {
         ]
     }
 
-    fn display_machine(&self, paxos: &Audited) -> String {
-        display::line(paxos)
+    fn display_machine(&self, machine: &M) -> String {
+        display::line(machine.paxos())
     }
 
-    fn columns(&self, paxos: &Audited) -> Vec<Field> {
-        display::columns(paxos)
+    fn columns(&self, machine: &M) -> Vec<Field> {
+        display::columns(machine.paxos())
     }
 
     /// Returns text replacements for traces, such as `Prepare(1` to `Prepare(key 1`, so that a reader can recognize the
@@ -400,8 +420,8 @@ impl Protocol for PaxosModel {
     }
 
     // The deprecated name of `display_machine`, for existing callers.
-    fn glance(&self, paxos: &Audited) -> String {
-        self.display_machine(paxos)
+    fn glance(&self, machine: &M) -> String {
+        self.display_machine(machine)
     }
 
     fn display_clients(&self, clients: &Clients) -> String {
@@ -433,13 +453,12 @@ impl Protocol for PaxosModel {
     }
 
     /// Returns the liveness property: every request is eventually answered. Clients are assumed to retry, at another node
-    /// if necessary. A model with a calm period also requires each running node to answer the requests that it has.
+    /// if necessary. An audited model with a calm period also requires each running node to answer the requests that it has.
     fn liveness(&self) -> Liveness<Self> {
         let waits = |state: &State<Self>| state.clients().clients.iter().any(Client::waits);
-        let owes =
-            |state: &State<Self>| (state.machines()).any(|node| node.unanswered().next().is_some());
+        let owes = |state: &State<Self>| unanswered(state).next().is_some();
         let mut all = Liveness::default();
-        if self.limits.calm_operations > 0 {
+        if self.options.audited && self.options.calm_operations > 0 {
             all = all.leads_to(
                 simulation::WITHOUT_RETRY,
                 move |state, _| owes(state),
@@ -453,7 +472,7 @@ impl Protocol for PaxosModel {
         )
     }
 
-    fn label(&self, request: &Request<Audited>) -> String {
+    fn label(&self, request: &Request<M>) -> String {
         match &request.command {
             Command::Propose { key, value, .. } => format!("propose value {value} for key {key}"),
             Command::Read { key, .. } => format!("read key {key}"),

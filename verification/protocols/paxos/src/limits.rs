@@ -1,8 +1,7 @@
 //! The limits of a model configuration, and their names in reports.
 
-use super::{Key, Op};
+use super::{Key, Op, Options};
 use quorate_model::Bounds;
-use quorate_paxos::Config;
 
 /// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
@@ -14,16 +13,8 @@ pub struct Limits {
     /// For each client, the node to which it first sends a request. By default the first client uses the first node,
     /// the second client the second node, and so on.
     pub homes: Vec<u32>,
-    /// The number of rounds that ballots may use. The first is the one after [`Limits::above_round`].
+    /// The highest round that a ballot may have.
     pub rounds: u64,
-    /// See [`Config::above_round`].
-    pub above_round: u64,
-    /// Replaces [`Config::keys_max`]. An operator may then release the oldest key of each full node.
-    pub keys_max: Option<usize>,
-    /// Replaces both [`Config::open_max`] and [`Config::waiting_max`].
-    pub requests_max: Option<u32>,
-    /// Whether the last node considers itself a member, although the other nodes do not list it.
-    pub stranger: bool,
     /// The maximum number of requests that clients retry at another node.
     pub retries: u32,
     /// The maximum number of `Release` commands. Each goes to one node. The first command releases key 1, the second
@@ -35,8 +26,6 @@ pub struct Limits {
     pub kept: Key,
     /// The maximum number of crashes, summed over all nodes.
     pub crashes: u8,
-    /// The nodes that never crash.
-    pub steady: Vec<u32>,
     /// The maximum number of lost disks.
     pub lost_disks: u8,
     /// The maximum number of duplicated messages.
@@ -51,24 +40,6 @@ pub struct Limits {
     /// Whether the model delivers obsolete answers, such as a promise for an abandoned ballot, to check that the
     /// protocol ignores them. If false, the model drops them.
     pub late_answers: bool,
-    /// Whether each step of a node is compared with the promises of its documentation. A search ends at its first
-    /// violation, and the audit notices most bugs before they do harm. So the configurations in which mutants show that
-    /// harm have no audit.
-    pub audited: bool,
-    /// The number of operations at the end of each script that wait until the faults of a simulation are over. This must
-    /// be 0 in a search, and otherwise needs [`Limits::audited`].
-    pub calm_operations: usize,
-}
-
-impl Limits {
-    /// Applies the limits that are settings of a node.
-    pub(super) fn configure(&self, config: &mut Config) {
-        config.above_round = self.above_round;
-        config.keys_max = self.keys_max.unwrap_or(config.keys_max);
-        if let Some(limit) = self.requests_max {
-            (config.open_max, config.waiting_max) = (limit, limit as usize);
-        }
-    }
 }
 
 impl Default for Limits {
@@ -79,29 +50,22 @@ impl Default for Limits {
             scripts: vec![vec![Op::Propose(1, 1)], vec![Op::Propose(1, 2)]],
             homes: Vec::new(),
             rounds: 2,
-            above_round: 0,
-            keys_max: None,
-            requests_max: None,
-            stranger: false,
             retries: 0,
             releases: 0,
             kept: 0,
             crashes: 0,
-            steady: Vec::new(),
             lost_disks: 0,
             duplications: 0,
             in_flight: 3,
             unsynced: 1,
             repeats: false,
             late_answers: false,
-            audited: false,
-            calm_operations: 0,
         }
     }
 }
 
-/// Converts the limits to the bounds that the checker enforces and reports.
-pub(super) fn bounds(limits: &Limits) -> Bounds {
+/// Converts the limits and options to the bounds that the checker enforces and reports.
+pub(super) fn bounds(limits: &Limits, options: &Options) -> Bounds {
     let operations = limits.scripts.iter().map(Vec::len).sum::<usize>();
     let mut bounds = Bounds {
         crashes: limits.crashes,
@@ -119,8 +83,6 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
             ("late answers delivered", limits.late_answers.into()),
         ],
     };
-    let keys = limits.keys_max.map(|keys| ("keys of a node", keys as u64));
-    let requests = (limits.requests_max).map(|requests| ("requests of a node", requests.into()));
-    bounds.own.extend(keys.into_iter().chain(requests));
+    bounds.own.extend(options.bounds());
     bounds
 }

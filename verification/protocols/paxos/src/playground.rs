@@ -1,7 +1,7 @@
 //! The model configuration that the interactive state explorer shows at startup.
 
 use crate::Op::{Propose, Read};
-use crate::{Limits, PaxosModel};
+use crate::{Audited, Limits, Options, PaxosModel};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
@@ -20,5 +20,6 @@ pub fn playground() -> Box<dyn Configuration> {
         repeats: true,
         ..Limits::default()
     };
-    boxed(vec![PaxosModel::new(PLAYGROUND, limits)]).swap_remove(0)
+    let model = PaxosModel::<Audited>::with_options(PLAYGROUND, limits, Options::default());
+    boxed(vec![model]).swap_remove(0)
 }

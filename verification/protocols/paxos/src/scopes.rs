@@ -1,8 +1,8 @@
 //! The bounds within which Paxos is checked.
 
-use super::{Limits, Op, PaxosModel};
-use crate::features::{CRASH, Feature, READ, RELEASE, RIVALS, SECOND_ROUND, TWO_UNSYNCED};
-use quorate_model::Scope;
+use super::{Audited, Limits, Op, Options, PaxosMachine, PaxosModel};
+use crate::features::Feature;
+use quorate_model::{Protocol, Scope};
 
 /// Returns the model configurations to check for `scope`: quick, CI or deep. Each configuration targets one feature,
 /// and raises only the bounds that are needed to expose bugs in that feature. Raising all bounds at once would give too
@@ -11,19 +11,33 @@ use quorate_model::Scope;
 /// Every configuration reorders and loses messages. Crashes, duplicates and retries occur only where its limits allow
 /// them.
 pub fn scope(scope: Scope) -> Vec<PaxosModel> {
+    models(scope)
+}
+
+/// Returns the configurations of [`scope`] as the built-in checks run them, some with the audit.
+pub fn audited_scope(scope: Scope) -> Vec<impl Protocol> {
+    models::<Audited>(scope)
+}
+
+fn models<M: PaxosMachine>(scope: Scope) -> Vec<PaxosModel<M>> {
     let configurations = match scope {
         Scope::Quick => [quick(), edge_cases()].concat(),
-        Scope::Ci => [quick(), edge_cases(), ci()].concat(),
-        Scope::Deep => deep(),
+        Scope::Ci => [quick(), edge_cases(), without_options(ci())].concat(),
+        Scope::Deep => without_options(deep()),
     };
     let models = configurations.into_iter();
     models
-        .map(|(name, limits)| PaxosModel::new(name, limits))
+        .map(|(name, limits, options)| PaxosModel::with_options(name, limits, options))
         .chain(overlaps(scope))
         .collect()
 }
 
-type Configurations = Vec<(&'static str, Limits)>;
+type Configurations = Vec<(&'static str, Limits, Options)>;
+
+fn without_options(all: Vec<(&'static str, Limits)>) -> Configurations {
+    let complete = |(name, limits)| (name, limits, Options::default());
+    all.into_iter().map(complete).collect()
+}
 
 fn base() -> Limits {
     Limits {
@@ -52,24 +66,24 @@ fn proposers(clients: u8) -> Vec<Vec<Op>> {
 
 fn quick() -> Configurations {
     vec![
-        ("two proposers", base()),
+        ("two proposers", base(), Options::default()),
         // This configuration is small enough to be cross-checked with a second model checker, `stateright`.
         (
             "three nodes and one message in flight",
             Limits {
                 in_flight: 1,
-                audited: true,
                 ..base()
             },
+            Options::audited(),
         ),
         (
             "two proposers, a crash and one message in flight",
             Limits {
-                audited: true,
                 crashes: 1,
                 in_flight: 1,
                 ..base()
             },
+            Options::audited(),
         ),
         (
             "one proposer, one reader",
@@ -78,6 +92,7 @@ fn quick() -> Configurations {
                 unsynced: 2,
                 ..base()
             },
+            Options::default(),
         ),
         (
             "two nodes, one of which proposes and crashes",
@@ -88,6 +103,7 @@ fn quick() -> Configurations {
                 crashes: 1,
                 ..base()
             },
+            Options::default(),
         ),
         (
             "two nodes",
@@ -95,9 +111,9 @@ fn quick() -> Configurations {
                 nodes: 2,
                 rounds: 3,
                 in_flight: 4,
-                audited: true,
                 ..base()
             },
+            Options::audited(),
         ),
         (
             "one node with crashes",
@@ -106,10 +122,10 @@ fn quick() -> Configurations {
                 scripts: vec![vec![Op::Read(1), Op::Propose(1, 1), Op::Read(1)]],
                 rounds: 3,
                 crashes: 3,
-                audited: true,
                 unsynced: 2,
                 ..base()
             },
+            Options::audited(),
         ),
     ]
 }
@@ -120,7 +136,6 @@ fn edge_cases() -> Configurations {
         nodes: 2,
         rounds: 1,
         in_flight: 1,
-        audited: true,
         ..base()
     };
     let propose = |key, value| vec![Op::Propose(key, value)];
@@ -129,8 +144,11 @@ fn edge_cases() -> Configurations {
             "room for one key",
             Limits {
                 scripts: vec![propose(1, 1), propose(2, 2)],
-                keys_max: Some(1),
                 ..pair()
+            },
+            Options {
+                keys_max: Some(1),
+                ..Options::audited()
             },
         ),
         (
@@ -138,15 +156,19 @@ fn edge_cases() -> Configurations {
             Limits {
                 scripts: vec![propose(1, 1), propose(1, 2), propose(2, 3)],
                 homes: vec![1, 1, 1],
-                requests_max: Some(1),
                 ..pair()
+            },
+            Options {
+                requests_max: Some(1),
+                ..Options::audited()
             },
         ),
         (
             "the last round",
-            Limits {
+            pair(),
+            Options {
                 above_round: u64::MAX - 1,
-                ..pair()
+                ..Options::audited()
             },
         ),
         (
@@ -156,20 +178,24 @@ fn edge_cases() -> Configurations {
                 duplications: 1,
                 ..pair()
             },
+            Options::audited(),
         ),
         (
             "a proposer that is not a member",
             Limits {
                 nodes: 3,
-                stranger: true,
                 homes: vec![1, 3],
                 ..pair()
+            },
+            Options {
+                stranger: true,
+                ..Options::audited()
             },
         ),
     ]
 }
 
-fn ci() -> Configurations {
+fn ci() -> Vec<(&'static str, Limits)> {
     vec![
         (
             "a lost disk",
@@ -283,19 +309,19 @@ fn ci() -> Configurations {
 }
 
 /// Returns the configurations in which every two features are in progress at the same time.
-fn overlaps(scope: Scope) -> Vec<PaxosModel> {
+fn overlaps<M: PaxosMachine>(scope: Scope) -> Vec<PaxosModel<M>> {
     if scope != Scope::Ci {
         return Vec::new();
     }
-    let model = |name: &str, overlapping: &'static [Feature], limits| PaxosModel {
+    let model = |name: &str, overlapping: &'static [Feature<M>], limits| PaxosModel {
         overlapping,
-        ..PaxosModel::new(
+        ..PaxosModel::with_options(
             format!("overlap of {name}"),
             Limits {
                 in_flight: 1,
-                audited: true,
                 ..limits
             },
+            Options::audited(),
         )
     };
     let reader = vec![vec![Op::Read(1)]];
@@ -308,7 +334,13 @@ fn overlaps(scope: Scope) -> Vec<PaxosModel> {
     vec![
         model(
             "a read, a release and a crash",
-            &[READ, RELEASE, SECOND_ROUND, CRASH, TWO_UNSYNCED],
+            &[
+                PaxosModel::READ,
+                PaxosModel::RELEASE,
+                PaxosModel::SECOND_ROUND,
+                PaxosModel::CRASH,
+                PaxosModel::TWO_UNSYNCED,
+            ],
             Limits {
                 scripts: [proposers(1), reader.clone()].concat(),
                 ..released.clone()
@@ -316,12 +348,18 @@ fn overlaps(scope: Scope) -> Vec<PaxosModel> {
         ),
         model(
             "rivals, a release and a crash",
-            &[RIVALS, RELEASE, SECOND_ROUND, CRASH, TWO_UNSYNCED],
+            &[
+                PaxosModel::RIVALS,
+                PaxosModel::RELEASE,
+                PaxosModel::SECOND_ROUND,
+                PaxosModel::CRASH,
+                PaxosModel::TWO_UNSYNCED,
+            ],
             released,
         ),
         model(
             "rivals and a read",
-            &[RIVALS, READ],
+            &[PaxosModel::RIVALS, PaxosModel::READ],
             Limits {
                 scripts: [proposers(2), reader].concat(),
                 ..base()
@@ -330,7 +368,7 @@ fn overlaps(scope: Scope) -> Vec<PaxosModel> {
     ]
 }
 
-fn deep() -> Configurations {
+fn deep() -> Vec<(&'static str, Limits)> {
     vec![
         (
             "a lost disk and a crash",

@@ -5,12 +5,12 @@
 //! and read increasing keys, and several clients use the same key at different nodes. Some simulations also release old
 //! keys, and in some a node has room for only a few.
 //!
-//! A run ends with a *calm period* without faults, in which a majority is up and every client has further operations. A
-//! client then retries only a request that was refused, or that no running node has. So a retry cannot hide a node that
-//! fails to answer.
+//! A run ends with a *calm period* without faults, in which a majority is up and every client has further operations. In
+//! the built-in simulations, a client then retries only a request that was refused, or that no running node has. So a retry
+//! cannot hide a node that fails to answer.
 
 use crate::clients::Answer;
-use crate::{Audited, Key, Limits, Op, PaxosModel};
+use crate::{Key, Limits, Op, Options, PaxosMachine, PaxosModel};
 use quorate_check::{RunEvent, SimulatedModel};
 use quorate_machine::majority;
 use quorate_model::State;
@@ -29,6 +29,11 @@ pub(crate) const WITHOUT_RETRY: &str = "a request is answered without a retry";
 
 /// Returns a model for one simulation, with a random number of nodes, random client operations and random settings.
 pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
+    drawn_for(random)
+}
+
+/// Returns the model of [`drawn`] for the machine `M`.
+pub(crate) fn drawn_for<M: PaxosMachine>(random: &mut Random) -> SimulatedModel<PaxosModel<M>> {
     let nodes = if random.percent(60) { 3 } else { 5 };
     let clients = random.within(2..=8) as u8;
     let length = random.within(5..=60) as u8;
@@ -48,8 +53,6 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         kept: WINDOW as Key + 1,
         crashes: u8::MAX,
         lost_disks: u8::MAX,
-        audited: true,
-        calm_operations: CALM_OPERATIONS.into(),
         ..Limits::default()
     };
     let retry_ticks = random.within(5..=40) as u32;
@@ -62,18 +65,23 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
         let numbers = length..length + CALM_OPERATIONS;
         operations.extend(script(random, client, reader, numbers));
     }
-    limits.keys_max = random.percent(25).then(|| random.within(1..=6) as usize);
+    let options = Options {
+        keys_max: random.percent(25).then(|| random.within(1..=6) as usize),
+        calm_operations: CALM_OPERATIONS.into(),
+        ..Options::audited()
+    };
     let changes_of_members = random.within(0..=1);
     let releasing_client = clients;
-    let model = PaxosModel::new("long scripts", limits).configured(|config| {
-        config.retry_ticks = retry_ticks..=2 * retry_ticks;
-        config.backoff_ticks = 1..=backoff + 1;
-        config.doublings_max = doublings_max;
-        config.open_max = open_max;
-        config.waiting_max = waiting_max;
-        *config = config.clone().after_changes(changes_of_members);
-        assert_eq!(config.validate(), Ok(()));
-    });
+    let model =
+        PaxosModel::<M>::with_options("long scripts", limits, options).configured(|config| {
+            config.retry_ticks = retry_ticks..=2 * retry_ticks;
+            config.backoff_ticks = 1..=backoff + 1;
+            config.doublings_max = doublings_max;
+            config.open_max = open_max;
+            config.waiting_max = waiting_max;
+            *config = config.clone().after_changes(changes_of_members);
+            assert_eq!(config.validate(), Ok(()));
+        });
     // Report a liveness failure if a request stays unanswered for 120 simulated seconds. This leaves room for several
     // normal delays: repeated backoffs can take about 15 seconds, and a resend up to one second.
     SimulatedModel::new(model)
@@ -126,7 +134,9 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
 }
 
 /// Returns a function that counts the answered operations for which `like(operation, answer)` is true.
-fn answers(like: fn(Op, Answer) -> bool) -> impl Fn(&State<PaxosModel>, &PaxosModel) -> u64 {
+fn answers<M: PaxosMachine>(
+    like: fn(Op, Answer) -> bool,
+) -> impl Fn(&State<PaxosModel<M>>, &PaxosModel<M>) -> u64 {
     move |state, model| {
         let clients = state.clients().clients.iter().zip(&model.limits.scripts);
         let answered = clients.flat_map(|(client, script)| script.iter().zip(&client.answers));
@@ -134,7 +144,7 @@ fn answers(like: fn(Op, Answer) -> bool) -> impl Fn(&State<PaxosModel>, &PaxosMo
     }
 }
 
-fn is_refusal(event: &RunEvent<'_, Audited>, reason: Refusal) -> bool {
+fn is_refusal<M: PaxosMachine>(event: &RunEvent<'_, M>, reason: Refusal) -> bool {
     matches!(event, RunEvent::Output(_, Output::Refused { refusal, .. }) if *refusal == reason)
 }
 

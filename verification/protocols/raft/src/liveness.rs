@@ -210,10 +210,6 @@ impl Progress for Limits {
         timer != Timer::Lease
     }
 
-    fn may_crash(&self, node: NodeId) -> bool {
-        !self.steady.contains(&node.0)
-    }
-
     fn is_dead(&self, message: &Message<u8>, receiver: &Durable<u8>) -> bool {
         is_too_late(message, receiver)
     }

@@ -24,8 +24,6 @@ pub struct Limits {
     pub change: Vec<u32>,
     /// The maximum number of crashes, for all nodes together. 255 means no limit.
     pub crashes: u8,
-    /// The nodes that never crash.
-    pub steady: Vec<u32>,
     /// Whether crashed nodes restart. If not, the others must make progress without them, and clients submit commands
     /// only while nothing is in flight.
     pub restarts: bool,
@@ -64,7 +62,6 @@ impl Default for Limits {
             joins: 0,
             change: Vec::new(),
             crashes: 0,
-            steady: Vec::new(),
             restarts: true,
             losses: 0,
             untimely: 0,
