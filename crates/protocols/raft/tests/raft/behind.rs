@@ -216,3 +216,22 @@ fn one_part_of_a_snapshot_is_in_flight() {
     assert!(most.bytes <= 500 * 10, "{most:?}");
     assert!(all.bytes <= 50_100 + 2 * 500 * 10, "{all:?}");
 }
+
+/// The first probe may still be in transit on a slow link, so repeating it in full would congest that link.
+#[test]
+fn a_large_probe_is_repeated_without_its_entries() {
+    let mut leader = Member::start(1, disk([append(0, 1, 100_000)]));
+    let mut follower = Member::start(2, Durable::default());
+    let bytes = |messages: &[Message<usize>]| {
+        let mut sent = Sent::default();
+        messages.iter().for_each(|message| sent.add(message));
+        sent.bytes
+    };
+    let mut sent = leader.step(Event::Timeout(Timer::Election));
+    while bytes(&sent) == 0 {
+        let reply = follower.receive(1, sent.remove(0)).remove(0);
+        sent = leader.receive(2, reply);
+    }
+    let repeated = leader.step(Event::Timeout(Timer::Heartbeat));
+    assert_eq!((repeated.len(), bytes(&repeated)), (1, 0));
+}

@@ -7,6 +7,7 @@ mod config;
 mod golden;
 mod learners;
 mod long_logs;
+mod memory;
 mod nothing;
 mod random;
 mod released;

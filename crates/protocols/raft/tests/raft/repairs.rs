@@ -154,3 +154,15 @@ fn the_writes_after_a_lost_snapshot_of_a_long_log_are_saved() {
         Some((Register(3), index.next()))
     );
 }
+
+#[test]
+fn members_that_a_finished_change_has_removed_are_not_needed() {
+    let members = |voters: [u32; 3]| Members::new(voters.map(NodeId), Default::default());
+    let learning = members([1, 4, 5]).learning(&members([1, 2, 3]));
+    let (joint, settled) = (learning.joint(), learning.settled());
+    let changes = (0..).zip([learning, joint, settled]);
+    let changes = changes.map(|(after, it)| append(after, 1, Payload::Members(Arc::new(it))));
+    let intact = Vec::from_iter([vote(1, 1)].into_iter().chain(changes));
+    let disk = complete(repair(3, &[vec![Piece::Gap], intact.clone(), intact]));
+    assert_eq!(disk.log.last().index, Index(3));
+}
