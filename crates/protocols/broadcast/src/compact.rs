@@ -4,13 +4,26 @@
 //! delivery. A compacted log is usually small, because it omits the messages that are both stable and consumed.
 //! Compaction saves little space while the member still has to keep most of the messages in its log.
 
-use crate::{Batch, Ledger, Payload, Record};
+use crate::{Batch, Clock, Ledger, Payload, Record};
 use quorate_machine::NodeId;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A compaction begins a new record once the payloads in the current one have reached this size. Batches are not split,
-/// so a record can be larger.
+/// A compaction begins a new record once the batches in the current one have reached this size. Batches are not split,
+/// so a record can be larger. `quorate-views` needs two records to fit into one message.
 const RECORD_BYTES: usize = 1 << 20;
+
+/// Upper bounds for the encoding of a batch's fixed fields, of one entry of its clock, and of the length of one payload.
+const HEADER_BYTES: usize = 64;
+const CLOCK_ENTRY_BYTES: usize = 15;
+const LENGTH_BYTES: usize = 5;
+
+/// An upper bound for the size of `batch` in a record, if [`Payload::size_bytes`] is one for each payload.
+fn stored_bytes<P: Payload>(batch: &Batch<P>) -> usize {
+    let clock = batch.after.iter().count() * CLOCK_ENTRY_BYTES;
+    let overhead = HEADER_BYTES + clock + batch.payloads.len() * LENGTH_BYTES;
+    batch.size_bytes().saturating_add(overhead)
+}
 
 impl<P: Payload> Ledger<P> {
     /// See [`Machine::compact`](quorate_machine::Machine::compact). Returns the records of a compacted log.
@@ -54,7 +67,7 @@ impl<P: Payload> Ledger<P> {
         // sets the position to the last consumed position minus `again`.
         let again = consumed.iter().map(|batch| batch.payloads.len() as u64);
         let again: u64 = again.sum();
-        let forgotten = self.discarded();
+        let (mut forgotten, mut skips) = self.skips();
         let mut records = vec![Record {
             causes: (self.discarded_causes().chain(self.returns().entries())).collect(),
             lost: self.lost().clone(),
@@ -73,12 +86,36 @@ impl<P: Payload> Ledger<P> {
                 bytes = 0;
                 records.push(Record::without_batches(&forgotten, 0));
             }
-            bytes += batch.size_bytes();
+            bytes = bytes.saturating_add(stored_bytes(batch));
             if let Some(record) = records.last_mut() {
                 record.batches.push(batch.clone());
+                if let Some(count) = skips.remove(&(batch.sender, batch.first)) {
+                    // A record skips messages after it has applied its batches, so it must end here.
+                    forgotten.set(batch.sender, count);
+                    (record.floor, bytes) = (forgotten.clone(), RECORD_BYTES);
+                }
             }
         }
         records.push(Record::without_batches(self.stable(), self.consumed()));
         records
+    }
+
+    /// Returns the messages that a compacted log skips at its start, and the count to which it skips after certain batches.
+    ///
+    /// A restore copies from one peer after another, so it can deliver a batch and then skip later messages of the same
+    /// sender. That batch is no longer kept, but a restart must deliver it again until it is consumed.
+    fn skips(&self) -> (Clock, BTreeMap<(NodeId, u64), u64>) {
+        let (mut start, mut later) = (self.discarded(), BTreeMap::new());
+        let batches = Vec::from_iter(self.unconsumed().map(|delivery| &delivery.batch));
+        for batch in batches.into_iter().rev() {
+            let count = start.get(batch.sender);
+            if batch.first <= count {
+                if batch.last() != Some(count) {
+                    later.insert((batch.sender, batch.first), count);
+                }
+                start.set(batch.sender, batch.first.saturating_sub(1));
+            }
+        }
+        (start, later)
     }
 }

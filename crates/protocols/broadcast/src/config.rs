@@ -18,7 +18,8 @@ pub struct Config {
     pub repair_ticks: u32,
     /// The maximum number of messages in a batch. The messages of one command must fit into one batch.
     pub batch_messages: usize,
-    /// The maximum total size of the payloads in a batch, in bytes.
+    /// The maximum total size of the payloads in a batch, in bytes. A batch is never split, so it must fit into one message
+    /// of the transport. With `quorate-views`, two batches and another 2 MiB must fit.
     pub batch_bytes: usize,
     /// The size of the window: the maximum number of this node's own messages that are not yet both stable and consumed.
     /// The node refuses broadcasts that would exceed it.

@@ -22,7 +22,8 @@ pub fn node<P: Payload>(config: &Config, member: &Broadcast<P>) -> Result<(), &'
     {
         return Err("no member has a message before its sender does");
     }
-    if ledger.pending(config.id) > 0 {
+    // A restore can copy an own message whose cause no peer has. That message and the later ones wait until it is lost.
+    if ledger.pending(config.id) > 0 && !ledger.is_recovered() {
         return Err("own messages are delivered at once");
     }
     Ok(())
@@ -64,7 +65,6 @@ pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(
 ///
 /// A member may be above a limit, as long as the step does not increase the excess. This exception is needed after a lost
 /// disk, when the restored member copies the messages of all peers.
-/// peers. So the check only forbids growth beyond a limit.
 ///
 /// # Errors
 ///

@@ -86,6 +86,8 @@
 //! `quorate-views` gives a member that returns a new id. If you change the members yourself, stop all of them, and start
 //! them with the new configuration. A former member may return under its old id, with an empty disk that is restored. Add
 //! it only once all members have delivered the same messages. Otherwise a message that waits for a lost one may wait forever.
+//! **All members must run release 0.9 or later before an old id returns.** Earlier releases misread the record of a return:
+//! their restore does not copy it, and their repair takes it for the start of a compaction.
 //!
 //! **A lost disk** ([`Machine::restore`], in `restore.rs`). The member copies the messages that its peers keep, and
 //! delivers them at new positions. So its application may receive a message twice. The member's own messages that had
@@ -94,7 +96,15 @@
 //! The new positions are higher than any that the member has used before, with one exception (`positions.rs`). If the
 //! member was restored or repaired before, the first peer that it learns from must have received more messages than the
 //! group had then. One message is usually enough. An application that remembers its position must therefore call
-//! [`Ledger::check_new_positions`] after a restore.
+//! [`Ledger::check_new_positions`] at every start.
+//!
+//! The alternative needs no such check, and also recognises the messages that a recovery delivers twice. Save the last
+//! processed sequence number of each sender, which is a vector clock, and ignore the messages that it counts. A recovered
+//! member reuses the numbers of its own lost messages. So before each start, durably lower the clock's entry for this
+//! member to its entry in [`Ledger::received`]. Do the same for a former member before it returns under its old id.
+//!
+//! A restored member may get back an own message that depends on a lost message of a former member. It still accepts
+//! broadcasts, but delivers its own messages only after it has an acknowledgement from every peer and has reported the loss.
 //!
 //! **A damaged log** ([`Machine::repair`], in `repair.rs`). The member keeps its intact messages, and copies the others
 //! from any log that has them.
@@ -110,6 +120,7 @@
 //! | the variants of [`Refusal`]; the window in messages and in bytes | a broadcast is refused exactly if it is empty, too large or beyond the window |
 //! | `waiting_for` of [`Refusal::Full`] | a full window names the member that it waits for |
 //! | the order of [`Output::Delivered`], also with former members | a message is delivered after each cause that was not reported lost |
+//! | the delivery of a member's own messages, also after a restore | an own message waits only for an earlier own message |
 //! | [`Delivery::clock`] and [`Delivery::clock_of`] | the clock of a delivery equals the causes that the applications recorded |
 //! | [`Delivery::position`], [`Delivery::last`] and [`Delivery::messages`] | positions are consecutive, and a restart keeps them |
 //! | [`Command::Consumed`] | a restart delivers the unconsumed messages again |
@@ -325,6 +336,20 @@ impl<P: Payload> Machine for Broadcast<P> {
     // The deprecated name of `compact`, for existing callers.
     fn restate(&self, config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
         self.compact(config, last)
+    }
+
+    /// Splits a `Supply` between its batches. A supply has a batch of every sender that the peer lacks, so its size grows
+    /// with the group.
+    fn split(message: &Message<P>) -> Option<[Message<P>; 2]> {
+        let Message::Supply { holds, batches } = message else {
+            return None;
+        };
+        let (first, second) = batches.split_at(batches.len() / 2);
+        let supply = |batches: &[_]| Message::Supply {
+            holds: holds.clone(),
+            batches: batches.to_vec(),
+        };
+        (!first.is_empty()).then(|| [supply(first), supply(second)])
     }
 
     /// Gives a retransmitted `Supply` the same hash as the original, so that the driver can drop the copy while the

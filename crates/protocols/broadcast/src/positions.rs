@@ -46,7 +46,7 @@ pub(crate) fn after_restore(config: &Config, received: &Clock, skipped: &Clock) 
     parts.into_iter().fold(0, u64::saturating_add)
 }
 
-/// A restored member will deliver messages at positions that its application has already processed.
+/// A restored member may deliver new messages at positions that its application has already processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PositionsReused {
@@ -70,17 +70,32 @@ impl fmt::Display for PositionsReused {
 }
 
 impl<P: Payload> Ledger<P> {
-    /// Checks that a restored member continues above `processed`, the last position that its application has processed.
-    /// Call this on the restored ledger, before the member starts. It also applies after the repair of a log of which
-    /// nothing was intact.
+    /// Whether a restore, a join or a repair has given this member new positions. Only these skip positions.
+    pub(crate) fn is_recovered(&self) -> bool {
+        self.position() != total(self.delivered())
+    }
+
+    /// Checks that an application may ignore the deliveries up to `processed`, the last position that it has processed.
+    ///
+    /// Call this at **every** start, on the durable ledger and before the machine starts. On a `Node`, that is in the
+    /// callback of `spawn_recovered`. After an error, durably reset the saved position to 0 before the callback returns.
+    /// An application that does so never misses a message because of its position, wherever it crashes.
     ///
     /// # Errors
     ///
-    /// The member would reuse positions. That can happen if it was restored or repaired before, and the group has
-    /// broadcast hardly any messages since. The application must then forget its position, or it would skip new messages.
+    /// The member may reuse positions. That happens if it is restored or repaired a second time, and the group has
+    /// broadcast hardly any messages since the first time.
+    ///
+    /// A second restore can write exactly the same records as the first, so a ledger cannot distinguish it from a restart.
+    /// A member that has ever joined, been restored, or been repaired with new positions therefore also returns the error
+    /// at an ordinary restart, if `processed` is beyond its durable [`consumed`](Self::consumed) position. Its application
+    /// then processes the unconsumed messages twice. To avoid that, save a vector clock instead of a position, as the
+    /// [crate's introduction](crate) describes.
     pub fn check_new_positions(&self, processed: u64) -> Result<(), PositionsReused> {
         let first = self.consumed().saturating_add(1);
-        match first > processed {
+        // A delivery is durable before it is output, so a member that has kept its log still has all its positions.
+        let is_redelivery = !self.is_recovered() && processed <= self.position();
+        match first > processed || is_redelivery {
             true => Ok(()),
             false => Err(PositionsReused { first, processed }),
         }

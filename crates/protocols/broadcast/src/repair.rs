@@ -35,7 +35,7 @@ mod tests;
 
 use crate::lost::{Returns, is_return};
 use crate::positions::{self, total};
-use crate::restore::copy_rank;
+use crate::restore::{SkippedCauses, copy_order};
 use crate::{Batch, Broadcast, Clock, Config, Ledger, Payload, Record};
 use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,8 +93,8 @@ struct Pool<P> {
     consumed: Clock,
     lost: Clock,
     returns: Returns,
-    /// The vector timestamps of discarded batches, each with its sender and the number of its last message.
-    timestamps: Vec<(NodeId, u64, Clock)>,
+    /// The vector timestamps of discarded batches, each with the number of its last message.
+    timestamps: Vec<(u64, SkippedCauses)>,
 }
 
 /// The member's state before its log was damaged, as far as the intact parts of the log show it.
@@ -236,9 +236,9 @@ impl<P: Payload> Pool<P> {
             }
         }
         evidence.forgotten = prefix.discarded();
-        for (sender, causes) in prefix.causes_before_kept() {
-            let number = evidence.forgotten.get(sender);
-            self.timestamps.push((sender, number, causes));
+        for causes in prefix.skipped_causes() {
+            let number = evidence.forgotten.get(causes.sender);
+            self.timestamps.push((number, causes));
         }
         evidence.position = evidence.position.max(consumed).max(prefix.position());
         evidence
@@ -278,17 +278,23 @@ impl<P: Payload> Pool<P> {
     }
 
     /// The vector timestamp of the message `number` of `sender`, as far as the intact records show it.
-    fn timestamp(&self, sender: NodeId, number: u64) -> Clock {
-        let mut timestamp = Clock::new();
+    fn timestamp(&self, sender: NodeId, number: u64) -> SkippedCauses {
+        let mut certain = Clock::new();
         for (_, batch) in self.batches.range((sender, 0)..=(sender, number)) {
-            timestamp.merge(&batch.after);
+            certain.merge(&batch.after);
         }
-        for (of, last, causes) in &self.timestamps {
-            if *of == sender && *last <= number {
-                timestamp.merge(causes);
+        let mut possible = certain.clone();
+        for (last, causes) in &self.timestamps {
+            if causes.sender == sender && *last <= number {
+                certain.merge(&causes.certain);
+                possible.merge(&causes.possible);
             }
         }
-        timestamp
+        SkippedCauses {
+            sender,
+            certain,
+            possible,
+        }
     }
 
     fn senders(&self) -> BTreeSet<NodeId> {
@@ -401,10 +407,14 @@ impl<P: Payload> Pool<P> {
         let mut ledger = Ledger::default();
         ledger.mark_lost(&self.lost);
         let skipped = start.iter();
-        let causes = skipped.map(|(sender, number)| (sender, self.timestamp(sender, number)));
+        let causes =
+            skipped.map(|(sender, number)| (sender, self.timestamp(sender, number).certain));
         ledger.restore_causes(&Vec::from_iter(causes.chain(self.returns.entries())));
         ledger.skip_to(&start, position);
-        batches.sort_by_cached_key(|it| copy_rank(it.sender, &ledger.causes(it.sender), &start));
+        let senders = self.senders().into_iter();
+        let causes = senders.map(|sender| self.timestamp(sender, start.get(sender)));
+        let order = copy_order(causes.collect(), &start);
+        batches.sort_by_cached_key(|batch| order.iter().position(|it| *it == batch.sender));
         for batch in batches {
             ledger.take(batch.clone());
         }

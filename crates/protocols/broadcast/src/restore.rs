@@ -19,20 +19,18 @@ pub(crate) fn records<P: Payload>(
     peer: &Ledger<P>,
 ) -> Vec<Record<P>> {
     let mut records = Vec::new();
-    let mut known = durable.clone();
     let forgotten = peer.discarded();
     let is_first = durable.received().is_empty();
     let position = match is_first {
         true => positions::after_restore(config, peer.received(), &forgotten),
         false => 0,
     };
-    let passed = |sender, number| number > known.received().get(sender);
+    let passed = |sender, number| number > durable.received().get(sender);
     if position > 0
         || forgotten
             .iter()
             .any(|(sender, number)| passed(sender, number))
     {
-        known.skip_to(&forgotten, position);
         // A repair ignores all records before one with timestamps, so only the first record may have them.
         let causes = peer.causes_before_kept().filter(|_| is_first);
         records.push(Record {
@@ -45,14 +43,15 @@ pub(crate) fn records<P: Payload>(
     if !returns.is_empty() {
         records.push(Record {
             causes: returns,
-            ..Record::without_batches(known.stable(), 0)
+            ..Record::without_batches(durable.stable(), 0)
         });
     }
-    let mut floor = known.stable().clone();
-    let mut senders = Vec::from_iter(peer.causes_before_kept());
-    senders.sort_by_key(|(sender, causes)| copy_rank(*sender, causes, known.received()));
-    for (sender, _) in senders {
-        let lacking = peer.kept_after(sender, known.received().get(sender));
+    let mut floor = durable.stable().clone();
+    let mut skipped = durable.received().clone();
+    skipped.merge(&forgotten);
+    let senders = copy_order(peer.skipped_causes().collect(), &skipped);
+    for sender in senders {
+        let lacking = peer.kept_after(sender, skipped.get(sender));
         records.extend(lacking.map(|batch| Record {
             batches: vec![batch.clone()],
             ..Record::without_batches(&floor, 0)
@@ -65,14 +64,42 @@ pub(crate) fn records<P: Payload>(
     records
 }
 
-/// The rank of `sender` in the order in which a member copies the batches of each sender. `causes` is the timestamp of
-/// the last of its messages that the member skips.
+/// The causes of the last message of a sender that a recovering member skips.
+pub(crate) struct SkippedCauses {
+    pub(crate) sender: NodeId,
+    /// See [`Ledger::causes_before_kept`].
+    pub(crate) certain: Clock,
+    /// `certain`, and the entries that may stem from a kept batch instead.
+    pub(crate) possible: Clock,
+}
+
+/// Returns the order in which a member copies the batches of `senders`. `skipped` counts the messages that it does not copy.
 ///
-/// A compressed batch of a release before 0.9 does not repeat these causes, so the ledger would not wait for them. The
-/// senders of those that are not `skipped` must come first. Their last skipped messages have smaller timestamps.
-pub(crate) fn copy_rank(sender: NodeId, causes: &Clock, skipped: &Clock) -> u64 {
-    match causes <= skipped {
-        true => 0,
-        false => positions::total(causes).saturating_add(skipped.get(sender)),
+/// A compressed batch of a release before 0.9 does not repeat the causes of the sender's skipped messages, so the ledger
+/// would not wait for them. The senders of these causes must come first. The possible causes can form a cycle, because
+/// some may be false. The certain ones then decide.
+pub(crate) fn copy_order(mut senders: Vec<SkippedCauses>, skipped: &Clock) -> Vec<NodeId> {
+    let mut order = Vec::new();
+    while !senders.is_empty() {
+        let are_copied = |causes: &Clock| {
+            let mut remaining = senders.iter().map(|it| it.sender);
+            remaining.all(|sender| causes.get(sender) <= skipped.get(sender))
+        };
+        let next = senders.iter().position(|it| are_copied(&it.possible));
+        let next = next.or_else(|| senders.iter().position(|it| are_copied(&it.certain)));
+        order.push(senders.remove(next.unwrap_or(0)).sender);
+    }
+    order
+}
+
+impl<P: Payload> Ledger<P> {
+    /// The causes of each sender's last discarded message.
+    pub(crate) fn skipped_causes(&self) -> impl Iterator<Item = SkippedCauses> {
+        let both = self.causes_before_kept().zip(self.discarded_causes());
+        both.map(|((sender, certain), (_, possible))| SkippedCauses {
+            sender,
+            certain,
+            possible,
+        })
     }
 }

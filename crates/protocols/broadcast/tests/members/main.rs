@@ -5,3 +5,5 @@ mod golden;
 mod group;
 mod random;
 mod recovery;
+#[cfg(feature = "wire")]
+mod sizes;

@@ -227,6 +227,92 @@ fn a_compressed_batch_follows_the_causes_of_a_skipped_one() {
     }
 }
 
+/// The last batch is from release 0.9, so it repeats the cause that the skipped batch has named.
+#[test]
+fn a_compressed_batch_follows_its_causes_if_a_later_batch_repeats_them() {
+    for recover in RECOVERIES {
+        let mut group = Group::new(3);
+        let batches: [Written; 4] = [
+            (3, 1, &[]),
+            (1, 1, &[(3, 1)]),
+            (1, 2, &[]),
+            (1, 3, &[(3, 1)]),
+        ];
+        group.node(1).log = vec![record(&batches, clock(&[(1, 1)]), 4)];
+        recover(&mut group, 2, &[1]);
+        assert_eq!(group.clocks(2)[0], clock(&[(3, 1)]));
+    }
+}
+
+/// The peers answer at different times, so member 3 has discarded a message that member 1 had not received yet.
+#[test]
+fn a_restore_skips_the_messages_that_a_later_peer_has_discarded() {
+    let mut group = Group::new(4);
+    let batches: [Written; 2] = [(3, 1, &[(1, 1)]), (4, 1, &[(3, 2)])];
+    group.node(1).log = vec![record(&batches, Clock::new(), 0)];
+    group.node(3).log = vec![record(&[], clock(&[(1, 1), (3, 2)]), 3)];
+    group.restore(2, &[1, 3]);
+    assert_eq!(group.clocks(2), [clock(&[(3, 2), (4, 1)])]);
+    let ledger = group.node(2).machine.ledger();
+    assert_eq!(ledger.kept_after(NodeId(3), 0).count(), 0);
+}
+
+#[test]
+fn a_compaction_keeps_the_deliveries_before_the_messages_that_a_restore_has_skipped() {
+    let mut group = Group::new(3);
+    let batches: [Written; 3] = [(3, 1, &[]), (3, 2, &[]), (1, 1, &[(3, 3)])];
+    group.node(1).log = vec![record(&batches, Clock::new(), 0)];
+    group.node(3).log = vec![
+        record(&[], clock(&[(3, 3)]), 3),
+        record(&[(3, 4, &[])], Clock::new(), 3),
+    ];
+    group.restore(2, &[1, 3]);
+    let delivered = group.delivered(2);
+    assert_eq!(delivered.len(), 4);
+    let node = group.node(2);
+    node.log = node.machine.compact(&node.config, None);
+    group.restart(2);
+    assert_eq!(group.delivered(2), delivered);
+}
+
+#[test]
+fn the_check_of_positions_passes_at_a_restart_of_a_member_that_has_kept_its_log() {
+    let mut group = Group::new(2);
+    group.broadcast(1, 1, &[1, 2]);
+    let ledger = replayed(&group.node(2).log);
+    assert_eq!(ledger.check_new_positions(1), Ok(()));
+    assert!(ledger.check_new_positions(2).is_err());
+}
+
+#[test]
+fn damage_before_a_compaction_is_repaired_without_peers() {
+    let mut group = Group::new(2);
+    group.broadcast(1, 1, &[1, 2]);
+    let node = group.node(2);
+    let records = node.machine.compact(&node.config, None);
+    let intact = records.iter().cloned().map(Piece::Record);
+    let own = Remains::of(NodeId(2), [Piece::Gap].into_iter().chain(intact).collect());
+    let repair = Member::repair(&node.config, own, vec![Remains::absent(NodeId(1))]);
+    assert_eq!(repair, Repair::Complete(records));
+}
+
+#[test]
+fn a_repair_skips_a_message_that_a_record_after_the_gap_shows_as_consumed() {
+    let pieces = vec![
+        Piece::Record(record(&[(1, 1, &[])], Clock::new(), 0)),
+        Piece::Gap,
+        Piece::Record(record(&[(1, 3, &[])], clock(&[(1, 2)]), 2)),
+    ];
+    let config = Config::new(NodeId(2), [1, 2].map(NodeId));
+    let peers = vec![Remains::of(NodeId(1), vec![Piece::Gap])];
+    let repair = Member::repair(&config, Remains::of(NodeId(2), pieces), peers);
+    let Repair::Complete(records) = repair else {
+        panic!("{repair:?}");
+    };
+    let ledger = replayed(&records);
+    assert!(ledger.unconsumed().map(|it| it.batch.first).eq([3]));
+}
+
 /// The peer has discarded a message between the restores, and has received none.
 #[test]
 fn a_second_restore_without_new_messages_keeps_the_positions_and_reports_their_reuse() {
@@ -346,4 +432,39 @@ fn a_message_is_reported_lost_after_the_last_member_that_had_it_is_removed() {
     group.change_members(&[1]);
     group.settle(&[1]);
     assert_eq!(group.payloads(1), [3]);
+}
+
+#[test]
+fn a_message_with_a_lost_cause_follows_the_surviving_ones_after_a_return() {
+    for recover in RECOVERIES {
+        let mut group = Group::new(4);
+        group.broadcast(4, 1, &[1, 2, 3, 4]);
+        group.broadcast(4, 2, &[3, 4]);
+        group.broadcast(3, 3, &[1, 2, 3]);
+        group.change_members(&[1, 2]);
+        group.settle(&[1, 2]);
+        group.change_members(&[1, 2, 4]);
+        group.restore(4, &[1, 2]);
+        group.settle(&[1, 2, 4]);
+        recover(&mut group, 2, &[1, 4]);
+        assert_eq!(group.payloads(2), [1, 3]);
+    }
+}
+
+#[test]
+fn a_restored_member_delivers_its_own_messages_once_their_cause_is_lost() {
+    let mut group = Group::new(3);
+    group.broadcast(3, 1, &[2, 3]);
+    group.broadcast(2, 2, &[1, 2]);
+    group.change_members(&[1, 2]);
+    group.restore(2, &[1]);
+    group.broadcast(2, 3, &[1, 2]);
+    let accepted = Output::Accepted { id: 0, first: 2 };
+    assert!(group.node(2).outputs.contains(&accepted));
+    assert_eq!(group.payloads(2), []);
+    group.settle(&[1, 2]);
+    for id in [1, 2] {
+        let clocks = [clock(&[(2, 1), (3, 1)]), clock(&[(2, 2), (3, 1)])];
+        assert_eq!(group.clocks(id), clocks);
+    }
 }

@@ -1,7 +1,7 @@
 //! A group of members with their logs and their network.
 
 use super::application::{Application, Messages, Sent};
-use super::promises::{Checked, WAITS_FOR_SECOND_CAUSE, require};
+use super::promises::{Checked, OWN_WAITS, WAITS_FOR_SECOND_CAUSE, require};
 use quorate_broadcast::{
     Batch, Broadcast, Clock, Command, Config, Ledger, Message, Payload, Record, Timer,
 };
@@ -197,6 +197,13 @@ impl Group {
             last.outline = member.machine.outline();
         }
         member.armed.clear();
+        let highest = member.application.highest();
+        let checked = member.machine.ledger().check_new_positions(highest);
+        require!(
+            NEW_POSITIONS,
+            checked.is_ok() || member.application.earlier.is_some(),
+            "{id} has kept its positions, and its check gives {checked:?}"
+        );
         let consumed = member.machine.ledger().consumed();
         member
             .application
@@ -270,6 +277,7 @@ impl Group {
 
     pub(super) fn broadcast(&mut self, at: NodeId, sizes: &[Vec<u8>], to: &[NodeId]) -> Checked {
         let before = self.members[&at].stored.get(at);
+        let own_waits = self.members[&at].application.seen.get(at) < before;
         for sizes in sizes {
             let (id, payloads) = self.submit(at, sizes);
             self.step(at, Event::Command(Command::Broadcast { id, payloads }))?;
@@ -278,6 +286,13 @@ impl Group {
         self.run(&[to, &[at]].concat(), false)?;
         self.members[&at].application.check_answered(at)?;
         let sent = self.members[&at].stored.get(at);
+        let delivered = self.members[&at].application.seen.get(at);
+        require!(
+            OWN,
+            own_waits || delivered == sent,
+            "{at} has delivered {delivered} of its {sent} messages"
+        );
+        self.note(OWN_WAITS, own_waits && sent > before);
         for peer in to.iter().filter(|_| sent > before) {
             self.check_caught_up(*peer, at, sent)?;
             let (member, newest) = (&self.members[peer], self.message(at, sent));

@@ -34,6 +34,7 @@ macro_rules! promises {
 promises! {
     CAUSAL = "a message is delivered after each cause that was not reported lost",
     CLOCK = "the clock of a delivery equals the causes that the applications recorded",
+    OWN = "an own message waits only for an earlier own message",
     ONCE = "no message is delivered twice",
     ACCEPTED = "only accepted messages are delivered, with their numbers",
     NUMBERS = "a number is reused only if no member has its message",
@@ -63,6 +64,7 @@ promises! {
 }
 
 pub(super) const WAITS_FOR_SECOND_CAUSE: &str = "a message waits for its second cause";
+pub(super) const OWN_WAITS: &str = "a restored member broadcasts while an own message waits";
 pub(super) const REPORTED_LOST: &str = "a message is reported lost";
 pub(super) const LOST_NUMBER_REUSED: &str = "a member returns and reuses a lost message's number";
 pub(super) const SKIPS_A_CAUSE: &str =

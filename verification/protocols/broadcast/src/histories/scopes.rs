@@ -18,6 +18,7 @@ pub fn scope(scope: Scope) -> Vec<Histories> {
         limits(),
         former_members(),
         returns(),
+        own_lost_cause(),
         restores(),
         repairs(),
         recoveries(),
@@ -275,6 +276,24 @@ fn returns() -> Histories {
     ];
     let name = "histories: a recovery after a return";
     histories(name, 4, stages, &[situation::LOST_NUMBER_REUSED])
+}
+
+/// Member 2 loses the only copy of a former member's message, and gets back an own message that depends on it.
+fn own_lost_cause() -> Histories {
+    let stages = vec![
+        then(vec![
+            send(3, &[2]),
+            send(2, &[1]),
+            remove(&[3], false),
+            restore(2, false),
+        ]),
+        one_of(vec![vec![], vec![send(2, &[])], vec![send(2, &[1])]]),
+        damage_or(most_writes, 2, vec![vec![], vec![compact(2), restart(2)]]),
+        then(vec![Step::Heal, send(2, &[1]), Step::Heal]),
+    ];
+    let situations = [situation::OWN_WAITS, situation::REPORTED_LOST];
+    let name = "histories: an own message with a lost cause";
+    histories(name, 3, stages, &situations)
 }
 
 /// A member skips the messages that the others have discarded, and then delivers one that depends on them.
