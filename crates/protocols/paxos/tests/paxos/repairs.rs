@@ -163,6 +163,29 @@ fn repair_needs_an_absent_member_only_for_a_lost_promise() {
 }
 
 #[test]
+fn early_repair_keeps_its_own_promises_and_copies_no_others() {
+    let mut run = group(3, 0);
+    decide(&mut run, N2, [0], &[]);
+    for (reader, key, absent) in [(N1, 1, N2), (N2, 2, N1)] {
+        run.isolated = BTreeSet::from([absent]);
+        run.command(reader, Command::Read { request: key, key });
+        run.settle(1);
+    }
+    let logs = [
+        (N1, run.stopped_log(N1, &[0])),
+        (N2, run.stopped_log(N2, &[])),
+    ];
+    let Repair::Complete(records) = run.repaired(N1, &logs.into()) else {
+        panic!("only a record of a decided key is lost");
+    };
+    let promised = records.iter().filter_map(|record| match record {
+        Record::Promised { key, .. } => Some(*key),
+        _ => None,
+    });
+    assert_eq!(BTreeSet::from_iter(promised), BTreeSet::from([1]));
+}
+
+#[test]
 fn a_loss_names_the_key_and_keeps_the_other_decisions() {
     let mut run = group(1, 0);
     decide(&mut run, N1, [7, 8], &[]);
