@@ -283,9 +283,7 @@ pub async fn retry(
         Some(hold) => hold,
         None => {
             // The holder may keep the lock for as long as it retries a step.
-            if undo {
-                resubmit(session, name, undo).await?;
-            }
+            resubmit(session, name, undo).await?;
             lock(session, name).await?
         }
     };
@@ -296,7 +294,7 @@ pub async fn retry(
 }
 
 /// [`retry`] that calls no participant and leaves the saga to the workers. It does not wait for a worker that is
-/// running the saga: that one notices `undo` within five seconds, or when its current request ends.
+/// running the saga: that one notices the change within five seconds, or when its current request ends.
 ///
 /// # Errors
 ///

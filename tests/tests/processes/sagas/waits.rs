@@ -2,13 +2,19 @@
 
 use super::requests::{Scene, participant};
 use super::{quorate, settled};
-use quorate_coordination::saga::{End, StoredSaga, begin, is_new};
+use crate::backups;
+use quorate_coordination::Session;
+use quorate_coordination::saga::{
+    self, End, Next, Participants, RunResult, StepResult, StoredSaga, begin, is_new,
+};
+use quorate_kv::backup::{HALF_RESTORED, RESTORING};
 use quorate_lockstep::Host;
 use quorate_tests::process::{Process, host_of};
 use quorate_tests::simulated;
 use quorate_tests::wait::{eventually, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -67,6 +73,21 @@ impl Scene {
         let steps = [json!({ "do": url, "undo": url }).to_string()];
         let progress = json!({ "steps": 1, "at": { at: 0 } });
         json!({ "steps": steps, "progress": progress, "stuck": null, "started": true })
+    }
+
+    /// A stored saga whose pause of 50 minutes ended long ago.
+    fn due_record(&self, responses: &str, history: Value) -> Value {
+        let mut record = self.record(responses, "Doing");
+        record["waiting"] = json!({
+            "why": "", "since_ms": 0, "until_ms": 0, "pause_ms": 3_000_000, "history": history
+        });
+        record
+    }
+
+    async fn session(&self) -> Session {
+        let store = self.cluster.retrying_client();
+        let session = Session::open(&store, Duration::from_secs(600));
+        session.await.unwrap()
     }
 
     async fn put(&self, name: &str, record: &Value) {
@@ -334,4 +355,123 @@ async fn a_wait_that_cannot_be_stored_or_is_absurd_stops_no_saga() {
     assert_eq!(scene.command("retry absurd --detach").0, 0);
     let undoes = || scene.listed("absurd")["status"] == "undoing";
     until("the conflict is a refusal", undoes).await;
+}
+
+/// A participant during whose requests an operator asks for a retry.
+struct Interrupted(Session, AtomicU32);
+
+impl Participants for Interrupted {
+    async fn ask(&self, _: &str, _: &str, _: Next) -> StepResult {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        saga::resubmit(&self.0, "order", false).await.unwrap();
+        StepResult::Done
+    }
+}
+
+#[simulated]
+async fn a_retry_during_an_attempt_does_not_discard_its_reply() {
+    let scene = Scene::start().await;
+    scene.put("order", &scene.due_record("", json!({}))).await;
+    let participant = Interrupted(scene.session().await, AtomicU32::new(0));
+    let result = saga::carry_out(&participant.0, "order", &participant).await;
+    assert_eq!(result.unwrap(), RunResult::Ended(End::Done));
+    assert_eq!(participant.1.into_inner(), 1);
+}
+
+#[simulated]
+async fn failures_under_another_limit_use_no_attempts() {
+    let scene = Scene::start().await;
+    let record = scene.due_record("409,503", json!({ "failed": 20 }));
+    scene.put("order", &record).await;
+    assert_eq!(scene.command("retry order --attempts 3 --ttl 60").0, 3);
+    assert_eq!(scene.pauses("409,503").len(), 2);
+}
+
+#[simulated]
+async fn a_restore_neither_uses_up_the_hour_nor_repeats_a_pause() {
+    let scene = Scene::start().await;
+    let store = scene.cluster.retrying_client();
+    let put = async |status| {
+        let history = json!({ "failed": 1, "first_failed_ms": 0 });
+        let record = scene.due_record(&format!("503,{status}"), history);
+        scene.put(status, &record).await;
+    };
+    store.put(RESTORING, HALF_RESTORED).await.unwrap();
+    // One saga waits for the restore, one for a slot, and one is not offered.
+    let names = ["200", "201", "203", "204"];
+    for name in &names[..3] {
+        put(name).await;
+    }
+    let _worker = scene.worker_on("a", "--concurrency 1");
+    sleep(Duration::from_secs(2)).await;
+    scene.host("a").advance_clocks(Duration::from_secs(3600));
+    put(names[3]).await;
+    store.delete(RESTORING).await.unwrap();
+    for name in names {
+        assert_eq!(scene.end_of(name).await, End::Done);
+    }
+}
+
+#[simulated]
+async fn a_short_retry_after_is_stretched_to_a_tenth_of_the_time_waited() {
+    let scene = Scene::start().await;
+    let history = json!({ "elapsed_ms": 100_000, "first_postponed_ms": 0 });
+    let mut record = scene.due_record("503+1,200", history);
+    record["waiting"]["pause_ms"] = json!(0);
+    scene.put("order", &record).await;
+    assert_eq!(scene.command("retry order --ttl 60").0, 0);
+    assert_eq!(scene.pauses("503+1,200"), [10]);
+}
+
+struct Indiscreet;
+
+impl Participants for Indiscreet {
+    async fn ask(&self, _: &str, _: &str, _: Next) -> StepResult {
+        StepResult::Later("postgres://user:secret@db is down".into())
+    }
+}
+
+#[simulated]
+async fn credentials_are_not_stored_with_a_wait() {
+    let scene = Scene::start().await;
+    let session = scene.session().await;
+    tokio::select! {
+        result = saga::run(&session, "order", vec![String::new()], &Indiscreet) => panic!("{result:?}"),
+        () = scene.until_waiting("order") => {}
+    }
+    let item = scene.cluster.retrying_client().get("saga/order").await;
+    let stored: Value = serde_json::from_slice(&item.unwrap().unwrap().value).unwrap();
+    assert_eq!(stored["waiting"]["why"], "postgres://***@db is down");
+}
+
+#[simulated]
+async fn retry_ends_the_pause_of_a_holder_that_keeps_its_saga() {
+    let scene = Scene::start().await;
+    let file = scene.cluster.dir().join("saga.toml");
+    std::fs::write(&file, format!("[[step]]\n{}", scene.step("429+20,200"))).unwrap();
+    let mut run = quorate(&scene.cluster);
+    run.args(["run", "order"]).arg(file);
+    let _run = Process::start(&mut run, &scene.cluster.dir().join("run"));
+    scene.until_waiting("order").await;
+    assert_eq!(scene.command("retry order --ttl 60").0, 0);
+    assert!(matches!(scene.pauses("429+20,200")[..], [..=6]));
+}
+
+#[simulated]
+async fn a_restore_can_be_repeated_while_its_sagas_only_wait() {
+    let scene = Scene::start().await;
+    let backup = |verb| {
+        let line = format!("backup {verb} monday --timeout 120");
+        backups::run(&scene.cluster, &scene.cluster, &line)
+    };
+    scene.submit("order", "429+3000,200").await;
+    assert_eq!(backup("save").0, 0);
+    let _worker = scene.worker_on("a", "");
+    scene.until_waiting("order").await;
+    let (code, _, errors) = backup("restore");
+    assert_eq!(code, 0, "{errors}");
+
+    assert_eq!(scene.command("retry order --detach").0, 0);
+    assert_eq!(scene.end_of("order").await, End::Done);
+    assert!(backup("restore").2.contains("--replace"));
 }

@@ -17,7 +17,7 @@ use super::{BackupError, Conflict};
 
 /// Fails if a restore would have to overwrite or delete a key.
 pub(super) async fn check(client: &Client, path: &Path) -> Result<(), BackupError> {
-    let mut merge = Merge::new(client, path)?;
+    let mut merge = Merge::new(client, path, false)?;
     while let Some(step) = merge.next().await? {
         if let Step::Overwrite(Item { key, .. }) | Step::Delete(key) = step {
             return Err(BackupError::Differs(Conflict::Key(key)));
@@ -51,7 +51,7 @@ pub(super) async fn restore(
     replace: bool,
     report: impl Fn(u64),
 ) -> Result<(u64, u64), BackupError> {
-    let mut merge = Merge::new(client, path)?;
+    let mut merge = Merge::new(client, path, replace)?;
     let mut writes = JoinSet::new();
     let (mut written, mut deleted) = (0, 0);
     while let Some(step) = merge.next().await? {
@@ -134,6 +134,7 @@ impl Step {
 struct Merge<'c> {
     client: &'c Client,
     path: &'c Path,
+    replace: bool,
     file: StoreReader,
     /// Items read from the file.
     read: u64,
@@ -145,10 +146,11 @@ struct Merge<'c> {
 }
 
 impl<'c> Merge<'c> {
-    fn new(client: &'c Client, path: &'c Path) -> Result<Self, BackupError> {
+    fn new(client: &'c Client, path: &'c Path, replace: bool) -> Result<Self, BackupError> {
         Ok(Merge {
             client,
             path,
+            replace,
             file: open(path)?.into_store().map_err(unreadable(path))?,
             read: 0,
             saved: None,
@@ -175,8 +177,23 @@ impl<'c> Merge<'c> {
             }
             self.stored = self.page.pop_front().filter(|item| item.key != RESTORING);
         }
+        // Workers store waits as soon as a restore has removed its mark, although its caller may not have seen it succeed.
+        if !self.replace
+            && let (Some(saved), Some(stored)) = (&self.saved, &mut self.stored)
+            && saved.key == stored.key
+            && saga_state(saved).is_some_and(|state| saga_state(stored) == Some(state))
+        {
+            stored.value = saved.value.clone();
+        }
         Ok(Step::next(&mut self.saved, &mut self.stored))
     }
+}
+
+/// The JSON of a stored saga up to the fields about its attempts, of which `started` is the first.
+fn saga_state(item: &Item) -> Option<&str> {
+    let value = item.key.starts_with(b"saga/").then_some(&item.value)?;
+    let fields = str::from_utf8(value).ok()?.strip_suffix('}')?;
+    fields.split(r#","started":"#).next()
 }
 
 #[cfg(test)]

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate::spans::{Fallible, back_off, child_span, during, wait_span};
-use quorate_kv::Expected;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::is_denied;
+use quorate_kv::{Expected, Item};
 use quorate_saga::Saga;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
@@ -13,6 +14,7 @@ use tracing::Instrument;
 use super::mark::{Mark, Wait};
 use super::pending::Seen;
 use super::retries::{Decision, Retries};
+use super::secrets::public_text;
 use super::slots::Slot;
 use super::spans::{saga_span, step_span};
 use super::{End, Next, Participants, RunResult, StoredSaga, encoded, place, read};
@@ -79,7 +81,7 @@ pub(super) async fn execute(
         let waited = tokio::select! {
             biased;
             () = hold.lost() => Err(hold.why_lost()),
-            waited = wait_for_restore(hold, name) => waited,
+            waited = wait_for_restore(hold, name, &slot) => waited,
         };
         if let Err(error) = wait.end(waited) {
             return span.end(Err(error));
@@ -95,13 +97,14 @@ async fn is_restoring(hold: &Hold) -> Result<bool, Error> {
     }
 }
 
-async fn wait_for_restore(hold: &Hold, name: &str) -> Result<(), Error> {
+async fn wait_for_restore(hold: &Hold, name: &str, slot: &Slot) -> Result<(), Error> {
     let mut warned = false;
     while is_restoring(hold).await? {
         if !std::mem::replace(&mut warned, true) {
             tracing::warn!("saga {name} waits until the restore of a backup is complete");
         }
         sleep(RESTORE_POLL).await;
+        slot.note_restore();
     }
     Ok(())
 }
@@ -116,13 +119,24 @@ struct Place<'a> {
 }
 
 impl Place<'_> {
-    /// Stores `value`, unless the key was replaced.
-    async fn update(&mut self, value: Vec<u8>) -> Result<bool, Error> {
-        let (store, expected) = (self.hold.store(), Expected::Revision(self.revision));
-        let swapped = store.compare_and_swap(self.key.clone(), expected, value);
-        let revision = swapped.await?.revision;
-        self.revision = revision.unwrap_or(self.revision);
-        Ok(revision.is_some())
+    /// Stores `value` in place of `old`. Returns `false` if the key has another saga, or a restore may have written it.
+    async fn update(&mut self, old: &StoredSaga, value: Vec<u8>) -> Result<bool, Error> {
+        let (store, value) = (self.hold.store(), Bytes::from(value));
+        loop {
+            let expected = Expected::Revision(self.revision);
+            let swap = store.compare_and_swap(self.key.clone(), expected, value.clone());
+            let swap = swap.await?;
+            if let Some(revision) = swap.revision {
+                self.revision = revision;
+                return Ok(true);
+            }
+            // An operator's retry changes only the wait, and must not discard the reply to an attempt.
+            let is_old = |item: &Item| read(&item.value).is_ok_and(|saga| saga == *old);
+            match swap.current.filter(is_old) {
+                Some(item) if !is_restoring(self.hold).await? => self.revision = item.revision,
+                _ => return Ok(false),
+            }
+        }
     }
 
     async fn is_replaced(&self) -> Result<bool, Error> {
@@ -181,7 +195,7 @@ async fn execute_stored(
         (Some(wait), Start::Offered(seen)) if seen.until_ms != Some(wait.until_ms) => {
             return Ok(Some(RunResult::Taken));
         }
-        (Some(wait), Start::Offered(seen)) => wait.end(seen.at.elapsed()),
+        (Some(wait), Start::Offered(seen)) => wait.end(slot.time_since(seen.at)),
         (Some(wait), _) => wait.end(Duration::ZERO),
     }
     let is_untouched = !mark.started && kept.progress == Saga::new(kept.progress.steps());
@@ -194,7 +208,7 @@ async fn execute_stored(
     if is_untouched
         && kept.stuck.is_none()
         && kept.progress.next().is_ok()
-        && !stored.update(Mark::default().encode(&kept)).await?
+        && !stored.update(&kept, Mark::default().encode(&kept)).await?
     {
         return Ok(None);
     }
@@ -233,6 +247,7 @@ async fn execute_stored(
         let Some(decision) = decision? else {
             return Ok(None);
         };
+        let old = kept.clone();
         match (decision, next) {
             (Decision::Done, _) => kept.progress.succeeded(next),
             (Decision::Refused(why), _) => {
@@ -249,7 +264,7 @@ async fn execute_stored(
         }
         (stored.mark, is_resumed) = (Mark::default(), false);
         let has_more = kept.stuck.is_none() && kept.progress.next().is_ok();
-        if !stored.update(encoded(&kept)).await? || has_more && is_restoring(hold).await? {
+        if !stored.update(&old, encoded(&kept)).await? || has_more && is_restoring(hold).await? {
             return Ok(None);
         }
     }
@@ -281,12 +296,12 @@ async fn request(
             lock: Some(stored.hold.retain()),
         };
         let reply = participants.attempt(attempt).await;
-        let reason = reply.reason().unwrap_or_default().to_owned();
+        let reason = public_text(reply.reason().unwrap_or_default());
         let mut pause = match retries.decide(reply, next, Instant::now()) {
             Decision::Retry(pause) => pause,
             Decision::Overdue(pause, why) => {
                 stored.mark.overdue.get_or_insert_with(|| {
-                    let why = format!("step {number} cannot be undone: {why}");
+                    let why = format!("step {number} cannot be undone: {}", public_text(&why));
                     tracing::warn!("saga {name} needs an operator, and is still retried: {why}");
                     why
                 });
@@ -304,7 +319,7 @@ async fn request(
             let earlier = stored.mark.waiting.take();
             stored.mark.waiting = Some(Wait::new(&reason, pause, retries.history, earlier));
             let value = stored.mark.encode(saga);
-            match stored.update(value).await {
+            match stored.update(saga, value).await {
                 Ok(false) => return Ok(None),
                 Ok(true) if slot.is_of_worker() => return Ok(Some(Decision::Retry(pause))),
                 Ok(true) => {}

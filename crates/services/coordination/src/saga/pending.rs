@@ -4,6 +4,7 @@ use super::mark::{Mark, Wait};
 use super::slots::Slots;
 use super::{AFTER, PREFIX, StoredSaga, list_by, read};
 use crate::Error;
+use quorate_kv::backup::RESTORING;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
 use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,6 +129,8 @@ impl Pending {
             tokio::select! {
                 biased;
                 change = self.changes.recv() => match change {
+                    // The waits that a restore has written began earlier. Closing the channel makes this read all sagas again.
+                    Some(Ok(event)) if event.key == RESTORING && event.value.is_none() => self.changes.close(),
                     Some(Ok(event)) => {
                         let name = String::from_utf8_lossy(&event.key[PREFIX.len()..]).into_owned();
                         let value = event.value.unwrap_or_default();

@@ -66,6 +66,8 @@ pub enum Decision {
 #[serde(default)]
 pub(super) struct History {
     pub(super) elapsed_ms: u64,
+    /// The limit under which `failed` is counted. `None` if time limits the retries instead.
+    attempts_max: Option<u32>,
     failed: u32,
     first_failed_ms: Option<u64>,
     conflicts: u32,
@@ -79,8 +81,6 @@ pub(super) struct History {
 
 /// The attempts at one step or compensation.
 pub struct Retries {
-    /// `None` if time limits the retries instead.
-    attempts_max: Option<u32>,
     pub(super) history: History,
     /// The time up to which the history is counted.
     counted: Option<Instant>,
@@ -91,8 +91,8 @@ pub struct Retries {
 impl Retries {
     pub fn new(attempts: u32, is_resumed: bool) -> Self {
         Retries {
-            attempts_max: (attempts != NO_ATTEMPT_LIMIT).then_some(attempts),
             history: History {
+                attempts_max: limit(attempts),
                 is_resumed,
                 ..History::default()
             },
@@ -101,13 +101,15 @@ impl Retries {
         }
     }
 
-    /// Continues the attempts of a stored wait that ends `now`.
-    pub(super) fn restored(attempts: u32, history: History, now: Instant) -> Self {
+    /// Continues the attempts of a stored wait that ends `now`. Failures under another limit use none of the `attempts`.
+    pub(super) fn restored(attempts: u32, mut history: History, now: Instant) -> Self {
+        if history.attempts_max != limit(attempts) {
+            (history.attempts_max, history.failed) = (limit(attempts), 0);
+        }
         Retries {
             history,
             counted: Some(now),
             is_restored: true,
-            ..Retries::new(attempts, false)
         }
     }
 
@@ -150,7 +152,7 @@ impl Retries {
     fn is_in_doubt(&self) -> bool {
         let history = &self.history;
         let are_few = history.conflicts < CONFLICTS_MAX - 1;
-        let has_lasted = match self.attempts_max {
+        let has_lasted = match history.attempts_max {
             Some(most) => history.failed.saturating_add(1) >= most,
             None => !are_few || self.time_since(history.first_failed_ms) >= RETRY_TIME,
         };
@@ -166,7 +168,7 @@ impl Retries {
         let history = &mut self.history;
         let pause = back_off(&mut history.failed);
         history.first_failed_ms.get_or_insert(history.elapsed_ms);
-        let is_exhausted = match self.attempts_max {
+        let is_exhausted = match history.attempts_max {
             Some(most) => history.failed >= most,
             None => self.time_since(self.history.first_failed_ms) >= RETRY_TIME,
         };
@@ -182,7 +184,10 @@ impl Retries {
         let pause = after.unwrap_or(pause).max(ASKED_PAUSE_MIN);
         history.first_postponed_ms.get_or_insert(history.elapsed_ms);
         let waited = self.time_since(self.history.first_postponed_ms);
-        if waited.saturating_add(pause) <= RETRY_TIME {
+        let is_in_time = waited.saturating_add(pause) <= RETRY_TIME;
+        // Each stored pause costs writes, so short ones grow like those after failures.
+        let pause = pause.max((waited / 10).min(LONGEST_PAUSE));
+        if is_in_time {
             return Decision::Retry(pause);
         }
         let why = format!(
@@ -194,11 +199,15 @@ impl Retries {
 
     /// Asks for an operator. A compensation has no alternative, so only a limit on the attempts stops it.
     fn escalate(&self, why: String, next: Next, pause: Duration) -> Decision {
-        match (next, self.attempts_max) {
+        match (next, self.history.attempts_max) {
             (Next::Undo(_), None) => Decision::Overdue(pause, why),
             _ => Decision::Stuck(why),
         }
     }
+}
+
+fn limit(attempts: u32) -> Option<u32> {
+    (attempts != NO_ATTEMPT_LIMIT).then_some(attempts)
 }
 
 /// Counts one more retry, and returns the pause before it.

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::StoredSaga;
 
@@ -24,6 +26,8 @@ pub struct Slots {
     held: Mutex<Held>,
     /// Notified when a participant may have room again.
     pub(super) freed: Notify,
+    /// The latest time at which a saga waited for a restore. It keeps its slot meanwhile, so the others are delayed too.
+    last_restore: Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -56,6 +60,7 @@ impl Slots {
             participant_of,
             held: Mutex::default(),
             freed: Notify::new(),
+            last_restore: Mutex::default(),
         })
     }
 
@@ -137,6 +142,19 @@ impl Slot {
 
     pub(super) fn is_of_worker(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// Notes that this saga has waited for a restore until now.
+    pub(super) fn note_restore(&self) {
+        if let Some(it) = &self.0 {
+            *it.slots.last_restore.lock() = Some(Instant::now());
+        }
+    }
+
+    /// The time since `start`, or since the worker last waited for a restore if that is later.
+    pub(super) fn time_since(&self, start: Instant) -> Duration {
+        let restore = self.0.as_ref().and_then(|it| *it.slots.last_restore.lock());
+        restore.map_or(start, |it| it.max(start)).elapsed()
     }
 
     /// Whether the worker can take no further saga of this one's participant.
