@@ -12,7 +12,7 @@ use quorate_machine::{NodeId, committed_by_majority};
 use quorate_replicated::batch::{self, Proposals};
 use quorate_replicated::reads::Reads;
 use quorate_replicated::slow_disks::DiskRace;
-use quorate_replicated::transfer::Transfer;
+use quorate_replicated::transfer::{Silence, Transfer};
 use quorate_replicated::{Config, Index, Payload, Request, StateMachine};
 
 /// The leader's record of one member's progress. The leader also tracks itself.
@@ -159,6 +159,7 @@ pub struct Leader<S: StateMachine> {
     /// The latest read round that was sent.
     pub round: u64,
     pub(crate) race: DiskRace,
+    pub(crate) silence: Silence,
 }
 
 impl<S: StateMachine> Leader<S> {
@@ -193,6 +194,7 @@ impl<S: StateMachine> Leader<S> {
             reads: Reads::default(),
             round: 0,
             race: DiskRace::default(),
+            silence: Silence::default(),
         }
     }
 

@@ -186,6 +186,10 @@ impl<S: StateMachine> MultiPaxos<S> {
                 .iter_mut()
                 .for_each(|one| one.on_heartbeat());
         }
+        let progress = leader.progress.iter_mut();
+        let receivers = progress.filter(|of| of.transfer.is_some());
+        let receivers = receivers.map(|of| (of.member, &mut of.is_active));
+        leader.silence.on_heartbeat(config, receivers);
         for peer in config.peers() {
             self.send_proposals(config, peer, true, fx);
         }
@@ -215,6 +219,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         }
         // The member may know of chosen slots that this leader has not proposed again yet.
         answer.through = answer.through.min(leader.proposed);
+        leader.silence.on_reply(from);
         if let Some(progress) = leader.of(from) {
             progress.record::<S>(answer, &self.slots);
         }

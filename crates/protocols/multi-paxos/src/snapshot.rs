@@ -2,11 +2,14 @@
 //!
 //! A snapshot is a [checkpoint](quorate_machine::Checkpoint). Its first record is followed by the promise and by all
 //! votes after it, because the records before it are released once it is complete.
+//!
+//! A leader takes no new snapshot during a transfer, because the transfer would have to start again. It stops waiting for a
+//! receiver that has not answered since the last quorum check, or without quorum checks for 30 election timeouts.
 
 use crate::slots::all_runs;
 use crate::{Accepted, Ballot, Message, MultiPaxos, Record, Role, Slots};
 use quorate_machine::{Effects, NodeId};
-use quorate_replicated::transfer::{Incoming, RESEND_HEARTBEATS, Transfer};
+use quorate_replicated::transfer::Incoming;
 use quorate_replicated::{
     Config, Index, Output, Part, Position, Replicated, Request, Snapshot, StateCopy, StateMachine,
     Term, batch,
@@ -71,15 +74,12 @@ impl<S: StateMachine> MultiPaxos<S> {
     }
 
     /// Whether a member that answers is receiving the present snapshot. A new one would restart the transfer.
-    fn is_sending(&self, config: &Config<S>) -> bool {
+    fn is_sending(&self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
         };
-        // Only a quorum check clears `is_active`. Without one, a member counts as failed once its part is overdue, because
-        // any answer would have caused the part to be sent again.
-        let is_live = |one: Transfer| config.check_quorum || one.waited < RESEND_HEARTBEATS;
         let mut progress = leader.progress.iter();
-        progress.any(|of| of.is_active && of.transfer.is_some_and(is_live))
+        progress.any(|of| of.is_active && of.transfer.is_some())
     }
 
     /// Begins a snapshot of this member's own state.
@@ -88,7 +88,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         let is_possible = S::snapshots().is_some()
             && self.executed > self.slots.base()
             && batch::fit_one_step::<S>(later());
-        if !is_possible || self.is_receiving() || self.is_sending(config) {
+        if !is_possible || self.is_receiving() || self.is_sending() {
             return fx.output(Output::busy(Request::Snapshot));
         }
         let at = position(self.executed);
@@ -210,9 +210,11 @@ impl<S: StateMachine> MultiPaxos<S> {
         next: u64,
         fx: &mut Effects<Self>,
     ) {
-        if let Role::Leader(leader) = &mut self.role
-            && ballot == self.promised
-            && let Some(progress) = leader.of(from)
+        let (Role::Leader(leader), true) = (&mut self.role, ballot == self.promised) else {
+            return;
+        };
+        leader.silence.on_reply(from);
+        if let Some(progress) = leader.of(from)
             && let Some(transfer) = &mut progress.transfer
             && transfer.on_answer(position(at), next)
         {

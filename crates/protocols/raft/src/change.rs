@@ -14,7 +14,7 @@
 //! abandon a change only while the new members are still learners. It does so if one of them stops replying
 //! ([`Timer::Learners`]), or if the operator requests a change back to the old voters. It appends the old configuration
 //! again. Until that entry is committed, a successor that lacks it can still complete the change. So after a timeout,
-//! the leader refuses the change, and any retry of it, only once the entry is committed.
+//! the leader refuses the change only once the entry is committed. While it owes that refusal, a retry waits for it too.
 //!
 //! A leader that is being removed transfers its leadership once the joint configuration is committed. Its successor
 //! appends the final configuration. So a leader is always a voter, and counts towards its own majorities.

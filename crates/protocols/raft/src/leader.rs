@@ -1,11 +1,11 @@
 //! A leader's volatile state.
 
-use crate::snapshot::Silence;
 use crate::{Config, Index, Lease, Members, Payload, Position, StateMachine};
 use quorate_machine::NodeId;
 use quorate_replicated::batch::Proposals;
 use quorate_replicated::reads::{PendingRead, Reads};
 use quorate_replicated::slow_disks::DiskRace;
+use quorate_replicated::transfer::Silence;
 
 /// The mode in which the leader sends entries to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -28,34 +28,7 @@ use quorate_machine::{Effects, NodeId};
 use quorate_replicated::batch::fit_one_step;
 use quorate_replicated::transfer::{Incoming, RESEND_HEARTBEATS};
 use quorate_replicated::{Part, Snapshot, StateCopy};
-use std::collections::BTreeMap;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-
-/// The number of election timeouts without a reply after which a leader without quorum checks gives up the receiver of a
-/// snapshot. The time is long because a live receiver sends no reply while it syncs a part or loads the state.
-const RECEIVER_ELECTION_TIMEOUTS: u32 = 30;
-
-/// For each receiver of a snapshot, the ticks since its last reply. Comparisons of two states ignore this clock, so that it
-/// adds no states to a search.
-#[derive(Clone, Debug, Default, Eq)]
-pub(crate) struct Silence(BTreeMap<NodeId, u32>);
-
-impl PartialEq for Silence {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Hash for Silence {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
-}
-
-impl Silence {
-    pub(crate) fn on_reply(&mut self, from: NodeId) {
-        self.0.remove(&from);
-    }
-}
 
 impl<S: StateMachine> Raft<S> {
     /// The snapshot that precedes the log, or `None` if the log has never been compacted.
@@ -318,24 +291,13 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Counts a heartbeat interval for each receiver of a snapshot, and marks those that have been silent for too long as
-    /// inactive. Otherwise a failed receiver would prevent snapshots for ever in a group without quorum checks.
+    /// Marks the receivers of a snapshot that have been silent for too long as inactive.
     pub(crate) fn expire_silent_receivers(&mut self, config: &Config<S>) {
-        let (Role::Leader(leader), false) = (&mut self.role, config.check_quorum) else {
-            return;
-        };
-        let timeout = config.election_ticks.end();
-        let timeout = timeout.saturating_mul(RECEIVER_ELECTION_TIMEOUTS);
-        let before = std::mem::take(&mut leader.silence.0);
-        for progress in &mut leader.progress {
-            if let Flow::Snapshot { .. } = progress.flow {
-                let ticks = before.get(&progress.member).copied().unwrap_or_default();
-                let ticks = ticks.saturating_add(config.heartbeat_ticks);
-                leader.silence.0.insert(progress.member, ticks);
-                if ticks >= timeout {
-                    progress.active = false;
-                }
-            }
+        if let Role::Leader(leader) = &mut self.role {
+            let progress = leader.progress.iter_mut();
+            let receivers = progress.filter(|of| matches!(of.flow, Flow::Snapshot { .. }));
+            let receivers = receivers.map(|of| (of.member, &mut of.active));
+            leader.silence.on_heartbeat(config, receivers);
         }
     }
 }

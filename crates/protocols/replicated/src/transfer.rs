@@ -4,10 +4,64 @@
 //! and answers with the number of the part that it needs next. A transfer belongs to the term of its sender: two
 //! members may encode the same state in different parts.
 
-use crate::{Part, Position, Snapshot, Term};
+use crate::{Config, Part, Position, Snapshot, StateMachine, Term};
+use quorate_machine::NodeId;
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 /// Heartbeats without an answer after which a part is sent again. Until then it may be on a slow link or a slow disk.
 pub const RESEND_HEARTBEATS: u8 = 10;
+
+/// The number of election timeouts without a reply after which a leader without quorum checks gives up a receiver. The time
+/// is long because a live receiver sends no reply while it syncs a part or loads the state.
+const RECEIVER_ELECTION_TIMEOUTS: u32 = 30;
+
+/// For each receiver, the ticks since its last reply.
+///
+/// A leader takes no snapshot during a transfer to an active member. Without quorum checks, a failed receiver would stay active,
+/// and prevent snapshots for ever. Comparisons of two states ignore this clock, so that it adds no states to a search.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Eq)]
+pub struct Silence(BTreeMap<NodeId, u32>);
+
+impl PartialEq for Silence {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Hash for Silence {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Silence {
+    /// Restarts the clock of a member.
+    pub fn on_reply(&mut self, from: NodeId) {
+        self.0.remove(&from);
+    }
+
+    /// Counts a heartbeat interval for each receiver, and clears the flag of those that are no longer active.
+    pub fn on_heartbeat<'a, S: StateMachine>(
+        &mut self,
+        config: &Config<S>,
+        receivers: impl Iterator<Item = (NodeId, &'a mut bool)>,
+    ) {
+        if config.check_quorum {
+            return;
+        }
+        let timeout = config.election_ticks.end();
+        let timeout = timeout.saturating_mul(RECEIVER_ELECTION_TIMEOUTS);
+        let before = std::mem::take(&mut self.0);
+        for (member, is_active) in receivers {
+            let ticks = before.get(&member).copied().unwrap_or_default();
+            let ticks = ticks.saturating_add(config.heartbeat_ticks);
+            self.0.insert(member, ticks);
+            if ticks >= timeout {
+                *is_active = false;
+            }
+        }
+    }
+}
 
 /// The sender's progress with one receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -66,9 +66,14 @@ pub(super) fn idle<M: Consensus<Ledger>>(
     );
     let is_copied = outputs(&fx).any(|output| matches!(output, Output::Copied { .. }));
     let is_due = machine.commit() > snapshot_index(machine);
-    Violation::unless(is_copied == is_due, IDLE_SNAPSHOT, || {
-        format!("{} outputs {:?}", config.id, Vec::from_iter(outputs(&fx)))
-    })
+    // Without quorum checks, a leader waits longer than a calm period for a member that has failed during a transfer.
+    let is_incomplete = running.len() < config.members.len();
+    let may_wait = is_leader(machine) && !config.check_quorum && is_incomplete;
+    Violation::unless(
+        is_copied == is_due || (may_wait && !is_copied),
+        IDLE_SNAPSHOT,
+        || format!("{} outputs {:?}", config.id, Vec::from_iter(outputs(&fx))),
+    )
 }
 
 fn unsupported_commands<M: Consensus<Ledger>>(
