@@ -217,7 +217,10 @@ impl<P: Payload> Ledger<P> {
             && first.last() <= position
         {
             if let Some(last) = first.batch.last() {
-                self.consumed.set(first.batch.sender, last);
+                // A restore may have skipped later messages of the sender, which count as consumed.
+                let sender = first.batch.sender;
+                self.consumed
+                    .set(sender, last.max(self.consumed.get(sender)));
             }
             self.unconsumed.pop_front();
         }

@@ -89,7 +89,7 @@ impl<P: Payload> Ledger<P> {
     /// A second restore can write exactly the same records as the first, so a ledger cannot distinguish it from a restart.
     /// A member that has ever joined, been restored, or been repaired with new positions therefore also returns the error
     /// at an ordinary restart, if `processed` is beyond its durable [`consumed`](Self::consumed) position. Its application
-    /// then processes the unconsumed messages twice. To avoid that, save a vector clock instead of a position, as the
+    /// then processes the unconsumed messages twice. A change of members before the first message counts as a join. To avoid that, save a vector clock instead of a position, as the
     /// [crate's introduction](crate) describes.
     pub fn check_new_positions(&self, processed: u64) -> Result<(), PositionsReused> {
         let first = self.consumed().saturating_add(1);

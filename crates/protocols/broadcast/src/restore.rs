@@ -7,7 +7,7 @@
 //! after them. Its messages that had reached no peer are lost, so their numbers can safely be used again.
 //!
 //! A new member starts in the same way. At a membership change, `quorate-views` also calls this function for the members
-//! that stay, which keep their positions.
+//! that stay. They keep their positions, unless they have received no message yet.
 
 use crate::{Clock, Config, Ledger, Payload, Record, positions};
 use quorate_machine::NodeId;

@@ -273,6 +273,11 @@ fn a_compaction_keeps_the_deliveries_before_the_messages_that_a_restore_has_skip
     node.log = node.machine.compact(&node.config, None);
     group.restart(2);
     assert_eq!(group.delivered(2), delivered);
+
+    // The skipped message 3 stays consumed when the application consumes message 1.
+    let mut ledger = replayed(&group.node(2).log);
+    ledger.consume(ledger.consumed() + 1);
+    assert_eq!(ledger.consumed_of_each().get(NodeId(3)), 3);
 }
 
 #[test]
