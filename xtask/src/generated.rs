@@ -11,9 +11,11 @@ mod sites;
 use self::checker::{Checker, Task, TestFailure};
 use self::plant::Mutant;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::Path;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
@@ -56,8 +58,8 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Parses the arguments after `mutants`; `None` if they are invalid.
-    pub(crate) fn parse(arguments: &[String]) -> Option<Options> {
+    /// Parses the arguments after `mutants`.
+    pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
         let mut options = Options {
             targets: Vec::new(),
             sample: None,
@@ -72,20 +74,27 @@ impl Options {
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
                 "--generated" => {}
-                "--sample" => options.sample = Some(arguments.next()?.parse().ok()?),
-                "--seed" => options.seed = arguments.next()?.parse().ok()?,
-                "--only" => options
-                    .only
-                    .extend(arguments.next()?.split(',').map(str::to_owned)),
+                "--sample" => options.sample = Some(value(argument, arguments.next())?),
+                "--seed" => options.seed = value(argument, arguments.next())?,
+                "--only" => {
+                    let list: String = value(argument, arguments.next())?;
+                    options.only.extend(list.split(',').map(str::to_owned));
+                }
                 "--tests" => options.tests = true,
                 "--build" => options.build = true,
-                "--jobs" => options.jobs = arguments.next()?.parse::<NonZeroUsize>().ok()?.get(),
-                name => _ = names.insert(Target::ALL.iter().find(|one| one.name == name)?.name),
+                "--jobs" => options.jobs = value::<NonZeroUsize>(argument, arguments.next())?.get(),
+                name if Target::ALL.iter().any(|one| one.name == name) => _ = names.insert(name),
+                other => {
+                    let crates = Target::ALL.map(|target| target.name).join(", ");
+                    return Err(format!(
+                        "{other} is neither an option of --generated nor one of {crates}"
+                    ));
+                }
             }
         }
         let is_named = |target: &&Target| names.is_empty() || names.contains(target.name);
         options.targets = Target::ALL.iter().filter(is_named).collect();
-        Some(options)
+        Ok(options)
     }
 
     /// The selected mutants, in the order of the source.
@@ -113,6 +122,12 @@ impl Options {
         ranked.sort_by_key(|(_, mutant)| mutant.number);
         ranked.into_iter().map(|(_, mutant)| mutant).collect()
     }
+}
+
+fn value<T: FromStr<Err: Display>>(option: &str, text: Option<&String>) -> Result<T, String> {
+    let text = text.ok_or(format!("{option} needs a value"))?;
+    text.parse()
+        .map_err(|error| format!("{option} {text}: {error}"))
 }
 
 /// Whether `only` is the mutant's number, or the end of its file with or without the line.
@@ -216,6 +231,7 @@ const HEADER: &str = "number\tplace\tfunction\tchange\tcode\tresult\tfound by";
 pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     let protocols = options.targets.iter().flat_map(|target| target.checked_by);
     let protocols: BTreeSet<&'static str> = protocols.copied().collect();
+    eprintln!("building the checker with all mutants");
     let checker = Checker::build(root, &protocols)?;
     if options.build {
         println!("{}", checker.program().display());
@@ -229,10 +245,13 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     };
     let is_unknown = |only: &&String| !mutants().any(|mutant| selects(only, mutant));
     if let Some(only) = options.only.iter().find(is_unknown) {
-        return Err(format!("no mutant has the number or the place {only}"));
+        return Err(format!(
+            "no mutant is at {only}; give a number, a file such as read.rs, or FILE:LINE"
+        ));
     }
     let mut tasks = Vec::new();
     for protocol in protocols {
+        eprintln!("checking {protocol} without a mutant");
         tasks.extend(checker.control(protocol, options.jobs)?);
     }
     tasks.sort_by(|a, b| a.cpu_seconds.total_cmp(&b.cpu_seconds));
@@ -278,7 +297,7 @@ fn measure(
     let [violated, unreached, undecided] = ["violated", "unreached", "undecided"]
         .map(|result| count(&|finding| finding.result == result));
     let mut summary = format!(
-        "{}: {} of {} mutants pass the check; {violated} violate a property, {unreached} miss an example, {undecided} are undecided",
+        "{}: {} of {} mutants pass the check; {violated} violate a property, {unreached} make a required state unreachable, {undecided} are undecided",
         target.name,
         count(&|finding| finding.by_check.is_none()),
         drawn.len(),
@@ -331,7 +350,7 @@ mod tests {
     use super::Options;
     use super::plant::plant;
 
-    fn options(line: &str) -> Option<Options> {
+    fn options(line: &str) -> Result<Options, String> {
         Options::parse(&Vec::from_iter(line.split_whitespace().map(str::to_owned)))
     }
 
@@ -362,7 +381,8 @@ mod tests {
     #[test]
     fn invalid_options_are_refused() {
         for line in ["swim", "--quick", "--sample", "--sample many", "--jobs 0"] {
-            assert!(options(line).is_none(), "{line}");
+            let error = options(line).err().unwrap();
+            assert!(error.starts_with(line), "{error}");
         }
     }
 }

@@ -52,8 +52,8 @@ fn main() -> ExitCode {
             if task == "mutants" && which.iter().any(|one| one == "--generated") =>
         {
             match generated::Options::parse(which) {
-                Some(options) => finish(generated::run(&root, &options)),
-                None => usage(),
+                Ok(options) => finish(generated::run(&root, &options)),
+                Err(why) => finish(Err(format!("{why}\n{USAGE}"))),
             }
         }
         Some((task, which)) if task == "mutants" => match mutants::Selection::parse(which) {

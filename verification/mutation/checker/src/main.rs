@@ -42,22 +42,38 @@ static PROTOCOLS: &[&Entry] = &[
 ];
 
 fn main() -> ExitCode {
+    let mutant = match quorate_mutation_switch::chosen() {
+        Ok(mutant) => mutant,
+        Err(invalid) => {
+            eprintln!("{invalid}");
+            return ExitCode::from(2);
+        }
+    };
     let arguments = Vec::from_iter(std::env::args().skip(1));
     let arguments = Vec::from_iter(arguments.iter().map(String::as_str));
     let done = match arguments[..] {
         ["tasks", protocol] => list(protocol),
         ["task", protocol, index, seconds] => run(protocol, index, seconds),
-        _ => {
-            return quorate_commands::command_line(|scope| {
-                Vec::from_iter(PROTOCOLS.iter().map(|one| one.checks(scope, |_| true)))
-            });
-        }
+        _ => return ordinary_command(mutant),
     };
     if done.is_none() {
         eprintln!("this build has no such protocol or task: {arguments:?}");
         return ExitCode::from(2);
     }
     ExitCode::SUCCESS
+}
+
+fn ordinary_command(mutant: Option<usize>) -> ExitCode {
+    let status = quorate_commands::command_line(|scope| {
+        Vec::from_iter(PROTOCOLS.iter().map(|one| one.checks(scope, |_| true)))
+    });
+    // A pass would otherwise look like a survivor.
+    let is_executed = |mutant| quorate_mutation_switch::executed().any(|(one, _)| one == mutant);
+    if let Some(mutant) = mutant.filter(|mutant| !is_executed(*mutant)) {
+        eprintln!("mutant {mutant} was never executed, or this build has no such mutant");
+        return ExitCode::from(2);
+    }
+    status
 }
 
 fn default_checks(protocol: &str) -> Option<Checks> {

@@ -4,6 +4,7 @@
 //! crate with the mutant's number. The function gives the original result, unless the variable `QUORATE_MUTANT` has that number.
 //! It also records whether the mutant would have changed the result, so a run without any mutant shows which are worth trying.
 
+use std::fmt;
 use std::ops::{Add, Sub};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
@@ -16,6 +17,36 @@ const DIFFERED: u8 = 2;
 const ENABLED: u8 = 4;
 
 static FLAGS: [AtomicU8; MUTANTS_MAX] = [const { AtomicU8::new(0) }; MUTANTS_MAX];
+
+/// A value of `QUORATE_MUTANT` that is not the number of a mutant.
+#[derive(Debug)]
+pub struct InvalidMutant(String);
+
+impl fmt::Display for InvalidMutant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "QUORATE_MUTANT must be the number of a mutant, not {:?}",
+            self.0
+        )
+    }
+}
+
+/// The mutant that `QUORATE_MUTANT` switches on. An empty variable counts as unset.
+///
+/// # Errors
+///
+/// If no mutant can have that number.
+pub fn chosen() -> Result<Option<usize>, InvalidMutant> {
+    let value = std::env::var_os("QUORATE_MUTANT").unwrap_or_default();
+    match value.to_string_lossy().as_ref() {
+        "" => Ok(None),
+        text => match text.parse() {
+            Ok(mutant) if mutant < MUTANTS_MAX => Ok(Some(mutant)),
+            _ => Err(InvalidMutant(text.to_owned())),
+        },
+    }
+}
 
 /// The mutants that this process has executed, each with whether its result ever differed from the original one.
 pub fn executed() -> impl Iterator<Item = (usize, bool)> {
@@ -39,12 +70,9 @@ fn strikes(mutant: usize, differs: bool) -> bool {
 fn record(mutant: usize, observed: u8) -> u8 {
     static READ_VARIABLE: Once = Once::new();
     READ_VARIABLE.call_once(|| {
-        let Ok(chosen) = std::env::var("QUORATE_MUTANT") else {
-            return;
-        };
-        let flags = chosen.parse().ok().and_then(|one: usize| FLAGS.get(one));
-        let flags = flags.expect("QUORATE_MUTANT is the number of a mutant");
-        flags.fetch_or(ENABLED, Relaxed);
+        if let Some(mutant) = chosen().unwrap_or_else(|invalid| panic!("{invalid}")) {
+            FLAGS[mutant].fetch_or(ENABLED, Relaxed);
+        }
     });
     FLAGS[mutant].fetch_or(observed, Relaxed)
 }
