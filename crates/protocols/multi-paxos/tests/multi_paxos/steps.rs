@@ -182,3 +182,60 @@ fn a_member_that_fails_during_a_transfer_does_not_prevent_snapshots() -> Result 
     assert!(compacts(&mut group, n1)?);
     Ok(())
 }
+
+#[test]
+fn an_answer_for_slots_that_were_never_proposed_is_ignored() -> Result {
+    let [n1, n2, n3] = MEMBERS;
+    let mut group = group()?;
+    group.fire(n1, Timer::Election)?;
+    group.run(true)?;
+    group.fire(n1, Timer::Heartbeat)?;
+    group.deliver((n1, n2), 0, false)?;
+    let Message::Accepted(mut answer) = group.wires()[&(n2, n1)][0] else {
+        return Err("a heartbeat is answered with `Accepted`".into());
+    };
+    answer.last = Index(5);
+    let before = group.machine(n1)?.clone();
+    for from in [n2, n3] {
+        group.receive((from, n1), Message::Accepted(answer))?;
+    }
+    assert_eq!(*group.machine(n1)?, before);
+    Ok(())
+}
+
+#[test]
+fn later_steps_free_the_votes_that_a_snapshot_has_replaced() {
+    let config = Config::new(MEMBERS[0], MEMBERS, Register::default());
+    let (shared, count) = (Arc::new(Members::default()), 10_000);
+    let (ballot, chosen) = (Ballot(1), Index(count as u64));
+    let run = Run::new(
+        ballot,
+        Index(0),
+        vec![Payload::Members(shared.clone()); count],
+    );
+    let mut disk = Durable::default();
+    for record in [
+        Record::Promised { ballot, chosen },
+        Record::Accepted { run, chosen },
+    ] {
+        Member::apply(&mut disk, &record);
+    }
+    let mut member = Member::start(&config, &disk, &mut Effects::new());
+    drop(disk);
+    let at = Position {
+        term: Term(0),
+        index: chosen,
+    };
+    let parts = member.replicated().save(usize::MAX);
+    let part = Snapshot { at, parts }.part(0).expect("a part");
+    let mut step = |event| member.step(&config, event, &mut Effects::new());
+    step(Event::Command(Command::Snapshot));
+    step(Event::Command(Command::Save(Box::new(part))));
+    assert!(
+        Arc::strong_count(&shared) > 2,
+        "one step frees only some votes"
+    );
+    (0..10).for_each(|_| step(Event::Timeout(Timer::Execute)));
+    // The replicated state keeps the latest members.
+    assert_eq!(Arc::strong_count(&shared), 2);
+}
