@@ -91,10 +91,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
         group: FEED,
         name: "feed",
         start: |name, kv, _| feed(name, kv),
-        replay: |config, logs| {
-            let machine = quorate_feed::member_config(config.node.id, config.founders());
-            replay::<quorate_feed::Member>(&machine, logs)
-        },
+        replay: |config, logs| quorate_feed::replay(config.node.id, config.founders(), logs),
     },
     BuiltIn {
         group: TRANSACTIONS,

@@ -144,6 +144,7 @@
 
 mod batch;
 mod compact;
+mod compat;
 mod config;
 pub mod invariants;
 mod ledger;
@@ -184,6 +185,8 @@ pub struct Broadcast<P> {
     asking: bool,
     /// Whether the log is out of date: [`Ledger::stable`] or [`Ledger::consumed`] has grown since the last record.
     unrecorded: bool,
+    /// Set only during a step that replays the event log of an earlier release.
+    compresses_timestamps: bool,
 }
 
 /// The member's id is omitted, because traces already name the node.
@@ -305,6 +308,7 @@ impl<P: Payload> Machine for Broadcast<P> {
         let machine = Broadcast {
             id: config.id,
             ledger: durable.clone(),
+            compresses_timestamps: false,
             rows: vec![Clock::new(); config.members.len()],
             outbox: spread::Outbox::default(),
             untold: false,

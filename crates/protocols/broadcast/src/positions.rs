@@ -29,21 +29,24 @@ pub(crate) fn total(clock: &Clock) -> u64 {
 /// Returns the position after which a restored member delivers. `received` counts the messages that a peer has received.
 /// `skipped` counts those that the member does not deliver.
 pub(crate) fn after_restore(config: &Config, received: &Clock, skipped: &Clock) -> u64 {
-    let senders = received.iter();
-    let former = senders.filter(|(sender, _)| config.slot(*sender).is_none());
-    let senders = (config.members.len() + former.count()) as u64;
     let parts = [
         total(received)
             .saturating_add(1)
             .saturating_mul(STRIDE)
             .min(SKIPPED_MAX),
-        // The next two bound the member's deliveries, because no sender is more than a window ahead of the peer.
-        total(received),
-        senders.saturating_mul(config.window_messages as u64),
+        deliveries_max(config, received),
         // If the peer has only discarded messages since the previous restore, the others must not get lower positions.
         total(skipped),
     ];
     parts.into_iter().fold(0, u64::saturating_add)
+}
+
+/// Bounds a member's deliveries by what a peer has `received`. No sender is more than a window ahead of that peer.
+pub(crate) fn deliveries_max(config: &Config, received: &Clock) -> u64 {
+    let senders = received.iter();
+    let former = senders.filter(|(sender, _)| config.slot(*sender).is_none());
+    let senders = (config.members.len() + former.count()) as u64;
+    total(received).saturating_add(senders.saturating_mul(config.window_messages as u64))
 }
 
 /// A restored member may deliver new messages at positions that its application has already processed.

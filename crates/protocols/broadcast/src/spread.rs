@@ -139,7 +139,7 @@ impl<P: Payload> Broadcast<P> {
         let batch = Arc::new(Batch {
             sender: config.id,
             first,
-            after: self.ledger.next_causes(config.id),
+            after: self.compressed_in_replay(self.ledger.next_causes(config.id)),
             payloads: payloads.into(),
         });
         let position = self.ledger.position();

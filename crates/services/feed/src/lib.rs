@@ -60,6 +60,7 @@ mod kept;
 mod members;
 mod outputs;
 mod post;
+mod replay;
 mod salvage;
 mod service;
 mod wire;
@@ -76,6 +77,7 @@ pub use follow::{From, Message, MessageBatch, Missed, News, Reader, ReaderAhead}
 pub use post::{
     AUTHOR_BYTES_MAX, BODIES_MAX, BODY_BYTES_MAX, Invalid, Origin, Post, REQUEST_BYTES_MAX,
 };
+pub use replay::replay;
 pub use salvage::{salvage, saved_messages};
 pub use service::FeedService;
 
