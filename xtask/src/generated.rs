@@ -149,7 +149,7 @@ fn hash(text: &str) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// What is known about a mutant.
+/// The results of the check and of the tests for one mutant.
 struct Finding {
     /// One of the verdicts of a task other than `passed`, or one of the constants below.
     result: String,
@@ -167,7 +167,7 @@ const SURVIVED: &str = "survived";
 const UNDECIDED_MAX: usize = 3;
 
 impl Finding {
-    /// What the control run shows.
+    /// Classifies a mutant by the run without any mutant.
     fn of_control(mutant: &Mutant, tasks: &[&Task]) -> Finding {
         let executions = tasks
             .iter()

@@ -39,7 +39,7 @@ struct Stream<P> {
     bytes: usize,
     /// The vector timestamp of the last delivered batch, without the sender's own entry.
     causes: Clock,
-    /// The same for the last discarded batch. See [`Ledger::discarded_causes`].
+    /// The timestamp of the last discarded batch, in the same form. See [`Ledger::discarded_causes`].
     discarded_causes: Clock,
     /// The missing cause that blocks the first pending batch, as a sender and a sequence number.
     waits: Option<(NodeId, u64)>,

@@ -59,7 +59,7 @@ impl Default for Options {
 }
 
 /// The configuration of a member's [machine](Member), as needed for a [replay](quorate::driver::replay()) of its event
-/// log. `founders` is empty for a member that joined later.
+/// log. `founders` is empty for a member that joined later. Logs of releases before 0.9 need [`replay`](crate::replay()).
 pub fn member_config(
     id: NodeId,
     founders: impl IntoIterator<Item = NodeId>,

@@ -65,7 +65,7 @@ struct Received {
     last_index: Index,
 }
 
-/// What a node has received and emitted since its start.
+/// A summary of a node's inputs and outputs since its start.
 #[derive(Default)]
 struct Node {
     /// The latest `Became`, or the accessors at the start.

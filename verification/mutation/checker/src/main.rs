@@ -1,6 +1,6 @@
 //! The checker that `cargo xtask mutants --generated` builds with all generated mutants.
 //!
-//! It has the ordinary commands, so `QUORATE_MUTANT=NUMBER mutation-checker check raft` shows the counterexample to a mutant.
+//! The program has the usual commands, so `QUORATE_MUTANT=NUMBER mutation-checker check raft` shows the counterexample to a mutant.
 //! The measurement uses two more, which print fields that are separated by tabs:
 //!
 //! ```text

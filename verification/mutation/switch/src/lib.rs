@@ -2,7 +2,8 @@
 //!
 //! `cargo xtask mutants --generated` rewrites a copy of the protocols, so that each place with a mutant calls a function of this
 //! crate with the mutant's number. The function gives the original result, unless the variable `QUORATE_MUTANT` has that number.
-//! It also records whether the mutant would have changed the result, so a run without any mutant shows which are worth trying.
+//! The function also records whether the mutant would have changed the result. A run without any mutant thus shows which
+//! mutants are worth trying.
 
 use std::fmt;
 use std::ops::{Add, Sub};

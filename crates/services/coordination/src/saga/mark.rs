@@ -13,7 +13,7 @@ use super::{Next, StoredSaga};
 /// The stored reason is cut to this length, so that it fits into the value beside the steps.
 const REASON_CHARS_MAX: usize = 1000;
 
-/// What is stored about the attempts at the current step or compensation.
+/// The stored history of the attempts at the current step or compensation.
 #[derive(Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Mark {

@@ -72,7 +72,7 @@ pub(crate) fn drawn(random: &mut Random) -> SimulatedModel<ServiceModel> {
 /// Draws timeouts within which the resources usually answer, and limits that a few transactions can reach.
 fn settings(random: &mut Random, think_millis: u64) -> Settings {
     let votes = (5 + think_millis * random.within(1..=6) / 10) as u32;
-    let patience = votes * random.within(1..=4) as u32 / 2;
+    let inquiry_timeout = votes * random.within(1..=4) as u32 / 2;
     let repeat = votes * random.within(2..=6) as u32 / 4;
     let mut limit = |limits: &[usize]| random.pick(limits).unwrap_or_default();
     Settings {
@@ -83,7 +83,7 @@ fn settings(random: &mut Random, think_millis: u64) -> Settings {
         outlives_member: random.percent(75),
         probes: random.percent(10),
         vote_ticks: votes..=votes + votes / 2,
-        patience_ticks: patience..=patience + votes,
+        patience_ticks: inquiry_timeout..=inquiry_timeout + votes,
         repeat_ticks: repeat..=2 * repeat,
     }
 }

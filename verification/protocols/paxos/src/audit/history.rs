@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The outline is compared only while a node has at most this many keys, because the comparison hashes them all.
 const OUTLINED_KEYS_MAX: usize = 2;
 
-/// What the events and effects of a node have established.
+/// The expected state of a node, derived from its events and effects.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
     /// The disk at the start with all later records, synced or not. Most steps write nothing, so copies share it.

@@ -13,7 +13,7 @@ use quorate_commit::{
 use quorate_machine::{NodeId, Promise};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a coordinator must know from its disk and from the events since its start.
+/// The expected state of a coordinator, derived from its disk and from the events since its start.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct CoordinatorAudit {
     open: BTreeMap<TxnId, Open>,

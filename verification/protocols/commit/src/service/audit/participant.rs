@@ -18,7 +18,7 @@ const COMMITTED: Phase = Phase::Decided {
     done: true,
 };
 
-/// What a participant must know from its disk and from the events since its start.
+/// The expected state of a participant, derived from its disk and from the events since its start.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct ParticipantAudit {
     joined: BTreeMap<TxnId, Part>,
