@@ -9,7 +9,7 @@ use quorate::{
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Longer than anything here takes on a busy machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ impl StateMachine for Book {
         page.len()
     }
 
-    /// The test writes until the snapshots have caught up with it, so they must be fast.
+    /// Comparing megabytes of pages would only slow the test down.
     fn reads_snapshots_back() -> bool {
         false
     }
@@ -68,23 +68,43 @@ async fn start(data: &Path, address: &str) -> Replica<Book> {
     replica
 }
 
+async fn write(replica: &Replica<Book>, pages: u64) {
+    for _ in 0..pages {
+        let page = Bytes::from(vec![0; PAGE_BYTES as usize]);
+        replica.apply(page).await.unwrap();
+    }
+}
+
+/// Writes enough `pages` for a snapshot, waits for it, and returns its index. Further pages could outrun the snapshot on a
+/// busy machine, so only empty ones follow: a replica notices that a snapshot is due when it applies an entry.
+async fn write_until_saved(replica: &Replica<Book>, pages: u64) -> u64 {
+    let [before, _] = positions(replica).await.unwrap();
+    write(replica, pages).await;
+    let saved = async {
+        loop {
+            let [saved, _] = positions(replica).await.unwrap();
+            if saved > before {
+                return saved;
+            }
+            replica.apply(Bytes::new()).await.unwrap();
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(TEST_TIMEOUT, saved).await.expect("no snapshot")
+}
+
 /// The log is applied again at a start, and would be long enough for a snapshot of a smaller state.
 #[tokio::test]
 async fn a_start_is_no_reason_for_a_snapshot() {
     let data = tempfile::tempdir().unwrap();
     let address = quorate_process::ports::reserve().unwrap().to_string();
     let replica = start(data.path(), &address).await;
-    // Nearly every entry is a page.
-    let saved = loop {
-        let [saved, last] = positions(&replica).await.unwrap();
-        let since = last - saved;
-        if since * PAGE_BYTES > LOG_BYTES_MIN + 2 * PAGE_BYTES && since + 2 < saved {
-            break saved;
-        }
-        assert!(last < 512, "the snapshots do not catch up with the log");
-        let page = Bytes::from(vec![0; PAGE_BYTES as usize]);
-        replica.apply(page).await.unwrap();
-    };
+    let least = LOG_BYTES_MIN / PAGE_BYTES;
+    write_until_saved(&replica, least).await;
+    // Now the state has at least twice the length of the shortest log that is followed by a snapshot.
+    let saved = write_until_saved(&replica, least + 1).await;
+    write(&replica, least + least / 2).await;
+    assert_eq!(positions(&replica).await.unwrap()[0], saved);
     replica.node().clone().shutdown().await.unwrap();
     drop(replica);
 
