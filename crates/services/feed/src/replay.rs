@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Replays the event logs of member `id`, in the order of its starts. `founders` is empty for a member that joined later.
 ///
-/// Unlike [`quorate::driver::replay()`] with [`member_config`], this also accepts the effects of releases before 0.9.
+/// Unlike [`quorate::driver::replay()`] with [`member_config`], this also accepts the effects of releases before 0.9. It then
+/// logs a warning that names the last such log.
 ///
 /// # Errors
 ///
@@ -47,12 +48,21 @@ pub fn replay(
         _ => None,
     };
     let mut result = attempt(&[]);
+    let mut last_earlier = None;
     while let Some(differs @ (log, _)) = place(&result) {
         let next = attempt(&logs[..=log]);
         if place(&next).is_some_and(|again| again <= differs) {
             break;
         }
         result = next;
+        last_earlier = Some(&logs[log]);
+    }
+    if let Some(last) = last_earlier {
+        tracing::warn!(
+            "the feed's event logs up to {} were compared with the clocks and positions of a release before 0.9, \
+             because they differ from this release's",
+            last.display()
+        );
     }
     result
 }
