@@ -133,7 +133,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: bad}
             exp_annotations:
-              summary: The member refuses writes for lack of memory or disk space
+              summary: The member is short of memory or disk space, so writes that need it are refused
               runbook: docs/operations/runbook.md#quoratewritesrefused
   - interval: 1m
     input_series:

@@ -77,7 +77,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The member refuses writes for lack of memory or disk space
+          summary: The member is short of memory or disk space, so writes that need it are refused
           runbook: docs/operations/runbook.md#quoratewritesrefused
       - alert: QuorateTransactionsInDoubt
         expr: quorate_transactions_in_doubt > 0

@@ -171,7 +171,7 @@ fn log(node: &Node, metrics: &mut Metrics) {
         let help = "Space that is left on the disk";
         metrics.gauge("quorate_disk_free_bytes", help, bytes);
     }
-    let help = "1 if writes of clients are refused until space is freed";
+    let help = "1 if the disk is nearly full, so that writes which need this member are refused";
     metrics.gauge("quorate_disk_short", help, log.shortage().is_some());
     metrics.counter("quorate_log_syncs", "Syncs of the disk", log.rounds());
     let help = "Age of the oldest write that is not synced yet";
@@ -206,6 +206,7 @@ fn memory(node: &Node, metrics: &mut Metrics) {
     metrics.gauge("quorate_memory_used_bytes", help, memory.used_bytes);
     let help = "Memory that the process may use";
     metrics.gauge("quorate_memory_limit_bytes", help, memory.limit_bytes);
-    let help = "1 if writes of clients are refused because half of the memory is in use";
+    let help =
+        "1 if half of the memory is in use, so that writes which need this member are refused";
     metrics.gauge("quorate_memory_short", help, memory.is_short);
 }

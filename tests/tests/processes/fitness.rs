@@ -16,7 +16,7 @@ use tokio::time::sleep;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// More than a member needs to notice a finding, and to hand over.
-const NOTICE_TIME: Duration = Duration::from_secs(8);
+pub(crate) const NOTICE_TIME: Duration = Duration::from_secs(8);
 
 /// The exit status of a command, and all that it prints.
 fn run(cluster: &Cluster, line: &str) -> (i32, String) {
@@ -29,7 +29,7 @@ fn succeeds(cluster: &Cluster, line: &str) -> bool {
 }
 
 /// A cluster whose members have been fit for a while.
-async fn led_by(leader: u32) -> Cluster {
+pub(crate) async fn led_by(leader: u32) -> Cluster {
     let cluster = Cluster::start(Setup::default());
     let hand_over = format!("cluster hand-over --to {leader}");
     until(&hand_over, || succeeds(&cluster, &hand_over)).await;
@@ -39,7 +39,7 @@ async fn led_by(leader: u32) -> Cluster {
 }
 
 /// Another program leaves less than the 64 MiB that must be free, or returns its space.
-fn set_short(cluster: &Cluster, id: u32, is_short: bool) {
+pub(crate) fn set_short(cluster: &Cluster, id: u32, is_short: bool) {
     cluster.host(id).limit_disk(is_short.then_some(40 << 20));
 }
 
@@ -93,8 +93,9 @@ async fn members_that_are_short_in_turns_do_not_pass_the_leadership_around() {
         sleep(NOTICE_TIME).await;
     }
     let leader = cluster.leader().await;
-    assert_ne!(leader.id, 1);
-    assert_eq!(leader.term, term + 1);
+    // The member that is never short keeps the leadership once it has it.
+    assert_eq!(leader.id, 3);
+    assert!(leader.term <= term + 2, "{term}, {}", leader.term);
 }
 
 #[simulated]

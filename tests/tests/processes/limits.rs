@@ -14,7 +14,7 @@ use tokio::time::sleep;
 const MIB: usize = 1 << 20;
 
 /// The exit status of a command at `endpoints`, and all that it prints.
-fn run(endpoints: &[String], words: &str) -> (i32, String) {
+pub(crate) fn run(endpoints: &[String], words: &str) -> (i32, String) {
     let output = Cluster::quorate()
         .args(words.split(' '))
         .env("QUORATE_ENDPOINTS", endpoints.join(","))

@@ -71,6 +71,7 @@ mod signals;
 mod skips;
 mod slow_links;
 mod snapshots;
+mod space;
 mod starting;
 mod status;
 mod store;

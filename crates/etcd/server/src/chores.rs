@@ -67,9 +67,9 @@ async fn manage_space(server: &Server) {
         let (used, is_full) = (server.summary().size_bytes as f64, server.is_full());
         match (std::mem::replace(&mut was_full, is_full), is_full) {
             (false, true) => tracing::warn!(
-                "puts are refused, because the quota is reached or the disk is nearly full. The history has {used} bytes"
+                "puts are refused if they need this member, because the quota is reached or its disk is nearly full. The history has {used} bytes"
             ),
-            (true, false) => tracing::info!("puts are accepted again"),
+            (true, false) => tracing::info!("this member has room for puts again"),
             _ => {}
         }
         let (files, swept) = (server.database_bytes() as f64, server.summary().swept);

@@ -33,7 +33,7 @@ pub const NOT_UPGRADED: Reason = reason("not-upgraded", "not upgraded");
 pub const NOT_POSSIBLE: Reason = reason("not-possible", "not possible in");
 /// The request belongs to another cluster.
 pub const OTHER_CLUSTER: Reason = reason("other-cluster", "another cluster");
-/// The member's disk or memory is nearly full.
+/// The disk or memory of a member that the write needs is nearly full.
 pub const NO_ROOM: Reason = reason("no-room", "no room: ");
 /// A key space lacks its quorum or exceeds its lag. The client may retry.
 pub const REFUSED: Reason = reason("refused", "refused: ");

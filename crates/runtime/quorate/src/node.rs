@@ -63,6 +63,7 @@ pub use recovery::restore::RestoreError;
 pub use removal::RemoveError;
 pub(crate) use removal::{GroupFile, HELPER_BITS};
 pub use running::Running;
+pub(crate) use space::Select;
 pub use space::{DiskFull, NoRoom};
 pub use stopped::StoppedMember;
 

@@ -138,6 +138,7 @@ mod outputs;
 mod ready;
 mod requests;
 pub(crate) mod snapshots;
+mod space;
 mod spans;
 mod start;
 pub(crate) mod stored;

@@ -24,6 +24,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
+use std::task::Waker;
 
 /// A rewrite begins early only if it can free at least this much.
 const EARLY_BYTES_MIN: u64 = 1 << 20;
@@ -236,6 +237,12 @@ impl RecordLog {
             estimate,
             space: Some(Arc::clone(space)),
         }
+    }
+
+    /// Wakes `watcher` after each measurement of the free space. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn watch_space(&self, watcher: Waker) {
+        self.shared().space.watcher.get_or_init(|| watcher);
     }
 
     /// The shortage that there would be with a further room of `bytes`. Unlike a [`Room`], this affects only the caller.

@@ -19,7 +19,9 @@ use parking_lot::Mutex;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 /// The time between two looks at the free space.
@@ -68,6 +70,8 @@ pub(crate) struct Space {
     /// Whether a write may wait for space.
     waits_for_space: AtomicBool,
     pub(crate) rooms: Rooms,
+    /// Woken after each measurement.
+    pub(crate) watcher: OnceLock<Waker>,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +92,7 @@ impl Space {
             reserve: Mutex::default(),
             waits_for_space: AtomicBool::new(false),
             rooms: Rooms::default(),
+            watcher: OnceLock::new(),
         };
         if space.spare_bytes > 0 {
             space.reserve.lock().open(dir);
@@ -136,6 +141,7 @@ impl Space {
             needed_bytes,
         };
         self.report(free, room_bytes, (free < needed_bytes).then_some(shortage));
+        self.watcher.get().into_iter().for_each(Waker::wake_by_ref);
     }
 
     fn report(&self, free: u64, room_bytes: u64, shortage: Option<Shortage>) {
@@ -146,10 +152,10 @@ impl Space {
         match shortage {
             Some(shortage) if before.is_none() => {
                 tracing::error!(%dir, free_mib, needed_mib = shortage.needed_bytes >> 20,
-                    "the disk is nearly full: writes of clients are refused until space is freed");
+                    "the disk is nearly full: free space, because writes of clients are refused if they need this member");
             }
             None if before.is_some() => {
-                tracing::info!(%dir, free_mib, "the disk has space again: writes of clients are accepted");
+                tracing::info!(%dir, free_mib, "the disk has space again");
             }
             None if is_filling && !was_filling => {
                 tracing::warn!(%dir, free_mib, refused_below_mib = (self.spare_bytes + room_bytes) >> 20,
@@ -174,7 +180,7 @@ impl Space {
                     needed_bytes: self.spare_bytes + self.reserved_bytes(),
                 });
                 tracing::error!(dir = %self.dir.display(),
-                    "the disk is full: the record log uses its reserve, and writes of clients are refused");
+                    "the disk is full: the record log uses its reserve");
                 continue;
             }
             attempts += 1;

@@ -194,13 +194,13 @@ impl KvService {
         stall.map_or(Ok(()), |stall| Err(elsewhere(stall.message, "")))
     }
 
-    /// A leader refuses what needs space, on its disk or in its memory, while there is little. Deleting helps to free it.
+    /// A leader refuses a command that stores data while it or the majority lacks room. Deleting helps to free it.
     fn check_room(&self, command: &Command) -> Result<(), Status> {
         let leads = self.replica.status().role == RoleName::Leader;
         if !leads || !command.stores() {
             return Ok(());
         }
-        let room = self.replica.node().check_room();
+        let room = self.replica.check_room();
         // Not "exhausted", which clients take for a moment's matter and try again.
         room.map_err(|full| NO_ROOM.status(Code::FailedPrecondition, full))
     }

@@ -1,7 +1,7 @@
 //! Alarms, and the repair of damage that a read has found.
 //!
 //! A member has the alarm `NOSPACE` while it has no room, and `CORRUPT` while its store is damaged, differs from the
-//! others, or has lost its directory. These affect only that member, and are not stored. An alarm that an operator raises is stored, and affects all.
+//! others, or has lost its directory. These belong to that member, and are not stored. An alarm that an operator raises is stored, and affects all.
 
 use super::Server;
 use crate::errors::{Reply, etcd_error};
@@ -13,10 +13,14 @@ use std::sync::atomic::Ordering;
 use tonic::Code;
 
 impl Server {
-    /// Whether the history has reached the quota, or the disk is nearly full.
-    pub(crate) fn is_full(&self) -> bool {
+    fn is_at_quota(&self) -> bool {
         self.summary().size_bytes >= self.config.quota_bytes as u64
-            || (self.role.voter()).is_some_and(|replica| replica.node().check_space().is_err())
+    }
+
+    /// Whether the history has reached the quota, or this member's disk is nearly full.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_at_quota()
+            || (self.role.voter()).is_some_and(|it| it.node().log().shortage().is_some())
     }
 
     /// The members whose stores differ from the others.
@@ -72,12 +76,14 @@ impl Server {
         alarms
     }
 
+    /// Refuses a put at the quota, or unless the leader and a majority have disk space. This member stores their writes anyway.
     pub(crate) fn check_room(&self) -> Reply<()> {
-        let is_full = self.is_full();
+        let lacks_room =
+            self.is_at_quota() || (self.role.voter()).is_some_and(|it| it.check_space().is_err());
         if self.config.keeps_alarms {
-            self.is_alarm_kept.store(is_full, Ordering::Relaxed);
+            (self.is_alarm_kept).store(lacks_room && self.is_full(), Ordering::Relaxed);
         }
-        if is_full || self.is_raised(AlarmType::Nospace) {
+        if lacks_room || self.is_raised(AlarmType::Nospace) {
             self.is_disarmed.store(false, Ordering::Relaxed);
             return Err(etcd_error(
                 Code::ResourceExhausted,

@@ -2,7 +2,8 @@
 //!
 //! Each member judges itself, and sends the result in its answers to [probes](super::probes). A leader resigns only if it is
 //! [`Fitness::Unfit`] and its successor is [`Fitness::Fit`]. Time lies between the two, so the leadership stays where it is if
-//! all members are unfit, and does not follow a finding that comes and goes.
+//! all members are unfit, and does not follow a finding that comes and goes. A leader that lacks room refuses all writes, so it
+//! also accepts a successor on probation.
 
 use super::{Finding, Node, Severity};
 use parking_lot::Mutex;
@@ -43,14 +44,14 @@ impl Finding {
         }
     }
 
-    /// Whether the member lacks room. Its refusals as the leader then keep the writes from filling it completely.
+    /// Whether the member lacks room.
     pub(crate) fn is_shortage(&self) -> bool {
         matches!(self.kind, "disk_short" | "memory_short")
     }
 
-    /// Whether a leader with this finding refuses clients, and does not merely serve them slowly.
+    /// Whether a leader with this finding serves no client at all.
     pub(crate) fn refuses_clients(&self) -> bool {
-        self.is_shortage() || matches!(self.kind, "certificate_expired" | "disk_stalled")
+        matches!(self.kind, "certificate_expired" | "disk_stalled")
     }
 }
 
@@ -106,13 +107,6 @@ impl Node {
     #[doc(hidden)]
     pub fn derive_fitness_from(&self, list: Box<dyn Fn() -> Vec<Finding> + Send + Sync>) {
         self.0.assessment.of_program.get_or_init(|| list);
-    }
-
-    /// Whether another member has reported that it is fit, so that a client which this one refuses should ask there.
-    #[doc(hidden)]
-    pub fn has_fit_peer(&self) -> bool {
-        let mut peers = self.peer_silences().into_keys();
-        peers.any(|peer| self.peer_fitness(peer) == Some(Fitness::Fit))
     }
 
     /// This member's fitness, and the finding that impairs it now. That is a shortage only if there is no other.

@@ -107,13 +107,9 @@ impl Memory {
             (false, true) => tracing::error!(
                 used_mib,
                 limit_mib,
-                "half of the memory is in use: writes of clients are refused until something is deleted or the limit is raised"
+                "half of the memory is in use: delete something or raise the limit, because writes of clients are refused if they need this member"
             ),
-            (true, false) => tracing::info!(
-                used_mib,
-                limit_mib,
-                "there is enough memory again: writes of clients are accepted"
-            ),
+            (true, false) => tracing::info!(used_mib, limit_mib, "there is enough memory again"),
             (false, false) if after.fills() && !before.fills() => tracing::warn!(
                 used_mib,
                 limit_mib,

@@ -2,7 +2,8 @@
 //!
 //! A probe travels on the stream that carries the groups' messages. The probe and its answer are both longer than an Ethernet
 //! packet, because heartbeats alone still pass over a link that drops large packets. The answer also reports whether its
-//! sender can acknowledge writes, how [fit](super::fitness) it is to lead, and which peers it reaches.
+//! sender can acknowledge writes, how [fit](super::fitness) it is to lead, whether it has [room](super::space), and which peers
+//! it reaches. A member answers unasked when a shortage begins or ends, because clients can fill a disk between two probes.
 //!
 //! A member whose log has been idle for two seconds syncs a small file, and that write counts like any other. The probes do
 //! not detect a path that drops only jumbo frames.
@@ -13,12 +14,15 @@
 
 use super::findings::Severity;
 use super::{Fitness, Inner, Node};
-use crate::{Bytes, GroupId, Malformed, NodeId};
+use crate::{Bytes, DiskFull, GroupId, Malformed, MemoryFull, NoRoom, NodeId};
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_transport::Inbound;
 use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::Wake;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
@@ -35,7 +39,7 @@ const PROBES_SINCE: u32 = 5;
 /// The interval between two probes of a link.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-/// The interval at which a node looks for a peer that is disconnected, so that its return is noticed at once.
+/// The interval at which a node looks at its connections while one is down or a member is short, so that a change is noticed at once.
 const LOOK_SOON: Duration = Duration::from_millis(100);
 
 /// An answer describes the present for this long.
@@ -70,13 +74,46 @@ struct Answer {
     /// Releases before 0.8 do not send this.
     #[prost(enumeration = "Fitness", optional, tag = "3")]
     fitness: Option<i32>,
+    /// The free and the needed bytes, if the disk is short. Releases before 0.9 send neither this nor `memory_short`.
+    #[prost(uint64, repeated, tag = "4")]
+    disk_short: Vec<u64>,
+    /// The used bytes and the limit, if the memory is short and the disk is not.
+    #[prost(uint64, repeated, tag = "5")]
+    memory_short: Vec<u64>,
+}
+
+impl Answer {
+    fn shortage(&self, member: NodeId) -> Option<NoRoom> {
+        match (&self.disk_short[..], &self.memory_short[..]) {
+            (&[free_bytes, needed_bytes, ..], _) => Some(NoRoom::Disk(DiskFull {
+                member,
+                free_bytes,
+                needed_bytes,
+            })),
+            (_, &[used_bytes, limit_bytes, ..]) => Some(NoRoom::Memory(MemoryFull {
+                member,
+                used_bytes,
+                limit_bytes,
+            })),
+            _ => None,
+        }
+    }
 }
 
 /// The results of a node's probes.
 #[derive(Default)]
 pub(super) struct Probes {
     is_wanted: Notify,
+    is_measured: Notify,
     links: Mutex<BTreeMap<NodeId, Link>>,
+    /// Whether a link has a shortage. Every write reads this.
+    has_short_peer: AtomicBool,
+}
+
+impl Wake for Probes {
+    fn wake(self: Arc<Self>) {
+        self.is_measured.notify_one();
+    }
 }
 
 struct Link {
@@ -84,8 +121,10 @@ struct Link {
     answered_at: Instant,
     /// The time of the latest probe, and the number of the connection that carried it.
     probed: Option<(Instant, u64)>,
+    is_connected: bool,
     is_unready: bool,
     fitness: Option<Fitness>,
+    shortage: Option<NoRoom>,
     /// The members that the peer reaches, each with the time since which all its answers have listed it.
     reaches: BTreeMap<NodeId, Instant>,
 }
@@ -95,13 +134,16 @@ impl Link {
         Link {
             answered_at: now,
             probed: None,
+            is_connected: false,
             is_unready: false,
             fitness: None,
+            shortage: None,
             reaches: BTreeMap::new(),
         }
     }
 
-    fn record(&mut self, answer: Answer, now: Instant) {
+    fn record(&mut self, peer: NodeId, answer: Answer, now: Instant) {
+        self.shortage = answer.shortage(peer);
         let since = |id| (id, self.reaches.get(&id).copied().unwrap_or(now));
         self.reaches = answer.reaches.into_iter().map(NodeId).map(since).collect();
         (self.answered_at, self.is_unready) = (now, answer.is_unready);
@@ -111,6 +153,15 @@ impl Link {
     fn is_fresh(&self) -> bool {
         self.answered_at.elapsed() < FRESH
     }
+
+    /// Whether the peer works, apart from a shortage, and the shortage that it has reported. The report outlasts a brief silence.
+    fn room(&self) -> (bool, Option<NoRoom>) {
+        // Release 0.8 reports a shortage only through its fitness.
+        let is_impaired = self.fitness == Some(Fitness::Unfit) && self.shortage.is_none();
+        let is_working = self.is_connected && self.is_fresh() && !self.is_unready && !is_impaired;
+        let is_silent = self.answered_at.elapsed() >= OVERDUE;
+        (is_working, self.shortage.filter(|_| !is_silent))
+    }
 }
 
 struct Inbox(Arc<Probes>, mpsc::Sender<NodeId>);
@@ -119,7 +170,11 @@ impl Inbound for Inbox {
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
         let probe = Probe::decode(payload).map_err(|why| Malformed::new(why.to_string()))?;
         match (probe.answer, self.0.links.lock().get_mut(&from)) {
-            (Some(answer), Some(link)) => link.record(answer, Instant::now()),
+            (Some(answer), Some(link)) => {
+                link.record(from, answer, Instant::now());
+                // `probe_links` clears the flag.
+                (self.0.has_short_peer).fetch_or(link.shortage.is_some(), Ordering::Relaxed);
+            }
             (Some(_), None) => {}
             // See `WAITING_MAX`.
             (None, _) => drop(self.1.try_send(from)),
@@ -132,13 +187,33 @@ impl Inbound for Inbox {
 pub(super) fn spawn(node: &Node) {
     let (sender, probed_by) = mpsc::channel(WAITING_MAX);
     let (probes, weak) = (node.0.probes.clone(), Arc::downgrade(&node.0));
-    (node.0.transport).register(PROBES, Arc::new(Inbox(probes.clone(), sender)));
+    (node.0.transport).register(PROBES, Arc::new(Inbox(probes.clone(), sender.clone())));
+    node.0.log.watch_space(probes.clone().into());
     node.tasks().spawn("link probes", async move {
         tokio::select! {
             () = answer_probes(&weak, probed_by) => {}
             () = send_probes(&weak, &probes) => {}
+            () = report_shortages(&weak, &probes, sender) => {}
         }
     });
+}
+
+/// The log measures its disk every second, and after every few MiB. The memory is checked on the same occasions.
+async fn report_shortages(node: &Weak<Inner>, probes: &Probes, answer_to: mpsc::Sender<NodeId>) {
+    let mut reported = None;
+    while let Some(node) = node.upgrade().map(Node) {
+        let kind = node.check_own_room().err().as_ref().map(discriminant);
+        if std::mem::replace(&mut reported, kind) != kind {
+            // The peers then start their own probes.
+            node.start_probes();
+            for peer in node.peer_silences().into_keys() {
+                // If the queue is full, the answer to the peer's next probe has the report.
+                let _ = answer_to.try_send(peer);
+            }
+        }
+        drop(node);
+        probes.is_measured.notified().await;
+    }
 }
 
 async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>) {
@@ -150,18 +225,23 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
         let mut findings = node.local_findings().into_iter();
         let is_unready = findings.any(|it| it.severity >= Severity::Unready);
         let fitness = Some(node.fitness().0.into());
+        let (disk_short, memory_short) = match node.check_own_room() {
+            Ok(()) => (vec![], vec![]),
+            Err(NoRoom::Disk(it)) => (vec![it.free_bytes, it.needed_bytes], vec![]),
+            Err(NoRoom::Memory(it)) => (vec![], vec![it.used_bytes, it.limit_bytes]),
+        };
         let links = node.0.probes.links.lock();
         let fresh = links.iter().filter(|(_, link)| link.is_fresh());
         let reaches = fresh.map(|(id, _)| id.0).collect();
         drop(links);
-        node.send_probe(
-            peer,
-            Some(Answer {
-                is_unready,
-                reaches,
-                fitness,
-            }),
-        );
+        let answer = Answer {
+            is_unready,
+            reaches,
+            fitness,
+            disk_short,
+            memory_short,
+        };
+        node.send_probe(peer, Some(answer));
     }
 }
 
@@ -209,9 +289,20 @@ impl Node {
         let links = self.0.probes.links.lock();
         let link = links.get(&peer)?;
         match link.is_fresh() {
+            _ if link.shortage.is_some() => Some(Fitness::Unfit),
             true => link.fitness,
             false => Some(link.fitness?.min(Fitness::Doubtful)),
         }
+    }
+
+    pub(super) fn has_short_peer(&self) -> bool {
+        self.0.probes.has_short_peer.load(Ordering::Relaxed)
+    }
+
+    /// See [`Link::room`].
+    pub(super) fn peer_room(&self, peer: NodeId) -> (bool, Option<NoRoom>) {
+        let links = self.0.probes.links.lock();
+        links.get(&peer).map_or((false, None), Link::room)
     }
 
     /// Whether `witness` reports that it has reached `peer` for a while. A peer that has just started does not count,
@@ -238,12 +329,15 @@ impl Node {
         let (older, now) = (self.members_below(PROBES_SINCE), Instant::now());
         let (mut links, mut due) = (self.0.probes.links.lock(), Vec::new());
         links.retain(|id, _| peers.contains_key(id));
+        let has_short_peer = links.values().any(|link| link.shortage.is_some());
+        (self.0.probes.has_short_peer).store(has_short_peer, Ordering::Relaxed);
         for (id, peer) in &peers {
             let link = links.entry(*id).or_insert_with(|| Link::new(now));
+            link.is_connected = peer.connected;
             let is_recent =
                 |(at, connection)| connection == peer.reconnects && now < at + PROBE_EVERY;
             if peer.connected && older.contains(id) {
-                link.record(Answer::default(), now);
+                link.record(*id, Answer::default(), now);
             } else if peer.connected && !link.probed.is_some_and(is_recent) {
                 link.probed = Some((now, peer.reconnects));
                 due.push(*id);
@@ -251,7 +345,7 @@ impl Node {
         }
         drop(links);
         due.into_iter().for_each(|id| self.send_probe(id, None));
-        match peers.values().all(|peer| peer.connected) {
+        match peers.values().all(|peer| peer.connected) && !self.is_any_member_short() {
             true => PROBE_EVERY,
             false => LOOK_SOON,
         }
@@ -263,5 +357,30 @@ impl Node {
             answer,
         };
         (self.0.transport).send(to, PROBES, probe.encode_to_vec().into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_of_an_earlier_release_has_room_unless_it_is_unfit() {
+        for (fitness, has_room) in [
+            (None, true),
+            (Some(Fitness::Fit), true),
+            (Some(Fitness::Doubtful), true),
+            (Some(Fitness::Unfit), false),
+        ] {
+            let answer = Answer {
+                fitness: fitness.map(Into::into),
+                ..Answer::default()
+            };
+            let mut link = Link::new(Instant::now());
+            link.is_connected = true;
+            // A time in the future keeps the answer fresh on a busy machine.
+            link.record(NodeId(2), answer, Instant::now() + 100 * FRESH);
+            assert_eq!(link.room(), (has_room, None), "{fitness:?}");
+        }
     }
 }

@@ -1,6 +1,12 @@
-//! The check that the node's disk has space for client writes.
+//! The rule that decides whether there is room for a client's write.
+//!
+//! Every member stores every committed write, whoever has accepted it. Reads and deletions need the leader and a majority, so
+//! a write is accepted if those have room. The members learn of each other's shortages from the [probes](super::probes).
+//!
+//! A member that is down cannot acknowledge a deletion, so it does not count as having room. But a write is refused only if some
+//! member is known to be short. Missing reports alone refuse nothing.
 
-use crate::{GroupId, MemoryFull, Node, NodeId};
+use crate::{GroupId, MemoryFull, Node, NodeId, majority};
 use quorate_storage::{Claim, Options, Room, Shortage};
 use std::path::Path;
 
@@ -18,7 +24,7 @@ pub(super) fn fit_to_disk(mut options: Options, dir: &Path) -> Options {
     options
 }
 
-/// The node's disk is nearly full. What it has promised is safe; a service should refuse writes until there is space.
+/// A member's disk is nearly full. What it has promised is safe; a service should refuse writes until there is space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the disk of member {} is nearly full ({} MiB free, {} MiB needed): delete data or free space on it, and writes are accepted again",
@@ -46,19 +52,31 @@ pub enum NoRoom {
     Memory(#[from] MemoryFull),
 }
 
+impl NoRoom {
+    pub(crate) fn of_disk(self) -> Option<DiskFull> {
+        match self {
+            NoRoom::Disk(full) => Some(full),
+            NoRoom::Memory(_) => None,
+        }
+    }
+}
+
+/// Selects the shortages that a check considers, and turns them into its error.
+pub(crate) type Select<E> = fn(NoRoom) -> Option<E>;
+
 impl Node {
-    /// Both [`Node::check_space`] and [`Node::check_memory`].
+    /// Like [`Node::check_space`], but a member also lacks room if it fails [`Node::check_memory`].
     ///
     /// # Errors
     ///
     /// If a service should store nothing more for clients.
     pub fn check_room(&self) -> Result<(), NoRoom> {
-        self.check_space()?;
-        Ok(self.check_memory()?)
+        self.check_members(Some(self.id()), Some)
     }
 
-    /// Checks that there is enough disk space; call it before accepting a client's write. Cheap: free space is measured
-    /// in the background.
+    /// Checks that this member and a majority have enough disk space; call it before accepting a client's write. Cheap: free
+    /// space is measured in the background. For a replica, use [`Replica::check_space`](crate::Replica::check_space), which
+    /// also passes at a follower that is short.
     ///
     /// 64 MiB must be free, or an eighth of a smaller disk, and also the room for the next snapshot or image of each group. So a
     /// service that checks only the writes that store something can still delete data on a full disk, and get the space back.
@@ -67,10 +85,63 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// If the disk is nearly full.
+    /// The shortage of a member that the write needs.
     pub fn check_space(&self) -> Result<(), DiskFull> {
+        self.check_members(Some(self.id()), NoRoom::of_disk)
+    }
+
+    /// [`Node::check_room`] for a protocol without a leader, whose writes need no particular member.
+    #[doc(hidden)]
+    pub fn check_majority_room(&self) -> Result<(), NoRoom> {
+        self.check_members(None, Some)
+    }
+
+    /// [`Node::check_room`] for data that only this member stores.
+    #[doc(hidden)]
+    pub fn check_own_room(&self) -> Result<(), NoRoom> {
+        self.check_own_space()?;
+        Ok(self.check_memory()?)
+    }
+
+    pub(crate) fn check_own_space(&self) -> Result<(), DiskFull> {
         let shortage = self.0.log.shortage();
         shortage.map_or(Ok(()), |shortage| Err(self.disk_full(shortage)))
+    }
+
+    /// While this is false, every write passes without a look at the members.
+    pub(crate) fn is_any_member_short(&self) -> bool {
+        self.has_short_peer() || self.check_own_room().is_err()
+    }
+
+    fn check_members<E>(&self, leader: Option<NodeId>, select: Select<E>) -> Result<(), E> {
+        if !self.is_any_member_short() {
+            return Ok(());
+        }
+        let members = Vec::from_iter(self.peer_silences().into_keys().chain([self.id()]));
+        self.check_voters(leader, &members, select)
+    }
+
+    /// Checks that `leader` and a majority of `voters` have room.
+    pub(crate) fn check_voters<E>(
+        &self,
+        leader: Option<NodeId>,
+        voters: &[NodeId],
+        select: Select<E>,
+    ) -> Result<(), E> {
+        let (mut with_room, mut refusal) = (0, None);
+        for &voter in voters {
+            let (is_working, shortage) = match voter == self.id() {
+                true => (true, self.check_own_room().err()),
+                false => self.peer_room(voter),
+            };
+            match shortage.and_then(select) {
+                Some(full) if Some(voter) == leader => return Err(full),
+                Some(full) => refusal = Some(full),
+                None => with_room += usize::from(is_working),
+            }
+        }
+        let refusal = refusal.filter(|_| with_room < majority(voters.len()));
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Claims the space for a copy of `bytes` in the data directory, such as an image. This can succeed while

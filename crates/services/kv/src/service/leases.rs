@@ -58,7 +58,7 @@ impl Leases {
     /// Begins to append a checkpoint, if one is due and may be written.
     fn checkpoint(&self, replica: &Replica<Map>, map: &Map, now_ms: u64) -> Option<JoinHandle<()>> {
         // On a full disk, a recorded deadline would make keep-alives wait for space.
-        if !not_upgraded(replica, map).is_empty() || replica.node().check_room().is_err() {
+        if !not_upgraded(replica, map).is_empty() || replica.check_room().is_err() {
             return None;
         }
         let checkpoint = self.tracker.lock().checkpoint(now_ms, map.claims())?;

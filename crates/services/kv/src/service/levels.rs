@@ -343,8 +343,7 @@ impl Levels for LevelsService {
         let operation = match request.value {
             None => policy.delete(),
             Some(value) => {
-                self.check_room()
-                    .map_err(|full| self.unless_peer_is_fit(full))?;
+                self.check_room()?;
                 // A copy, so that the store does not keep the buffer of a whole message.
                 let put = policy.put(Bytes::copy_from_slice(&value));
                 put.map_err(|why| {

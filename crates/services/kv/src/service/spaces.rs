@@ -67,18 +67,10 @@ impl KvService {
 }
 
 impl LevelsService {
-    /// Refuses what needs space on this member's disk or in its memory while there is little.
+    /// Refuses a write to an AP space while the majority lacks room.
     pub(super) fn check_room(&self) -> Result<(), Status> {
-        let room = self.kv.replica.node().check_room();
+        let room = self.kv.replica.node().check_majority_room();
         room.map_err(|full| NO_ROOM.status(Code::FailedPrecondition, full))
-    }
-
-    /// Turns a refusal into one that sends the client to the other members, if one of them would accept the write.
-    pub(super) fn unless_peer_is_fit(&self, no_room: Status) -> Status {
-        match self.kv.replica.node().has_fit_peer() {
-            true => NO_ROOM.attach(quorate_client::elsewhere(no_room.message(), "")),
-            false => no_room,
-        }
     }
 
     /// The catalog with all changes that were completed before this call.

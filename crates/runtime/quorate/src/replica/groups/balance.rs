@@ -3,7 +3,7 @@
 //! Each group prefers one of its voters, by its number. That voter is the first to stand after a start. A member that was
 //! down has lost its groups to the others, and [`Node::balance_leaders`] hands them back.
 //!
-//! One task decides both, and gives a group only to a [fit](Fitness) member. So neither can undo the other.
+//! One task decides both, and returns a group only to a [fit](Fitness) member. So neither can undo the other.
 
 use crate::checksums::Checksums;
 use crate::node::Fitness;
@@ -48,8 +48,8 @@ pub(in crate::replica) fn preferred(group: GroupId, voters: &[NodeId]) -> Option
 #[derive(Clone)]
 struct Situation {
     is_unfit: bool,
-    /// Whether this member's only trouble is a lack of disk space or memory.
-    is_short: bool,
+    /// Whether this member's trouble justifies a successor that is on probation.
+    may_try_doubtful: bool,
     /// Whether this member's trouble justifies a successor whose fitness is unknown.
     may_try_unknown: bool,
     is_balancing: bool,
@@ -66,48 +66,32 @@ struct Move {
 }
 
 impl Situation {
-    /// Decides for a group that this member leads. `others` are those of its `voters` that may take over.
-    fn decide(
-        &self,
-        preferred: Option<NodeId>,
-        voters: &[NodeId],
-        others: &[NodeId],
-        differs: bool,
-    ) -> Option<Move> {
+    /// Decides for a group that this member leads. `others` are those of its voters that may take over.
+    fn decide(&self, preferred: Option<NodeId>, others: &[NodeId], differs: bool) -> Option<Move> {
         let with = |fitness| {
             let has = |id: &NodeId| self.steady.get(id) == Some(&fitness);
             Vec::from_iter(others.iter().copied().filter(has))
         };
         let (fit, unknown) = (with(Some(Fitness::Fit)), with(None));
+        let doubtful = with(Some(Fitness::Doubtful));
         let is_resignation = self.is_unfit || differs;
         let to = if !is_resignation {
             let is_due = |id: &NodeId| fit.contains(id) || unknown.contains(id);
             Vec::from_iter(preferred.filter(|id| self.is_balancing && is_due(id)))
-        } else if self.is_short && !differs && !self.has_fit_majority(voters) {
-            // A successor would accept writes until a majority is full, and then not even a deletion could commit.
-            Vec::new()
         } else if !fit.is_empty() {
             fit
+        } else if self.may_try_doubtful && !doubtful.is_empty() {
+            doubtful
         } else if !unknown.is_empty() && !self.is_balancing && (self.may_try_unknown || differs) {
             // A member of an earlier release may be fit. If it balanced leaders, it would hand the group back.
             unknown
         } else if differs {
             // This leader gives wrong answers or none, and sends its state to members that need a snapshot.
-            [
-                unknown,
-                with(Some(Fitness::Doubtful)),
-                with(Some(Fitness::Unfit)),
-            ]
-            .concat()
+            [unknown, doubtful, with(Some(Fitness::Unfit))].concat()
         } else {
             Vec::new()
         };
         (!to.is_empty()).then_some(Move { to, is_resignation })
-    }
-
-    fn has_fit_majority(&self, voters: &[NodeId]) -> bool {
-        let is_fit = |id: &NodeId| self.steady.get(id) == Some(&Some(Fitness::Fit));
-        voters.iter().copied().filter(is_fit).count() > voters.len() / 2
     }
 
     /// The situation once the doubtful peers have become fit.
@@ -155,13 +139,13 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for Led<S> {
         let voters = known.members.voters.clone();
         let preferred = preferred(self.relay.group(), &voters).filter(|_| known.is_settled());
         let minority = self.checksums.comparison().minority;
-        let mut agreeing = voters.clone();
+        let mut agreeing = voters;
         agreeing.retain(|id| !minority.contains(id));
         let mut quick = agreeing.clone();
         quick.retain(|id| !shared.store_lags.is_slow(*id));
-        match situation.decide(preferred, &voters, &quick, differs) {
+        match situation.decide(preferred, &quick, differs) {
             // A successor whose store lags is better than a leader whose copy differs.
-            None if differs => situation.decide(preferred, &voters, &agreeing, differs),
+            None if differs => situation.decide(preferred, &agreeing, differs),
             due => due,
         }
     }
@@ -273,12 +257,15 @@ impl Looks {
             node.start_probes();
         }
         let refuses_clients = finding.as_ref().is_some_and(Finding::refuses_clients);
+        let lacks_room = finding.as_ref().is_some_and(Finding::is_shortage);
+        // A successor would refuse the writes too, or, if it runs an earlier release, fill the majority with them.
+        let may_move = !lacks_room || node.check_majority_room().is_ok();
         let situation = Situation {
-            is_unfit: fitness == Fitness::Unfit,
-            is_short: finding.as_ref().is_some_and(Finding::is_shortage),
+            is_unfit: may_move && fitness == Fitness::Unfit,
+            may_try_doubtful: lacks_room,
             // After a resignation, the group may have come back from just such a member.
             may_try_unknown: refuses_clients && !node.has_resigned(),
-            is_balancing: balance.is_balancing.load(Ordering::Relaxed),
+            is_balancing: may_move && balance.is_balancing.load(Ordering::Relaxed),
             steady: self.steady_peers(node),
         };
         self.log_wait(node, &situation);
@@ -394,18 +381,13 @@ mod tests {
     fn successors(reasons: &str, second: Option<Fitness>, third: Option<Fitness>) -> Vec<u32> {
         let situation = Situation {
             is_unfit: reasons.contains("unfit"),
-            is_short: reasons.contains("short"),
+            may_try_doubtful: reasons.contains("short"),
             may_try_unknown: !reasons.contains("again"),
             is_balancing: reasons.contains("balancing"),
             steady: [(NodeId(2), second), (NodeId(3), third)].into(),
         };
         let voters = [1, 2, 3].map(NodeId);
-        let due = situation.decide(
-            Some(NodeId(2)),
-            &voters,
-            &voters,
-            reasons.contains("differs"),
-        );
+        let due = situation.decide(Some(NodeId(2)), &voters, reasons.contains("differs"));
         Vec::from_iter(due.into_iter().flat_map(|it| it.to).map(|id| id.0))
     }
 
@@ -420,8 +402,8 @@ mod tests {
             ("unfit", None, Some(Unfit), vec![2]),
             ("unfit again", None, Some(Unfit), vec![]),
             ("unfit, short", Some(Fit), Some(Fit), vec![2, 3]),
-            ("unfit, short", Some(Unfit), Some(Fit), vec![]),
-            ("unfit, short", None, Some(Fit), vec![]),
+            ("unfit, short", Some(Doubtful), Some(Fit), vec![3]),
+            ("unfit, short", Some(Doubtful), Some(Unfit), vec![2]),
             ("unfit, short, differs", Some(Unfit), Some(Fit), vec![3]),
             ("differs again", None, Some(Unfit), vec![2]),
             ("unfit, balancing", None, Some(Unfit), vec![]),

@@ -17,7 +17,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// A member is *unfit* while it is short of disk space or memory, its certificate has expired, its state differs from the
     /// majority, or another of its node's [findings](Node::findings) makes it unready. An unfit leader hands over by itself
-    /// as soon as another member is fit, even if it was named as `to`. One that only lacks room waits until a majority is fit.
+    /// as soon as another member is fit, even if it was named as `to`. One that only lacks room does so once a majority has room.
     ///
     /// A node that is [shut down](crate::Node::shutdown) does so first.
     ///

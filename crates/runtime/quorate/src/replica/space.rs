@@ -1,0 +1,50 @@
+//! The check that a group has room for a client's write.
+
+use crate::node::Select;
+use crate::stored::{Store, StoredReplica};
+use crate::{DiskFull, NoRoom, Replica, StateMachine};
+
+impl<S: StateMachine> Replica<S> {
+    /// Checks that the leader and a majority of the voters have disk space and memory. Call it before you accept a command
+    /// that stores data, and let commands that delete data pass. It is cheap, and every member gives the same answer.
+    ///
+    /// [`Node::check_space`](crate::Node::check_space) and [`Node::check_memory`](crate::Node::check_memory) describe the limits.
+    /// While a voter is short, one that is down does not count as having room.
+    ///
+    /// # Errors
+    ///
+    /// The shortage of a member that the write needs.
+    pub fn check_room(&self) -> Result<(), NoRoom> {
+        self.check_voters(Some)
+    }
+
+    /// Like [`Replica::check_room`], but ignores the memory.
+    ///
+    /// # Errors
+    ///
+    /// The shortage of a member that the write needs.
+    pub fn check_space(&self) -> Result<(), DiskFull> {
+        self.check_voters(NoRoom::of_disk)
+    }
+
+    fn check_voters<E>(&self, select: Select<E>) -> Result<(), E> {
+        let (node, shared) = (self.node(), &self.0.shared);
+        if !node.is_any_member_short() {
+            return Ok(());
+        }
+        let members = shared.members().borrow().members.clone();
+        node.check_voters(shared.leader(), &members.voters, select)?;
+        node.check_voters(shared.leader(), &members.outgoing, select)
+    }
+}
+
+impl<S: Store> StoredReplica<S> {
+    /// See [`Replica::check_space`].
+    ///
+    /// # Errors
+    ///
+    /// The shortage of a member that the write needs.
+    pub fn check_space(&self) -> Result<(), DiskFull> {
+        self.log().check_space()
+    }
+}
