@@ -281,8 +281,6 @@ async fn open(
 
 fn store_options(config: &Config) -> StoreOptions {
     let mut options = StoreOptions::default();
-    // A keep-alive that waits for room could be overtaken by the expiry of its lease.
-    options.limits_backlog_time = false;
     options.tuning = config.tuning.clone();
     options.max_wait = config.request_timeout();
     options.max_reads = READS_MAX;

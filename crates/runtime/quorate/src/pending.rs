@@ -10,7 +10,11 @@ use std::hash::Hash;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::Waker;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
+
+/// The shortest time between two warnings about a limit.
+const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// Pending requests, each identified by an `R` and answered by an `A`.
 #[derive(Debug)]
@@ -35,8 +39,8 @@ struct Waiting<R, A> {
     requests: HashMap<R, Caller<A>, ahash::RandomState>,
     bytes: usize,
     stopped: bool,
-    /// See [`Pending::set_congested`].
-    room: Option<u32>,
+    /// When the log last named a limit that was reached.
+    warned_at: Option<Instant>,
     /// See [`Pending::set_paused`].
     is_paused: bool,
     /// Whether [`Pending::remind`] will be called again.
@@ -95,7 +99,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 requests: HashMap::default(),
                 bytes: 0,
                 stopped: false,
-                room: None,
+                warned_at: None,
                 is_paused: false,
                 has_reminders: false,
             }),
@@ -119,7 +123,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     }
 
     /// Like [`Pending::enter`]. `reminder` is woken once if the request is still pending at the second call of [`Pending::remind`].
-    /// A request that `is_urgent` is accepted also under congestion and during [`Pending::finish`].
+    /// A request that `is_urgent` is accepted also during [`Pending::finish`].
     #[inline]
     pub(crate) fn enter_with(
         &self,
@@ -138,8 +142,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
-        let room = waiting.room.filter(|_| bytes > 0 && !is_urgent);
-        let is_full = too_long || room == Some(0) || waiting.requests.len() >= self.limit;
+        let is_full = too_long || waiting.requests.len() >= self.limit;
         if reminder.is_some() && !std::mem::replace(&mut waiting.has_reminders, true) {
             self.needs_reminders.notify_one();
         }
@@ -150,7 +153,10 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 (earlier.answer, earlier.reminder) = (sender, reminder);
                 Ok(Entered { answer, new: false })
             }
-            Entry::Vacant(_) if is_full => Err(Rejected::Busy),
+            Entry::Vacant(_) if is_full => Err(match too_long {
+                true => busy(&mut waiting.warned_at, self.limit_bytes, "bytes"),
+                false => busy(&mut waiting.warned_at, self.limit, "requests"),
+            }),
             Entry::Vacant(place) => {
                 place.insert(Caller {
                     answer: sender,
@@ -159,9 +165,6 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                     is_old: false,
                 });
                 waiting.bytes = waiting.bytes.saturating_add(bytes);
-                if let Some(room) = room {
-                    waiting.room = Some(room - 1);
-                }
                 Ok(Entered { answer, new: true })
             }
         }
@@ -210,9 +213,13 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         due.into_iter().for_each(Waker::wake);
     }
 
-    /// Accepts only `room` more requests that have contents, and rejects further ones as busy. `None` ends the congestion.
-    pub(crate) fn set_congested(&self, room: Option<u32>) {
-        self.waiting.lock().room = room;
+    /// Fails if less than an eighth of the limit on requests is left.
+    pub(crate) fn check_reserve(&self) -> Result<(), Rejected> {
+        let (mut waiting, most) = (self.waiting.lock(), self.limit - self.limit / 8);
+        match waiting.requests.len() > most {
+            true => Err(busy(&mut waiting.warned_at, most, "requests")),
+            false => Ok(()),
+        }
     }
 
     /// While `is_paused`, rejects all requests as busy.
@@ -295,6 +302,16 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// Logs which limit has refused a request. The released errors have no field for it.
+#[cold]
+fn busy(warned_at: &mut Option<Instant>, limit: usize, unit: &str) -> Rejected {
+    if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+        *warned_at = Some(Instant::now());
+        tracing::warn!("requests are refused, because at most {limit} {unit} may be pending");
+    }
+    Rejected::Busy
 }
 
 impl<R: Eq + Hash, A> Waiting<R, A> {

@@ -83,8 +83,7 @@
 //!
 //! # What is bounded
 //!
-//! The requests that wait, in number, in bytes of their commands, and in the time that applying them will take (beyond it:
-//! [`SubmitError::Busy`]); the changes
+//! The requests that wait, in number and in bytes of their commands (beyond it: [`SubmitError::Busy`]); the changes
 //! that a subscriber may be behind (beyond it: [`Lagged`]); and what the driver, the transport and the record log bound
 //! themselves. Bytes are as [`StateMachine::size_bytes`] reports them. That function is optional: without it, a command
 //! that owns memory is measured by encoding it.
@@ -208,18 +207,15 @@ fn declared_length<S: StateMachine>(command: &S::Command) -> Option<usize> {
     (is_whole || bytes != size_of_val(command)).then_some(bytes)
 }
 
-/// The [`length`] of a new command, if the other members can decode it. One encoding serves both purposes. The result is at
-/// least 1, because requests without bytes are never refused for a backlog.
+/// The [`length`] of a new command, if the other members can decode it. One encoding serves both purposes.
 fn checked_length<S: StateMachine<Command: Wire>>(
     command: &S::Command,
 ) -> Result<usize, Unreadable> {
     if !S::Command::READ_BACK {
-        return Ok(length::<_, S>(command).max(1));
+        return Ok(length::<_, S>(command));
     }
     let encoded = quorate_wire::read_back::encode_command(command)?;
-    Ok(declared_length::<S>(command)
-        .unwrap_or(encoded.len())
-        .max(1))
+    Ok(declared_length::<S>(command).unwrap_or(encoded.len()))
 }
 
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.

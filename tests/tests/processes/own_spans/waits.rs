@@ -398,8 +398,7 @@ async fn a_read_of_a_locked_key_has_one_wait_although_other_keys_are_unlocked() 
 
 /// Runs `request` while `leader` delays new commands because of a backlog.
 ///
-/// At the pace of the slow commands, the quick ones behind them seem to need more than two seconds. The slow ones take
-/// less than the second after which callers would be refused.
+/// At the pace of the slow commands, the quick ones behind them seem to need more than a second.
 async fn during_backlog(
     leader: &Replica<Sleeper>,
     request: impl Future<Output = String>,
@@ -462,9 +461,8 @@ async fn each_wait_of_a_replica_has_a_span() {
             "write > wait for backlog",
             case(during_backlog(&cluster[leader], answered(write(leader)))),
         ),
-        // A write in the caller's own session waits before its span begins.
         (
-            "test > wait for backlog",
+            "write > wait for backlog",
             case(async {
                 let replica = &cluster[leader];
                 let session = replica.as_leader().open_session().await.unwrap();

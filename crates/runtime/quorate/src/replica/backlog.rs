@@ -1,97 +1,245 @@
-//! The limit on the time that a replica needs for the commands that it has accepted.
+//! The queue in which commands wait, in the order of their arrival, while the leader applies them more slowly than they come.
 //!
-//! A limit on their number does not bound that time, and a command stays in the log when its caller gives up. Callers with
-//! timeouts could therefore queue minutes of work, and timers would wait behind it.
+//! A command stays in the log when its caller gives up, so callers with timeouts could pile up minutes of work there. A leader
+//! that is behind therefore keeps only about a second of work in its log. Other commands wait here, and leave when their
+//! callers give up. All commands use this one queue, so the tick of a timer cannot overtake the renewal of a lease.
 //!
-//! The time is estimated from the latest commands. Later ones may be much quicker, so a long estimate at first only makes
-//! new callers wait. They are refused once the replica has really been behind for a second.
+//! A follower forwards its commands at once, because the leader can order only the commands that it knows. A queued command is
+//! also [pending](crate::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
 
+use super::SubmitError;
+use super::engine::{Engine, EngineHandle};
 use super::outputs::Shared;
-use crate::{Index, StateMachine};
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use crate::spans::Fallible;
+use crate::{NodeId, StateMachine};
+use parking_lot::Mutex;
+use quorate_raft::{Command, Request};
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
-/// New commands are not accepted while the waiting ones are expected to take longer than this.
-const ESTIMATE_MAX: Duration = Duration::from_secs(2);
+/// The work in the log of a leader that is behind, at the pace of the latest commands. It must outlast a commit.
+const LOG_TIME: Duration = Duration::from_secs(1);
 
-/// Callers are refused only after the replica has been behind for this time without a break.
-const BURST_MAX: Duration = Duration::from_secs(1);
+/// The log takes this many commands more, because a commit needs several turns, and each turn can apply a long command.
+const COMMIT_TURNS: u128 = 4;
 
-/// Whether a new command is accepted, delayed or refused.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Admission {
-    #[default]
-    Accept,
-    /// The caller waits. A call that cannot wait is accepted.
-    Delay,
-    /// So many commands are accepted, and further ones are refused. Without a number, all callers that have waited would enter
-    /// together as soon as there is room for one.
-    Limit(u32),
+/// A follower repeats a forwarded command while its caller waits. A command counts as abandoned after this many repetitions
+/// are missing, because a member of release 0.8 or earlier does not withdraw it.
+const MISSED_REPETITIONS: u32 = 3;
+
+/// So many other commands must have entered the log too, because one long command can keep a member from sending or receiving.
+const MISSED_COMMANDS: u64 = 8;
+
+/// The queue of one replica.
+pub(super) struct Backlog<S: StateMachine> {
+    /// False while commands can skip `queue`, which is then empty. It changes under that lock.
+    is_behind: AtomicBool,
+    queue: Mutex<Queue<S>>,
+    /// The machine, and the time between two repetitions of a forwarded command.
+    engine: OnceLock<(Weak<dyn Engine<S>>, Duration)>,
 }
 
-impl Admission {
-    pub(super) fn put_into_effect<S: StateMachine>(self, shared: &Shared<S>) {
-        // First, so that a caller that has waited is refused.
-        shared.waiting.set_congested(match self {
-            Admission::Limit(room) => Some(room),
-            Admission::Accept | Admission::Delay => None,
-        });
-        (shared.delays_commands).store(self == Admission::Delay, Ordering::SeqCst);
-    }
-}
-
-/// The recent work of a replica or a store.
-#[derive(Default)]
-pub(crate) struct Backlog {
-    /// The total time of the consecutive batches that have run out of time.
-    behind_for: Duration,
-    /// The time for one command in the latest of them.
+struct Queue<S: StateMachine> {
+    /// The requests by the number of their arrival.
+    order: BTreeMap<u64, Request>,
+    commands: HashMap<Request, Queued<S>>,
+    arrived: u64,
+    admitted: u64,
+    /// The time for one command in the latest batch; zero unless that batch has run out of time.
     pace: Duration,
+    /// The most commands that the log may have for the state machine.
+    window: u64,
+    /// The commands that may enter the log before the next batch ends.
+    room: u64,
+    /// Whether a store's limits on bytes are reached.
+    is_closed: bool,
+    /// The ends of the first and the latest batch of the latest time in which the replica was behind.
+    behind: Range<Instant>,
 }
 
-impl Backlog {
-    /// Notes that a batch has ended after `applied` commands, while others are `waiting`. `overrun` is the duration of the
-    /// batch if it has run out of time.
-    pub(crate) fn note(
-        &mut self,
-        applied: u64,
-        waiting: u64,
-        overrun: Option<Duration>,
-    ) -> Admission {
-        let Some(duration) = overrun else {
-            *self = Backlog::default();
-            return Admission::Accept;
+struct Queued<S: StateMachine> {
+    arrival: u64,
+    command: Command<S>,
+    /// The member of the latest caller.
+    from: NodeId,
+    /// The time and [`Queue::admitted`] when that caller last asked.
+    asked: (Instant, u64),
+    wait: Fallible,
+}
+
+impl<S: StateMachine> Backlog<S> {
+    pub(super) fn new() -> Self {
+        let now = Instant::now();
+        let queue = Queue {
+            order: BTreeMap::new(),
+            commands: HashMap::new(),
+            arrived: 0,
+            admitted: 0,
+            pace: Duration::ZERO,
+            window: u64::MAX,
+            room: u64::MAX,
+            is_closed: false,
+            behind: now..now,
         };
-        let [applied, waiting] = [applied, waiting].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
-        let pace = duration / applied.max(1);
-        // One slow batch refuses nothing, because the process may only have been paused.
-        let lasting_pace = std::mem::replace(&mut self.pace, pace).min(pace);
-        self.behind_for += duration;
-        match ESTIMATE_MAX.as_nanos().checked_div(lasting_pace.as_nanos()) {
-            Some(most) if self.behind_for > BURST_MAX => {
-                // A command that takes longer than the limit by itself must still be able to wait for its turn.
-                let most = u32::try_from(most).unwrap_or(u32::MAX).max(2);
-                Admission::Limit(most.saturating_sub(waiting))
-            }
-            _ if pace.saturating_mul(waiting) > ESTIMATE_MAX => Admission::Delay,
-            _ => Admission::Accept,
+        Backlog {
+            is_behind: AtomicBool::new(false),
+            queue: Mutex::new(queue),
+            engine: OnceLock::new(),
         }
+    }
+
+    pub(super) fn connect(&self, engine: &EngineHandle<S>, repetition: Duration) {
+        (self.engine).get_or_init(|| (Arc::downgrade(engine), repetition));
     }
 }
 
-/// Returns the function to call after each turn of a replica in memory, with the last applied entry, the end of the log, and
-/// the turn's overrun.
-pub(super) fn watch<S: StateMachine>(
-    shared: Arc<Shared<S>>,
-) -> impl FnMut(Index, Index, Option<Duration>) + Send + 'static {
-    let (mut backlog, mut present) = (Backlog::default(), Admission::Accept);
-    let mut applied_before = 0;
-    move |Index(applied), Index(last), overrun| {
-        let count = applied.saturating_sub(std::mem::replace(&mut applied_before, applied));
-        let admission = backlog.note(count, last.saturating_sub(applied), overrun);
-        if std::mem::replace(&mut present, admission) != admission || overrun.is_some() {
-            admission.put_into_effect(&shared);
+impl<S: StateMachine> Shared<S> {
+    /// Whether commands may have to wait for the log.
+    #[inline]
+    pub(super) fn is_behind(&self) -> bool {
+        self.backlog.is_behind.load(Relaxed)
+    }
+
+    /// The time that followers and observers may still need for the slow commands that this member has applied.
+    pub(super) fn follower_lag(&self) -> Duration {
+        let Range { start, end } = self.backlog.queue.lock().behind;
+        (end - start).min(LOG_TIME).saturating_sub(end.elapsed())
+    }
+
+    /// Queues the pending `command` of a caller at the member `from`, or returns it if it need not wait. A repetition keeps the
+    /// place of the first attempt, and is not queued again unless it `is_new`.
+    #[cold]
+    pub(super) fn enqueue(
+        &self,
+        command: Command<S>,
+        from: NodeId,
+        is_new: bool,
+        wait: &dyn Fn() -> Fallible,
+    ) -> Option<Command<S>> {
+        let (queue, request) = (&mut *self.backlog.queue.lock(), command.request());
+        let asked = (Instant::now(), queue.admitted);
+        if let Some(earlier) = queue.commands.get_mut(&request) {
+            (earlier.from, earlier.asked) = (from, asked);
+            return None;
         }
+        // The machine of a member that does not lead refuses the command.
+        if !is_new || self.leader() != Some(self.id) {
+            return Some(command);
+        }
+        // `admit` leaves no room while a command waits.
+        if queue.room > 0 && !queue.is_closed {
+            queue.room -= 1;
+            return Some(command);
+        }
+        // A full queue must not keep out reads, new sessions and hand-overs.
+        if let Err(rejected) = self.waiting.check_reserve() {
+            self.waiting.answer(&request, Err(rejected.into()));
+            return None;
+        }
+        queue.arrived += 1;
+        queue.order.insert(queue.arrived, request);
+        let queued = Queued {
+            arrival: queue.arrived,
+            command,
+            from,
+            asked,
+            wait: wait(),
+        };
+        queue.commands.insert(request, queued);
+        None
+    }
+
+    /// Removes a command whose caller at the member `from` has given up. Returns false if it is not queued, or if another
+    /// caller has repeated it.
+    pub(super) fn withdraw(&self, request: Request, from: NodeId) -> bool {
+        let mut queue = self.backlog.queue.lock();
+        let queued = queue.commands.get(&request).filter(|it| it.from == from);
+        let Some(arrival) = queued.map(|it| it.arrival) else {
+            return false;
+        };
+        if from == self.id && self.waiting.is_awaited(&request) {
+            return false;
+        }
+        queue.order.remove(&arrival);
+        queue.commands.remove(&request);
+        self.waiting.forget(&request);
+        true
+    }
+
+    /// Answers all queued commands with `error`. They have had no effect.
+    pub(super) fn refuse_queued(&self, error: SubmitError) {
+        let mut queue = self.backlog.queue.lock();
+        for request in std::mem::take(&mut queue.order).into_values() {
+            self.waiting.answer(&request, Err(error));
+        }
+        queue.commands = HashMap::new();
+    }
+
+    /// Notes that the state machine or the store has `applied` a batch of commands, and has others `left`. `overrun` is the
+    /// duration of the batch if it has run out of time.
+    #[inline]
+    pub(super) fn note_batch(&self, applied: u64, left: u64, overrun: Option<Duration>) {
+        if overrun.is_some() || self.is_behind() {
+            self.resize_window(applied, left, overrun.unwrap_or_default());
+        }
+    }
+
+    fn resize_window(&self, applied: u64, left: u64, overrun: Duration) {
+        let queue = &mut *self.backlog.queue.lock();
+        queue.behind.end = Instant::now();
+        if !self.is_behind() {
+            queue.behind.start = queue.behind.end;
+        }
+        let pace = overrun / u32::try_from(applied.max(1)).unwrap_or(u32::MAX);
+        // One slow batch limits nothing, because the process may only have been paused.
+        let lasting_pace = std::mem::replace(&mut queue.pace, pace).min(pace);
+        let most = LOG_TIME.as_nanos().checked_div(lasting_pace.as_nanos());
+        let most = most
+            .and_then(|it| u64::try_from(it + COMMIT_TURNS).ok())
+            .unwrap_or(u64::MAX);
+        // With nothing left, no further batch might come that would make room.
+        queue.window = match pace.is_zero() && (left == 0 || queue.order.is_empty()) {
+            true => u64::MAX,
+            // Quick commands double the window with each commit.
+            false => queue.window.saturating_add(applied).min(most),
+        };
+        queue.room = queue.window.saturating_sub(left);
+        self.admit(queue);
+    }
+
+    /// While `is_closed`, no command enters the log.
+    pub(super) fn set_closed(&self, is_closed: bool) {
+        let queue = &mut *self.backlog.queue.lock();
+        queue.is_closed = is_closed;
+        self.admit(queue);
+    }
+
+    /// Submits the commands for which the log has room. The lock keeps their order.
+    fn admit(&self, queue: &mut Queue<S>) {
+        while queue.room > 0
+            && !queue.is_closed
+            && let Some((engine, repetition)) = self.backlog.engine.get()
+            && let Some(engine) = engine.upgrade()
+            && let Some((_, request)) = queue.order.pop_first()
+            && let Some(mut queued) = queue.commands.remove(&request)
+        {
+            if queued.from != self.id
+                && queued.asked.0.elapsed() > *repetition * MISSED_REPETITIONS
+                && queue.admitted - queued.asked.1 >= MISSED_COMMANDS
+            {
+                self.waiting.forget(&request);
+                continue;
+            }
+            (queue.room, queue.admitted) = (queue.room - 1, queue.admitted + 1);
+            queued.wait.failure = None;
+            if let Err(error) = self.submit(&*engine, queued.command) {
+                self.waiting.answer(&request, Err(error));
+            }
+        }
+        let is_behind = queue.is_closed || queue.window < u64::MAX || !queue.pace.is_zero();
+        self.backlog.is_behind.store(is_behind, Relaxed);
     }
 }

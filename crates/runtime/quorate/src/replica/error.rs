@@ -110,7 +110,7 @@ pub enum SubmitError {
         /// The leader to try next, if known.
         leader: Option<NodeId>,
     },
-    /// Too many requests or bytes are pending, the replica is seconds behind, a command is too long, a query panicked, or a
+    /// Too many requests or bytes are pending, a command is too long, a query panicked, or a
     /// leadership transfer failed. The request had no effect and will have none.
     #[error(
         "too many pending requests (see max_waiting and max_waiting_bytes), a command that is too long, a query that panicked, or a failed leadership transfer"
@@ -203,8 +203,11 @@ pub enum RequestError {
         /// The leader.
         leader: NodeId,
     },
-    /// Too many requests or bytes are pending, or the replica is seconds behind. The request had no effect and will have none.
-    #[error("too many pending requests")]
+    /// Too many requests or bytes are pending, a store was busy for too long, or a new group does not have its members yet. The
+    /// request had no effect and will have none.
+    #[error(
+        "too many pending requests: the queue is full (max_waiting, max_waiting_bytes, max_sessions), a store had no room within max_wait, or the group is still starting"
+    )]
     Busy,
     /// The command is too long to be replicated. It had no effect and will have none.
     #[error("a command of {bytes} bytes is too long: it may have {most}")]

@@ -15,6 +15,7 @@ mod requests;
 mod service;
 mod store;
 
+pub(super) use requests::OnDrop;
 pub use service::{NotObservable, ObserverAccess};
 pub(super) use store::{KeptStore, ObservedStore, StoreFacts, Transfers};
 
@@ -115,7 +116,9 @@ pub enum ObserverError {
     #[error("member {} does not accept commands from observers", .0.0)]
     ReadOnly(NodeId),
     /// Too many requests or bytes are pending.
-    #[error("too many pending requests")]
+    #[error(
+        "too many pending requests: the observer has 1024 commands or 8 MiB, or a member has reached max_waiting or max_waiting_bytes"
+    )]
     Busy,
     /// The command is too long to be replicated.
     #[error("a command of {bytes} bytes is too long: it may have {most}")]

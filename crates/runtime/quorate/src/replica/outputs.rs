@@ -5,6 +5,8 @@
 
 mod pacing;
 
+use crate::replica::backlog::Backlog;
+use crate::replica::engine::Engine;
 use crate::replica::integrity::store_lags::StoreLags;
 use crate::replica::members::Known;
 use crate::replica::requests::batches::{BatchSubscribers, ChangeBatches};
@@ -14,7 +16,8 @@ use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{GroupId, Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
 use pacing::Pacing;
 use parking_lot::Mutex;
-use quorate_raft::{Output, Request};
+use quorate_driver::TrySubmitError;
+use quorate_raft::{Command, Output, Request};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -98,11 +101,10 @@ pub(crate) enum Answer<S: StateMachine> {
 
 /// State shared by the requests and the driver's task.
 pub(crate) struct Shared<S: StateMachine> {
-    id: NodeId,
+    pub(super) id: NodeId,
     /// The requests that wait.
     pub(crate) waiting: Pending<Request, Verdict<S>>,
-    /// Whether new commands wait before they enter; see [`Admission::Delay`](super::backlog::Admission::Delay).
-    pub(super) delays_commands: AtomicBool,
+    pub(super) backlog: Backlog<S>,
     /// Numbers of sessions to open and of reads.
     next: AtomicU64,
     leadership: watch::Receiver<Leadership>,
@@ -144,6 +146,22 @@ impl<S: StateMachine> Shared<S> {
     /// A number for an opening or a read.
     pub(crate) fn number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Gives `command` to the machine at once.
+    #[inline]
+    pub(super) fn submit(
+        &self,
+        engine: &dyn Engine<S>,
+        command: Command<S>,
+    ) -> Result<(), SubmitError> {
+        if let Command::Write { .. } = command {
+            self.has_later_write.store(true, Ordering::Relaxed);
+        }
+        engine.try_submit(command).map_err(|error| match error {
+            TrySubmitError::Full => SubmitError::Busy,
+            TrySubmitError::Closed(_) => SubmitError::Stopped,
+        })
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -259,7 +277,7 @@ impl<S: StateMachine> Outputs<S> {
         let shared = Shared {
             id,
             waiting: Pending::new(tuning.max_waiting, tuning.max_waiting_bytes),
-            delays_commands: AtomicBool::new(false),
+            backlog: Backlog::new(),
             // Members tell of the sessions that others open, now and before their restarts; a random
             // beginning keeps this node's numbers apart from those. The nonces that change the version have the highest bit.
             next: AtomicU64::new(rand::random::<u64>() >> 1),
@@ -389,6 +407,7 @@ impl<S: StateMachine> Outputs<S> {
                     .send_replace(Leadership { term, role, leader });
                 self.is_leader = role == RoleName::Leader;
                 if !self.is_leader {
+                    shared.refuse_queued(SubmitError::NotLeader { leader });
                     shared.waiting.abandon();
                 }
             }
@@ -414,8 +433,8 @@ impl<S: StateMachine> Drop for Outputs<S> {
         *self.shared.subscribers.lock() = Subscribers::Ended;
         self.shared.commits.notify_one();
         self.shared.batches.end();
+        self.shared.refuse_queued(SubmitError::Stopped);
         self.shared.waiting.stop();
-        self.shared.delays_commands.store(false, Ordering::Relaxed);
     }
 }
 

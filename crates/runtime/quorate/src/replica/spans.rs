@@ -201,7 +201,7 @@ impl WriteSpan {
         Fallible::new(child_span!(&write.span, "wait for leader"))
     }
 
-    /// The span of the wait until this member accepts commands again.
+    /// The span of the wait in the leader's [queue](super::backlog).
     pub(crate) fn wait_for_backlog(&self) -> Fallible {
         let span = |write: &OpenWrite| child_span!(&write.span, "wait for backlog");
         Fallible::new(self.0.as_deref().map_or_else(Span::none, span))

@@ -13,9 +13,7 @@ use super::requests::sessions::Sessions;
 use super::requests::{announce, anywhere, reminders};
 use super::snapshots::{Growth, Rooms, Snapshots};
 use super::versions::{self, Versions};
-use super::{
-    ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, backlog, length,
-};
+use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
 use crate::checksums::Checksums;
 use crate::node::{FINISH_TIMEOUT, RAFT, record_check};
 use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
@@ -183,8 +181,12 @@ where
             handle.observe_steps(shared.spans.observer::<S, M>(shared.members()));
         }
         if !has_store {
-            let mut observe = backlog::watch(shared.clone());
-            handle.observe_turns(move |it, overrun| observe(it.commit(), it.last_index(), overrun));
+            let (shared, mut before) = (shared.clone(), 0);
+            handle.observe_turns(move |machine, overrun| {
+                let (commit, last) = (machine.commit().0, machine.last_index().0);
+                let applied = commit.saturating_sub(std::mem::replace(&mut before, commit));
+                shared.note_batch(applied, last.saturating_sub(commit), overrun);
+            });
         }
         let raft = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>();
         let raft = raft.filter(|_| M::NAME == RAFT).cloned();

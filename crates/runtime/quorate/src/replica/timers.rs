@@ -18,9 +18,6 @@ const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The failures in a row after which the job logs a warning. A change of leader causes a few.
 const FAILURES_LOGGED: u32 = 20;
 
-/// A tick counts as no bytes, so that it is accepted while a backlog refuses other commands. A job has one tick at a time.
-const TICK_BYTES: usize = 0;
-
 type Condition = Box<dyn Fn(&Outlook) -> bool + Send>;
 
 /// A replica of either kind, with the user's two functions.
@@ -36,6 +33,12 @@ trait Timed: Send + Sync {
         request: (SessionId, u64),
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>>;
+
+    /// Lets the callers go first that have to open a session before they can submit their command. The log of a store does not
+    /// need this, because it opens sessions without waiting for the store.
+    fn wait_for_new_sessions(&self) -> Boxed<'_, Result<(), RequestError>> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 struct Bound<R, State, K: Ord, Command> {
@@ -65,10 +68,22 @@ where
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>> {
         let command = (self.command)(tick);
-        Box::pin(async move {
-            self.replica.measure(&command)?;
-            let outcome = (self.replica).apply_measured(session, sequence, command, TICK_BYTES);
-            Ok(!matches!(outcome.await?, Outcome::Expired))
+        let outcome = self.replica.apply_in(session, sequence, command);
+        Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
+    }
+
+    fn wait_for_new_sessions(&self) -> Boxed<'_, Result<(), RequestError>> {
+        let (shared, engine) = (&self.replica.0.shared, &self.replica.0.engine);
+        Box::pin(async {
+            if shared.is_behind() {
+                let reached = engine.reach(self.replica.last_entry().await?).await;
+                reached.map_err(|_| RequestError::Stopped)?;
+            }
+            let lag = shared.follower_lag();
+            if !lag.is_zero() {
+                sleep(lag).await;
+            }
+            Ok(())
         })
     }
 }
@@ -90,7 +105,7 @@ impl<S: Store, K: Ord + 'static> Timed for Bound<StoredReplica<S>, S::Reader, K,
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>> {
         let command = (self.command)(tick);
-        let outcome = (self.replica).apply_measured(session, sequence, command, Some(TICK_BYTES));
+        let outcome = self.replica.apply_in(session, sequence, command);
         Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
     }
 }
@@ -166,6 +181,9 @@ async fn step(
             Some(latest) => latest,
             None => (replica.new_session().await?, 0),
         };
+        if ticker.fires(&tick) {
+            replica.wait_for_new_sessions().await?;
+        }
         if !replica
             .submit(*session.insert((id, sequence + 1)), tick)
             .await?

@@ -91,6 +91,12 @@ impl Ticker {
         )
     }
 
+    /// Whether `tick`, which was just created, reaches the deadline of a running timer.
+    pub(crate) fn fires(&self, tick: &Tick) -> bool {
+        let first_due = self.seen.and_then(|seen| seen.outlook.first_due);
+        first_due.is_some_and(|due| to_nanos(due) <= tick.elapsed_nanos)
+    }
+
     /// Creates a tick, if one is due.
     pub(crate) fn tick(&mut self, now: Duration) -> Option<Tick> {
         self.due_at().filter(|due_at| *due_at <= now)?;

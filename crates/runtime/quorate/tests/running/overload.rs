@@ -1,66 +1,26 @@
 //! Replicas whose callers submit more than they can apply.
 
+mod leases;
+mod worker;
+
 use crate::stored;
 use quorate::stored::StoreOptions;
 use quorate::task::SpawnBoxed;
-use quorate::testing::{Cluster, simulate};
-use quorate::{GroupId, Index, Replica, RequestError, StateMachine, Tick, Timers, Tuning};
+use quorate::testing::simulate;
+use quorate::{RequestError, Tuning};
 use quorate_test_macros::uses_simulation;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use worker::{Caller, Command, SECOND, at_once, in_memory, observe, roles};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Worker(Timers<()>);
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Command {
-    Work { ms: u64 },
-    Set(Duration),
-    Tick(Tick),
-}
-
-quorate::wire_by_serde!(Command);
-
-impl StateMachine for Worker {
-    type Command = Command;
-    type Query = ();
-    type Response = ();
-
-    fn apply(&mut self, _: Index, command: &Command) {
-        match *command {
-            Command::Work { ms: 0 } => {}
-            Command::Work { ms } => std::thread::sleep(Duration::from_millis(ms)),
-            Command::Set(delay) => self.0.set((), delay),
-            Command::Tick(tick) => drop(self.0.advance(tick)),
-        }
-    }
-
-    fn query(&self, (): &()) {}
-
-    /// A command without a size takes time too.
-    fn size_bytes(_: &Command) -> usize {
-        0
-    }
-}
-
-async fn start() -> Cluster<Replica<Worker>> {
-    let cluster = Cluster::start(3, |node, _| {
-        let replica = Replica::start(node, GroupId(1), Tuning::default(), Worker::default())?;
-        replica.run_timers(|state| &state.0, Command::Tick);
-        Ok(replica)
-    });
-    cluster.await.unwrap()
-}
-
-/// Starts 100 callers that give each call up after 100 ms, and call again until `end`. Each returns how often it was refused.
+/// Starts 100 callers that give each call up after 100 ms, and call again until `end`. None may be refused.
 fn impatient_callers<F, T>(
     end: Instant,
     call: impl Fn() -> F + Clone + Send + 'static,
-) -> JoinSet<usize>
+) -> JoinSet<()>
 where
     F: Future<Output = Result<T, RequestError>> + Send,
 {
@@ -69,17 +29,10 @@ where
     for _ in 0..100 {
         let call = call.clone();
         callers.spawn_boxed(async move {
-            let mut refused = 0;
             while Instant::now() < end {
-                if matches!(
-                    timeout(CALL_TIMEOUT, call()).await,
-                    Ok(Err(RequestError::Busy))
-                ) {
-                    refused += 1;
-                    sleep(CALL_TIMEOUT).await;
-                }
+                let ended = timeout(CALL_TIMEOUT, call()).await;
+                assert_eq!(ended.ok().and_then(Result::err), None);
             }
-            refused
         });
     }
     callers
@@ -87,66 +40,145 @@ where
 
 #[uses_simulation]
 #[test]
-fn an_overloaded_replica_answers_busy_and_its_timers_fire() {
+fn abandoned_commands_do_not_pile_up_at_any_member_and_timers_fire() {
     simulate(1, async || {
-        let cluster = start().await;
-        let leader = cluster.leader().await.unwrap();
-        let follower = crate::service::others(&cluster, leader)[0];
-        for (id, as_leader) in [(leader, false), (follower, false), (leader, true)] {
-            let (replica, began) = (cluster[id].clone(), Instant::now());
-            let set = replica.apply(Command::Set(Duration::from_secs(3)));
-            set.await.unwrap();
-            let (session, sequence) = (
-                replica.new_session().await.unwrap(),
-                Arc::new(AtomicU64::new(1)),
-            );
-            let callers = impatient_callers(began + Duration::from_secs(12), move || {
-                let (replica, sequence) = (replica.clone(), sequence.fetch_add(1, Relaxed));
-                async move {
-                    let work = Command::Work { ms: 20 };
-                    match as_leader {
-                        true => Ok(replica
-                            .as_leader()
-                            .write(session, sequence, work)
-                            .await
-                            .map(drop)?),
-                        false => replica.apply(work).await,
-                    }
-                }
-            });
-            let fired = cluster[id].wait_for(|state| state.0.is_empty().then_some(()));
-            assert_eq!(timeout(Duration::from_secs(10), fired).await, Ok(Ok(())));
-            assert!(callers.join_all().await.iter().all(|refused| *refused > 0));
-
-            // The replica works off what it has accepted, and then accepts commands again.
-            sleep(Duration::from_secs(7)).await;
-            let quick = cluster[id].apply(Command::Work { ms: 0 });
-            assert_eq!(timeout(Duration::from_secs(1), quick).await, Ok(Ok(())));
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let (replica, sequence) = (cluster[leader].clone(), Arc::new(AtomicU64::new(1)));
+        let session = replica.new_session().await.unwrap();
+        let as_leader = Caller::new(move |command| {
+            let (replica, sequence) = (replica.clone(), sequence.fetch_add(1, Relaxed));
+            async move {
+                let written = replica.as_leader().write(session, sequence, command).await;
+                Ok(written.map(drop)?)
+            }
+        });
+        let members = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        for caller in members.into_iter().chain([as_leader, observe(&cluster)]) {
+            let began = Instant::now();
+            caller.apply(Command::Set(0, 3 * SECOND)).await.unwrap();
+            let shared = caller.clone();
+            let work = move || shared.apply(Command::Work { ms: 20 });
+            let callers = impatient_callers(began + 10 * SECOND, work);
+            let fired = cluster[leader].wait_for(|state| state.timers.is_empty().then_some(()));
+            assert_eq!(timeout(10 * SECOND, fired).await, Ok(Ok(())));
+            callers.join_all().await;
+            let quick = caller.apply(Command::Work { ms: 0 });
+            assert_eq!(timeout(3 * SECOND, quick).await, Ok(Ok(())));
         }
+    });
+}
+
+/// Like a member of release 0.8, one that has crashed does not withdraw its commands.
+#[uses_simulation]
+#[test]
+fn forwarded_commands_leave_the_queue_when_they_are_no_longer_repeated() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let [near, far] = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        at_once(&far, 50, 0).join_all().await;
+        let first = at_once(&near, 30, 200);
+        sleep(SECOND).await;
+        let _forwarded = at_once(&far, 50, 200);
+        sleep(SECOND / 2).await;
+        cluster.isolate(follower);
+        first.join_all().await;
+        near.apply(Command::Work { ms: 0 }).await.unwrap();
+        let (state, _) = cluster[leader].state().await.unwrap();
+        assert!(state.worked_ms < 40 * 200, "{}", state.worked_ms);
     });
 }
 
 /// The slow commands at the front make the backlog seem to need a minute.
 #[uses_simulation]
 #[test]
-fn a_burst_that_takes_less_than_a_second_is_not_refused() {
+fn thousands_of_quick_commands_pass_soon_after_slow_ones_on_slow_disks() {
     simulate(1, async || {
-        let cluster = start().await;
-        for id in cluster.ids() {
-            let mut callers = JoinSet::new();
-            let mut call = |ms| {
-                let replica = cluster[id].clone();
-                callers.spawn_boxed(async move { replica.apply(Command::Work { ms }).await });
-            };
-            (0..8).for_each(|_| call(100));
-            (0..600).for_each(|_| call(0));
-            for _ in 0..100 {
-                sleep(Duration::from_millis(10)).await;
-                call(0);
-            }
-            let results = callers.join_all().await;
-            assert_eq!(results.into_iter().find_map(Result::err), None);
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let callers = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        for caller in &callers {
+            at_once(caller, 1_100, 0).join_all().await;
         }
+        for id in cluster.ids() {
+            cluster.slow_disk(id, SECOND / 20);
+        }
+        let (began, slow) = (Instant::now(), at_once(&callers[0], 20, 100));
+        sleep(SECOND / 2).await;
+        for quick in callers.each_ref().map(|it| at_once(it, 1_000, 0)) {
+            quick.join_all().await;
+        }
+        slow.join_all().await;
+        assert!(began.elapsed() < 4 * SECOND, "{:?}", began.elapsed());
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn the_state_machine_stays_busy_while_commits_are_slow() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let leader = cluster.leader().await.unwrap();
+        let caller = Caller::of(&cluster[leader]);
+        for id in cluster.ids() {
+            cluster.slow_disk(id, SECOND / 4);
+        }
+        let _workers = caller.keep_working(200, 20);
+        sleep(15 * SECOND).await;
+        let (state, _) = cluster[leader].state().await.unwrap();
+        assert!(state.worked_ms > 13_000, "{}", state.worked_ms);
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_full_queue_refuses_commands_but_no_queries_or_sessions() {
+    simulate(1, async || {
+        let tuning = Tuning {
+            max_waiting: 32,
+            ..Tuning::default()
+        };
+        let cluster = in_memory(tuning).await;
+        let (leader, follower) = roles(&cluster).await;
+        let _workers = [leader, follower].map(|id| Caller::of(&cluster[id]).keep_working(24, 100));
+        sleep(5 * SECOND).await;
+        for _ in 0..3 {
+            assert_eq!(cluster[follower].query(()).await, Ok(()));
+        }
+        let session = cluster[follower].new_session().await.unwrap();
+        let mut calls = JoinSet::new();
+        for sequence in 1..10 {
+            let (replica, quick) = (cluster[leader].clone(), Command::Work { ms: 0 });
+            calls.spawn_boxed(async move { replica.apply_in(session, sequence, quick).await });
+        }
+        let refusal = calls.join_all().await.into_iter().find_map(Result::err);
+        assert_eq!(refusal, Some(RequestError::Busy));
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn queued_commands_are_applied_once_by_the_next_leader() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let callers = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        for caller in &callers {
+            at_once(caller, 60, 0).join_all().await;
+        }
+        let first = at_once(&callers[0], 20, 100);
+        sleep(SECOND / 2).await;
+        let queued = callers.each_ref().map(|it| at_once(it, 30, 100));
+        sleep(2 * SECOND).await;
+        cluster.isolate(leader);
+        sleep(3 * SECOND).await;
+        cluster.heal_all();
+        for callers in queued.into_iter().chain([first]) {
+            callers.join_all().await;
+        }
+        let (state, _) = cluster[follower].latest_state().await.unwrap();
+        assert_eq!(state.worked_ms, 80 * 100);
     });
 }
 
@@ -168,7 +200,6 @@ fn abandoned_commands_do_not_pile_up_before_a_slow_store() {
     });
 }
 
-/// The callers of a store wait for room instead of being refused, so their number grows.
 #[uses_simulation]
 #[test]
 fn waiting_callers_enter_a_slow_store_only_as_it_has_room() {

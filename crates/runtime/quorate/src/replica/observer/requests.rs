@@ -328,7 +328,7 @@ pub(super) fn command_bytes_max() -> usize {
     Limits::default().message_bytes - MESSAGE_OVERHEAD_BYTES
 }
 
-pub(super) struct OnDrop<F: Fn()>(pub(super) F);
+pub(in crate::replica) struct OnDrop<F: Fn()>(pub(in crate::replica) F);
 
 impl<F: Fn()> Drop for OnDrop<F> {
     fn drop(&mut self) {

@@ -240,7 +240,7 @@ where
             command,
         };
         let (relay, mut was_taken) = (&self.replica.0.relay, false);
-        let answer = relay.settle(&command, write.command.len().max(1), &mut was_taken);
+        let answer = relay.settle(&command, write.command.len(), &mut was_taken);
         match answer.await? {
             Answer::Written(Outcome::Expired) if !was_taken => Ok(Reply::Expired(Empty {})),
             answer => {

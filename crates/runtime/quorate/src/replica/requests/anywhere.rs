@@ -67,9 +67,9 @@ where
     /// The response comes from this member's own state machine, after a majority has the command on disk. If the leader
     /// changes meanwhile, the next one is asked, and the command is still applied once. That takes up to five
     /// [election timeouts](Replica::election_timeout), unless the caller gives up before. A command that is queued
-    /// behind slow ones waits for as long as this member has a leader and keeps applying commands. New commands get
-    /// [`RequestError::Busy`] while those that wait will take more than two seconds, unless that is only a short burst.
-    /// Dropping the future does not withdraw a command, which usually still takes effect.
+    /// behind slow ones waits for as long as this member has a leader and keeps applying commands. While the leader is
+    /// behind, commands wait there in the order of their arrival. Dropping the future removes a command from that queue, but one
+    /// that has entered the log still takes effect.
     ///
     /// A process that crashes forgets its pending commands. To retry a command safely after any error, use
     /// [`Replica::apply_in`].
@@ -125,17 +125,6 @@ where
         command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
         let bytes = self.measure(&command)?;
-        self.apply_measured(session, sequence, command, bytes).await
-    }
-
-    /// [`Replica::apply_in`] for a command that counts as `bytes`; see [`Relay::settle`].
-    pub(in crate::replica) async fn apply_measured(
-        &self,
-        session: SessionId,
-        sequence: u64,
-        command: S::Command,
-        bytes: usize,
-    ) -> Result<Outcome<S::Response>, RequestError> {
         let mut taken = false;
         self.require_version(S::required_version(&command), self)
             .await?;
@@ -156,7 +145,7 @@ where
     }
 
     /// The length of `command`, if it can be replicated.
-    pub(in crate::replica) fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
+    fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
         let (bytes, most) = (checked_length::<S>(command)?, self.command_bytes_max());
         match bytes > most {
             true => Err(RequestError::TooLong { bytes, most }),

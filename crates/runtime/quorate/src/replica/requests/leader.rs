@@ -1,10 +1,10 @@
 //! The requests that only the leader accepts.
 
 use crate::RequestError;
+use crate::replica::observer::OnDrop;
 use crate::replica::outputs::Answer;
 use crate::replica::spans::{ReadSpan, error_type};
 use crate::replica::{Replica, SubmitError, WriteError, checked_length};
-use crate::spans::wait_span;
 use crate::{Index, Outcome, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
 
@@ -90,15 +90,12 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             // This member may only be behind. Otherwise `begin_write` refuses the command.
             let _ = self.0.require_version(needed, self.0).await;
         }
-        if self.0.0.relay.delays_commands() {
-            let span = wait_span!("wait for backlog");
-            Box::pin(self.0.0.relay.wait_out_delay(span)).await;
-        }
         Ok(self.begin_write(session, sequence, command)?.await?)
     }
 
     /// [`AsLeader::write`] in two steps: submits the command at once, and returns a small future for its outcome. After a
     /// start, call [`Replica::version`] first, or a command of the version in effect may be refused for up to a second.
+    /// While the replica is behind, the command waits in a queue, and dropping the future removes it from there.
     ///
     /// # Errors
     ///
@@ -123,13 +120,20 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             sequence,
             command,
         };
-        let spans = &self.0.0.shared.spans;
-        let mut span = spans.of_caller(command.request());
-        span.attempt_here(spans, self.0.0.shared.leader());
-        let answer = self.0.0.relay.request(command, bytes);
+        let (shared, request) = (&self.0.0.shared, command.request());
+        let mut span = shared.spans.of_caller(request);
+        span.attempt_here(&shared.spans, shared.leader());
+        let answer = self.0.0.relay.request_for(shared.id, command, bytes, &span);
         let answer = answer.map_err(|error| span.refused(error))?;
+        let withdrawal = shared.is_behind().then(|| {
+            let shared = shared.clone();
+            Box::new(OnDrop(move || _ = shared.withdraw(request, shared.id)))
+        });
+        // The receiver is dropped first, because only a command that nobody awaits is withdrawn.
+        let waiting = (answer, withdrawal);
         Ok(async move {
-            let verdict = answer.await.unwrap_or(Err(SubmitError::Unknown));
+            let mut waiting = waiting;
+            let verdict = (&mut waiting.0).await.unwrap_or(Err(SubmitError::Unknown));
             span.answered(verdict.as_ref().err());
             match verdict? {
                 Answer::Written(outcome) => Ok(outcome),

@@ -29,10 +29,9 @@ use crate::replica::spans::{WriteSpan, error_type};
 use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
 use crate::spans::{Fallible, TraceContext, end_as};
 use crate::{
-    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, SessionId,
-    StateMachine, Wire,
+    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, SessionId, StateMachine,
+    Wire,
 };
-use quorate_driver::TrySubmitError;
 use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_replicated::CommandView;
@@ -71,6 +70,8 @@ enum Message {
     },
     /// The request was not taken. It had no effect and will have none.
     Refused(Request, Refusal),
+    /// The caller of this write has given up, so it need not enter the log. It is not answered.
+    Withdrawn(SessionId, u64),
     /// A request to replace the membership entry at `after`. It is not answered.
     ChangeMembers {
         after: Index,
@@ -136,6 +137,7 @@ where
                 command.conclude().await;
             }
         });
+        shared.backlog.connect(&engine, attempt_timeout);
         let relay = Relay(Arc::new(Inner {
             group: GroupId(group.0 ^ RELAYED),
             transport,
@@ -187,15 +189,24 @@ where
         command: Command<S>,
         bytes: usize,
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
+        self.request_for(self.0.shared.id, command, bytes, &WriteSpan::default())
+    }
+
+    /// [`Relay::request`] for a caller at the member `from`.
+    #[inline]
+    pub(super) fn request_for(
+        &self,
+        from: NodeId,
+        command: Command<S>,
+        bytes: usize,
+        span: &WriteSpan,
+    ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
         let request = command.request();
         let waiting = &self.0.shared.waiting;
         // A leader that stops hands over after it has begun to refuse other requests.
         let entered = waiting.enter_with(request, bytes, None, request == Request::HandOver)?;
-        // A request that waits already is not submitted twice: what becomes of the first answers it.
-        if entered.new {
-            let submitted = self.submit(command);
-            submitted.inspect_err(|_| waiting.forget(&request))?;
-        }
+        let submitted = self.submit_in_turn(command, from, entered.new, span);
+        submitted.inspect_err(|_| waiting.forget(&request))?;
         Ok(entered.answer)
     }
 
@@ -204,9 +215,6 @@ where
     ///
     /// `taken` says after an error, or if this future is dropped, whether the request may take effect all the same; after
     /// an answer, whether it may do so a second time.
-    ///
-    /// A request of zero `bytes` passes even while the replica has a [backlog](crate::replica::backlog), so a caller's
-    /// command must count at least one.
     ///
     /// The task is woken soon if the request waits, so a [`timeout`] around this call needs no timer at first.
     ///
@@ -221,17 +229,16 @@ where
     ) -> Verdict<S> {
         let shared = &self.0.shared;
         let mut place = Place {
-            waiting: &shared.waiting,
+            relay: self,
             request: command.request(),
             state: State::Outside,
+            taken,
         };
+        // The receiver is dropped before the place, which withdraws only a command that nobody awaits.
         let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
-        if bytes > 0 && self.delays_commands() {
-            Box::pin(self.wait_out_delay(span.wait_for_backlog())).await;
-        }
         let mut retrying = None;
         loop {
-            let before = *taken;
+            let before = *place.taken;
             let unless_taken = |error| match before {
                 true => SubmitError::Unknown,
                 false => error,
@@ -261,24 +268,27 @@ where
             let own = leader == self.0.transport.me();
             let context = span.attempt(&shared.spans, leader);
             let handed = match own {
-                true => self.submit(command.clone()),
+                true => self.submit_in_turn(command.clone(), leader, true, &span),
                 // A change of leader abandons the requests, but this one may have entered just after that.
                 false if shared.leader() != Some(leader) => continue,
                 false => self.forward(leader, command, context),
             };
             handed.map_err(|error| span.refused(unless_taken(error)))?;
             // A read has no effect, so its outcome is never unknown.
-            *taken = !matches!(place.request, Request::Read { .. });
+            *place.taken = !matches!(place.request, Request::Read { .. });
             let verdict = match own {
                 true => {
-                    place.state = State::Held;
+                    place.state = State::Held { before };
                     receiver.await
                 }
-                false => match timeout(self.0.attempt_timeout, timer, receiver).await {
-                    Some(verdict) => verdict,
-                    // The request or its answer may have got lost.
-                    None => continue,
-                },
+                false => {
+                    place.state = State::Forwarded(leader);
+                    match timeout(self.0.attempt_timeout, timer, receiver).await {
+                        Some(verdict) => verdict,
+                        // The request or its answer may have got lost.
+                        None => continue,
+                    }
+                }
             };
             (place.state, answer) = (State::Outside, None);
             // Without a verdict, leadership was lost and the next leader decides, or another caller has the same request.
@@ -289,7 +299,7 @@ where
                 }
                 continue;
             };
-            *taken = before;
+            *place.taken = before;
             span.answered(verdict.as_ref().err());
             match verdict {
                 Err(SubmitError::NotLeader { .. }) => {}
@@ -299,19 +309,6 @@ where
             }
             Box::pin(sleep(PAUSE)).await;
         }
-    }
-
-    /// Whether new commands must wait because of a [backlog](crate::replica::backlog).
-    pub(super) fn delays_commands(&self) -> bool {
-        self.0.shared.delays_commands.load(Ordering::Relaxed)
-    }
-
-    /// A command that is abandoned during this wait never reaches the log.
-    pub(super) async fn wait_out_delay(&self, mut span: Fallible) {
-        while self.delays_commands() {
-            sleep(PAUSE).await;
-        }
-        span.failure = None;
     }
 
     /// Waits until a leader is known.
@@ -415,22 +412,35 @@ where
 
     fn change_members(&self, after: Index, voters: Vec<NodeId>, context: Bytes) {
         // The member that asks repeats its request if the inbox is full.
-        let _ = self.submit(Command::ChangeMembers {
+        let change = Command::ChangeMembers {
             after,
             voters,
             context,
-        });
+        };
+        let _ = self.0.shared.submit(&*self.0.engine, change);
     }
 
-    fn submit(&self, command: Command<S>) -> Result<(), SubmitError> {
-        if let Command::Write { .. } = command {
-            self.0.shared.has_later_write.store(true, Ordering::Relaxed);
+    /// Submits a pending request, or [queues](crate::replica::backlog) it behind the writes that wait. Unless the request
+    /// `is_new`, the result of its first attempt answers it.
+    #[inline]
+    fn submit_in_turn(
+        &self,
+        mut command: Command<S>,
+        from: NodeId,
+        is_new: bool,
+        span: &WriteSpan,
+    ) -> Result<(), SubmitError> {
+        let shared = &self.0.shared;
+        if shared.is_behind() && matches!(command, Command::Write { .. }) {
+            match shared.enqueue(command, from, is_new, &|| span.wait_for_backlog()) {
+                Some(unqueued) => command = unqueued,
+                None => return Ok(()),
+            }
         }
-        let submitted = self.0.engine.try_submit(command);
-        submitted.map_err(|error| match error {
-            TrySubmitError::Full => SubmitError::Busy,
-            TrySubmitError::Closed(_) => SubmitError::Stopped,
-        })
+        match is_new {
+            true => shared.submit(&*self.0.engine, command),
+            false => Ok(()),
+        }
     }
 
     fn send(&self, to: NodeId, message: &Message) {
@@ -451,13 +461,12 @@ where
         let command = match request {
             Request::Open { nonce } => Command::Open { nonce },
             Request::Write { session, sequence } => {
-                let content_bytes = content.len();
+                bytes = content.len();
                 let command = S::Command::decode(content).map_err(|error| {
                     Malformed::new(format!(
                         "{error}; a new command must be declared in `required_version`"
                     ))
                 })?;
-                bytes = content_bytes.max(1);
                 Command::Write {
                     session,
                     sequence,
@@ -479,13 +488,7 @@ where
         let (before, spans) = (self.0.shared.applied(), &self.0.shared.spans);
         let mut span = spans.of_peer(request, context.as_ref());
         span.attempt_here(spans, self.0.shared.leader());
-        // A follower applies commands only as fast as its leader commits them, so it does not notice the backlog itself.
-        // After this refusal, its caller waits and asks again.
-        let requested = match bytes > 0 && self.delays_commands() {
-            true => Err(SubmitError::NotLeader { leader: None }),
-            false => self.request(command, bytes),
-        };
-        let answer = match requested {
+        let answer = match self.request_for(from, command, bytes, &span) {
             Ok(answer) => answer,
             Err(error) => {
                 span.answered(Some(&error));
@@ -559,41 +562,60 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Forwarded<S> {
 }
 
 /// A place among the requests that wait, given back when it is dropped.
-struct Place<'a, A> {
-    waiting: &'a Pending<Request, A>,
+struct Place<'a, S: StateMachine<Command: Wire, Query: Wire>> {
+    relay: &'a Relay<S>,
     request: Request,
     state: State,
+    /// See [`Relay::settle`].
+    taken: &'a mut bool,
 }
 
-#[derive(PartialEq, Eq)]
 enum State {
     /// The request has not entered, or was answered or abandoned. An entry with its key belongs to another caller.
     Outside,
     Entered,
-    /// This member's machine holds the request, so it counts until it is answered.
-    Held,
+    /// The request was sent to this leader.
+    Forwarded(NodeId),
+    /// This member's queue or machine holds the request. `before` is whether an earlier attempt may take effect.
+    Held {
+        before: bool,
+    },
 }
 
-impl<A> Place<'_, A> {
-    /// Returns the receiver of the answer. A retry of a request that `may_be_taken` is accepted despite a backlog or a graceful stop.
+impl<S: StateMachine<Command: Wire, Query: Wire>> Place<'_, S> {
+    /// Returns the receiver of the answer. A retry of a request that `may_be_taken` is accepted despite a graceful stop.
     fn enter(
         &mut self,
         bytes: usize,
         reminder: Waker,
         may_be_taken: bool,
-    ) -> Result<oneshot::Receiver<A>, SubmitError> {
-        let entered = self
-            .waiting
-            .enter_with(self.request, bytes, Some(reminder), may_be_taken)?;
+    ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
+        let waiting = &self.relay.shared().waiting;
+        let entered = waiting.enter_with(self.request, bytes, Some(reminder), may_be_taken)?;
         self.state = State::Entered;
         Ok(entered.answer)
     }
 }
 
-impl<A> Drop for Place<'_, A> {
+impl<S: StateMachine<Command: Wire, Query: Wire>> Drop for Place<'_, S> {
     fn drop(&mut self) {
-        if self.state == State::Entered {
-            self.waiting.forget(&self.request);
+        let (shared, request) = (self.relay.shared(), self.request);
+        match self.state {
+            State::Outside => {}
+            State::Entered => shared.waiting.forget(&request),
+            State::Forwarded(leader) => {
+                shared.waiting.forget(&request);
+                if let Request::Write { session, sequence } = request {
+                    self.relay
+                        .send(leader, &Message::Withdrawn(session, sequence));
+                }
+            }
+            // A request that the machine has counts until it is answered.
+            State::Held { before } => {
+                if shared.withdraw(request, shared.id) {
+                    *self.taken = before;
+                }
+            }
         }
     }
 }
@@ -612,6 +634,9 @@ where
                 waiting.answer(&Request::Read { id }, Ok(Answer::Confirmed(applied)));
             }
             Message::Refused(request, refusal) => waiting.answer(&request, Err(refusal.into())),
+            Message::Withdrawn(session, sequence) => {
+                (self.0.shared).withdraw(Request::Write { session, sequence }, from);
+            }
             Message::ChangeMembers {
                 after,
                 voters,

@@ -17,7 +17,7 @@ pub struct StoreOptions {
     /// this many. A member that has missed more than the leader keeps needs an image. Default: 64 MiB.
     pub log_bytes: u64,
     /// The log is not cut while a member fetches an image and catches up, so that one image is enough. Once the leader's
-    /// log has this many bytes, commands other than the ticks of timers wait for that member. At least three times `log_bytes`. Default: 1 GiB.
+    /// log has this many bytes, commands wait for that member. At least three times `log_bytes`. Default: 1 GiB.
     pub log_bytes_max: u64,
     /// The total length of the responses that are kept for retries. Beyond it, and beyond [`Tuning::max_sessions`]
     /// responses, the oldest are forgotten. Default: 16 MiB.
@@ -47,12 +47,16 @@ pub struct StoreOptions {
     /// Members compare [checksums](super::Store::checksum) only if this number is equal. Raise it when you change how they are
     /// computed, or a rolling upgrade would replace intact stores. Default: 0.
     pub checksum_version: u32,
-    /// Whether new commands wait while the store needs over two seconds for those that it has. Default: true.
     #[doc(hidden)]
+    #[deprecated(
+        since = "0.9.0",
+        note = "this has no effect, because waiting commands now keep their order"
+    )]
     pub limits_backlog_time: bool,
 }
 
 impl Default for StoreOptions {
+    #[expect(deprecated, reason = "every field needs a value")]
     fn default() -> Self {
         let limits = Limits::default();
         StoreOptions {

@@ -4,8 +4,8 @@ use super::hold::Holds;
 use super::origin::WAITING;
 use super::rejection::Rejection;
 use super::worker::BATCH_TIME;
-use super::{Checksum, Encoded, StoreError, StoreStatus};
-use crate::replica::backlog::{Admission, Backlog};
+use super::{Checksum, Encoded, Ordered, StoreError, StoreStatus};
+use crate::replica::outputs::Shared;
 use crate::{Bytes, Index, NotReady};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use quorate_process::task::Tasks;
@@ -101,13 +101,10 @@ pub(super) struct State {
     pub(super) failed_command: Option<Index>,
     /// The length and the end of the batch that the store's thread is applying.
     batch: Option<(usize, Index)>,
-    /// `None` if the time for the waiting commands is not limited.
-    pub(super) backlog: Option<Backlog>,
-    /// The verdict of `backlog`.
-    estimated: Admission,
-    /// The admission that was last reported, which also reflects the applier's limits on bytes.
-    admission: Admission,
-    report_congestion: Box<dyn Fn(Admission) + Send>,
+    /// The replica whose [queue](crate::replica::backlog) follows the store's progress. An observer has none.
+    pub(super) log: Option<Arc<Shared<Ordered>>>,
+    /// Whether that queue was closed, because the applier is congested.
+    is_closed: bool,
 }
 
 impl State {
@@ -175,10 +172,10 @@ impl State {
         None
     }
 
-    /// Estimates the backlog after a task of the store's thread. A sync between two batches leaves the estimate as it is.
+    /// Reports the end of a batch to the replica's queue. A sync between two batches changes nothing.
     fn end_task(&mut self) {
         let (began, batch) = (self.busy_since.take(), self.batch.take());
-        let Some(backlog) = &mut self.backlog else {
+        let Some(log) = &self.log else {
             return;
         };
         let waiting = self.applier.backlog_through(Index(u64::MAX));
@@ -191,21 +188,16 @@ impl State {
             let duration = began.map(|began| began.elapsed());
             let overrun = duration.filter(|it| was_full && *it >= BATCH_TIME);
             let applied = length.saturating_sub(left) as u64;
-            self.estimated = backlog.note(applied, waiting as u64, overrun);
-            self.update_congestion(overrun.is_some());
+            log.note_batch(applied, waiting as u64, overrun);
         }
     }
 
-    /// Reports a change. With `renews`, it also reports the same limit again, because commands may have used it up.
-    fn update_congestion(&mut self, renews: bool) {
-        let admission = match self.applier.is_congested() {
-            true => Admission::Limit(0),
-            // No further batch would end the delay.
-            false if self.is_stopping => Admission::Accept,
-            false => self.estimated,
-        };
-        if std::mem::replace(&mut self.admission, admission) != admission || renews {
-            (self.report_congestion)(admission);
+    fn update_congestion(&mut self) {
+        if let Some(log) = &self.log
+            && self.is_closed != self.applier.is_congested()
+        {
+            self.is_closed = !self.is_closed;
+            log.set_closed(self.is_closed);
         }
     }
 
@@ -289,10 +281,8 @@ impl Progress {
             error: None,
             failed_command: None,
             batch: None,
-            backlog: None,
-            estimated: Admission::Accept,
-            admission: Admission::Accept,
-            report_congestion: Box::new(drop),
+            log: None,
+            is_closed: false,
         };
         let progress = Progress {
             state: Mutex::new(state),
@@ -323,7 +313,7 @@ impl Progress {
     }
 
     fn wake(&self, mut state: MutexGuard<'_, State>) {
-        state.update_congestion(false);
+        state.update_congestion();
         if state.applier.has_commands() {
             self.has_commands.notify_one();
         }
@@ -343,13 +333,6 @@ impl Progress {
         if has_task {
             self.has_task.notify_one();
         }
-    }
-
-    /// Calls `report` whenever the admission of new commands changes.
-    pub(super) fn on_congestion(&self, report: impl Fn(Admission) + Send + 'static) {
-        let mut state = self.state.lock();
-        report(state.admission);
-        state.report_congestion = Box::new(report);
     }
 
     /// Blocks until the store's thread has a task.

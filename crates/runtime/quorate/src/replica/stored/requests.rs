@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The pause before a command is submitted again that a congested member has refused.
+/// The pause before a command is submitted again that a full queue has refused.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Replaces the index in `outcome` by the store's response.
@@ -37,7 +37,7 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// The command is in the logs of a majority when this returns. If the leader changes meanwhile, the next one is asked.
     /// Without a leader the call fails after five [election timeouts](crate::Replica::election_timeout). While stores are
-    /// busy it waits for up to [`max_wait`](super::StoreOptions::max_wait) for room in the log, and as long for its turn
+    /// busy it waits for up to [`max_wait`](super::StoreOptions::max_wait) longer for room in the log, and as long for its turn
     /// in the store.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl<S: Store> StoredReplica<S> {
             };
             let mut taken = false;
             match self
-                .commit((session, sequence), &command, None, &mut taken)
+                .commit((session, sequence), &command, &mut taken)
                 .await?
             {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
@@ -99,22 +99,11 @@ impl<S: Store> StoredReplica<S> {
         sequence: u64,
         command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
-        self.apply_measured(session, sequence, command, None).await
-    }
-
-    /// [`StoredReplica::apply_in`] for a command that counts as `bytes`, by default as its length.
-    pub(in crate::replica) async fn apply_measured(
-        &self,
-        session: SessionId,
-        sequence: u64,
-        command: S::Command,
-        bytes: Option<usize>,
-    ) -> Result<Outcome<S::Response>, RequestError> {
         let (needed, command) = (S::required_version(&command), self.encode(&command)?);
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
         let outcome = self
-            .commit((session, sequence), &command, bytes, &mut false)
+            .commit((session, sequence), &command, &mut false)
             .await?;
         with_response(&self.0.copy, session, outcome).await
     }
@@ -134,11 +123,9 @@ impl<S: Store> StoredReplica<S> {
         &self,
         (session, sequence): (SessionId, u64),
         command: &Encoded,
-        bytes: Option<usize>,
         taken: &mut bool,
     ) -> Result<Outcome<Index>, RequestError> {
         let (log, copy, began) = (self.log(), &self.0.copy, Instant::now());
-        let bytes = bytes.unwrap_or(command.size_bytes().max(1));
         let write = Command::Write {
             session,
             sequence,
@@ -146,14 +133,27 @@ impl<S: Store> StoredReplica<S> {
         };
         let error = loop {
             let settled = {
-                let settled = pin!(log.0.relay.settle(&write, bytes, taken));
-                timeout(log.request_timeout(), Timer::WhenReminded, settled).await
+                let mut settled = pin!(log.0.relay.settle(&write, command.size_bytes(), taken));
+                let period = log.request_timeout();
+                let mut verdict = timeout(period, Timer::WhenReminded, &mut settled).await;
+                // While there is a leader, the command may be waiting in its queue.
+                while verdict.is_none()
+                    && log.status().leader.is_some()
+                    && let left = period
+                        .saturating_add(copy.max_wait)
+                        .saturating_sub(began.elapsed())
+                    && !left.is_zero()
+                {
+                    verdict = timeout(left.min(period), Timer::AtOnce, &mut settled).await;
+                }
+                verdict
             };
             let error = match settled {
                 Some(Ok(Answer::Written(outcome))) => return Ok(outcome),
                 Some(Ok(_)) => SubmitError::Unknown,
                 Some(Err(error)) => error,
                 None if *taken => break SubmitError::Unknown,
+                None if log.status().leader.is_some() => break SubmitError::Busy,
                 None => break SubmitError::NotLeader { leader: None },
             };
             // A refusal as busy is reported as unknown after an attempt that may have succeeded.

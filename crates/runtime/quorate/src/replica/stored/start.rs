@@ -14,7 +14,6 @@ use super::{Damaged, Inner, Ordered, Store, StoreError, StoreOptions, StoredRepl
 use crate::checksums::Checksums;
 use crate::node::GroupFile;
 use crate::replica::TooOld;
-use crate::replica::backlog::Backlog;
 use crate::replica::start::StoreHooks;
 use crate::replica::versions::Versions;
 use crate::{Consensus, ConsensusError, GroupId, Node, ObserverStartError, Replica, StartError};
@@ -173,7 +172,6 @@ impl<S: Store> StoredReplica<S> {
         let promised = promise.read().map_err(unreadable)?;
         progress.change(|state| {
             (state.damage, state.version) = (damage, version);
-            state.backlog = options.limits_backlog_time.then(Backlog::default);
             state.rejection.rejected = rejected;
             (state.rejection.suspect, state.rejection.promised) = (options.reject, promised);
         });
@@ -216,7 +214,7 @@ impl<S: Store> StoredReplica<S> {
         node.stores().add(group, opened, Box::new(synced));
         let (shared, measured) = (log.0.shared.clone(), Arc::downgrade(&progress));
         (shared.store_lags).measure_own(Box::new(move || measured.upgrade()?.lag()));
-        progress.on_congestion(move |admission| admission.put_into_effect(&shared));
+        progress.change(|state| state.log = Some(shared));
         let (observers, questions) = mpsc::channel(WAITING_MAX);
         let replica = StoredReplica(Arc::new(Inner {
             log,

@@ -124,8 +124,10 @@ async fn commands_wait_while_the_store_of_the_leader_is_stuck() {
             break;
         }
     }
+    // Only the leader knows that it has removed its caller's command from the queue.
+    assert_eq!(refusal, Some(RequestError::Unknown(None)));
+    assert_eq!(cluster[leader].apply(100).await, Err(RequestError::Busy));
     controls.blocked.store(0, Relaxed);
-    assert_eq!(refusal, Some(RequestError::Busy));
     let before = numbers(&cluster, leader).await.len() as u64;
     assert_eq!(cluster[follower].apply(0).await, Ok(before + 1));
 }

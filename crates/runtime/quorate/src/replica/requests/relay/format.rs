@@ -24,6 +24,9 @@ struct Relayed {
     traceparent: Bytes,
     #[prost(bytes = "bytes", tag = "9")]
     tracestate: Bytes,
+    /// The other fields then confirm a read that nobody has, so members of release 0.8 and earlier ignore the message.
+    #[prost(message, optional, tag = "10")]
+    withdrawn: Option<Write>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -79,6 +82,15 @@ impl Message {
                 let is_busy = matches!(refusal, Refusal::Busy);
                 (*request, Bytes::new(), Some(Answer::Refused(is_busy)))
             }
+            &Message::Withdrawn(SessionId(session), sequence) => {
+                let relayed = Relayed {
+                    request: Some(Request::Read(u64::MAX)),
+                    answer: Some(Answer::Confirmed(0)),
+                    withdrawn: Some(Write { session, sequence }),
+                    ..Relayed::default()
+                };
+                return write(&relayed, out);
+            }
             Message::ChangeMembers {
                 after,
                 voters,
@@ -116,12 +128,16 @@ impl Message {
             answer,
             traceparent: context.traceparent.into(),
             tracestate: context.tracestate.into(),
+            withdrawn: None,
         };
         write(&relayed, out);
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<Self, Malformed> {
         let relayed: Relayed = read(bytes)?;
+        if let Some(Write { session, sequence }) = relayed.withdrawn {
+            return Ok(Message::Withdrawn(SessionId(session), sequence));
+        }
         let request = match relayed.request.ok_or_else(|| missing("a request"))? {
             Request::Open(nonce) => Named::Open { nonce },
             Request::Write(Write { session, sequence }) => Named::Write {
@@ -192,11 +208,27 @@ mod tests {
             voters: vec![NodeId(1), NodeId(4)],
             context: Bytes::from_static(b"roster"),
         };
-        for message in requests.into_iter().flat_map(of).chain([confirmed, change]) {
+        let others = [confirmed, change, Message::Withdrawn(SessionId(7), 1)];
+        for message in requests.into_iter().flat_map(of).chain(others) {
             let mut bytes = BytesMut::new();
             message.encode(&mut bytes);
             assert_eq!(Message::decode(bytes.freeze()), Ok(message));
         }
+    }
+
+    #[test]
+    fn older_members_read_a_withdrawal_as_the_confirmation_of_an_unused_read() {
+        let mut bytes = BytesMut::new();
+        Message::Withdrawn(SessionId(7), 1).encode(&mut bytes);
+        let mut known: Relayed = read(bytes.freeze()).unwrap();
+        known.withdrawn = None;
+        let mut bytes = BytesMut::new();
+        write(&known, &mut bytes);
+        let (id, applied) = (u64::MAX, Index(0));
+        assert_eq!(
+            Message::decode(bytes.freeze()),
+            Ok(Message::Confirmed { id, applied })
+        );
     }
 
     #[test]
