@@ -114,7 +114,7 @@ pub use configuration::known_bad_design::{KnownBadDesign, Specimen};
 pub use configuration::typed::Typed;
 pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};
 pub use describe::deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
-pub use describe::linearizable::LinearizabilityError;
+pub use describe::linearizable::{EndedHistory, LinearizabilityError};
 #[doc(hidden)]
 pub use describe::scenario::Summary;
 pub use describe::scenario::{ClientView, History, Scenario, Seen};

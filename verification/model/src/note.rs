@@ -118,6 +118,16 @@ sentences! {
         Drift { percent: usize } = "clocks drift by at most {percent} % and never jump",
         /// The faults of a simulation are drawn from its seeds.
         FaultsEnd = "an outage lasts up to 6 s, and all faults end",
+        /// The length of a simulated run, without the time in which it settles.
+        RunLength { seconds: usize } = "a run has {seconds} s of faults",
+        /// No machine has taken a step in a simulation whose configuration is also searched.
+        NoSteps = "no machine takes a step in any run",
+        /// A search assumes an order of timers, and its protocol has no simulation.
+        OrderUntested = "no simulation tests the order of timers",
+        /// In some history that was tested for linearizability, an answer fits several open requests.
+        AmbiguousAnswers = "an answer may belong to any open request that it fits",
+        /// The ticks of replicated timers are chosen for the timers that are set already.
+        SampledTicks = "ticks report only some times, which ignore timers that are set later",
         /// A simulation has restored lost disks. A restore reads the disk of every peer, also of one that stays down.
         OneLostDisk = "one disk is lost at a time, and even peers that are down answer its restore",
         /// A run loses a limited number of messages.
@@ -154,6 +164,10 @@ sentences! {
         SameInputs = "the model has the same inputs as in the earlier runs of its checkpoint",
 
         // These can end with a user's text, so they precede the notes that are recognised by their end.
+        /// No simulated run has reached the state or the premise of these properties, which a search must reach.
+        LeftToSearch { properties: String } = "no run has tested {properties}, which only a search does",
+        /// Simulated clocks do not jump, and these timers last for much of a run, or longer.
+        LongTimers { kinds: String } = "runs are too short for the timers {kinds}",
         /// The search covers less than the model that it was converted from.
         Narrowed { how: String } = "narrower than the stateright model: {how}",
         /// A declared symmetry is false.

@@ -102,6 +102,25 @@ pub(crate) fn track_debug<R>(function: impl FnOnce() -> R) -> (R, bool) {
     (result, USED_DEBUG.replace(outer || USED_DEBUG.get()))
 }
 
+thread_local! {
+    /// Whether this thread has met an ambiguous answer in the current call of [`track_ambiguity`].
+    static IS_AMBIGUOUS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Notes that an answer in a history fits several open requests, so that the verdict names that assumption.
+pub(crate) fn note_ambiguous_answer() {
+    IS_AMBIGUOUS.set(true);
+}
+
+/// Calls `function`, and returns its result with whether it has tested a history in which an answer fits several open
+/// requests. Calls cannot be nested.
+#[inline]
+pub fn track_ambiguity<R>(function: impl FnOnce() -> R) -> (R, bool) {
+    IS_AMBIGUOUS.with(|cell| cell.set(false));
+    let result = function();
+    (result, IS_AMBIGUOUS.with(Cell::get))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,12 +1,15 @@
 //! Linearizability of what the clients of a [`Scenario`](crate::Scenario) saw.
 
+mod ending;
 mod pairing;
 mod refute;
 mod search;
 
+pub use self::ending::EndedHistory;
 use self::pairing::Operations;
 use self::search::{Move, Outcome, Prefer, Search, Strategy};
 use crate::hash::fixed_hash;
+use crate::reads::note_ambiguous_answer;
 use crate::{History, Seen};
 use quorate_machine::{Machine, NodeId};
 use std::cell::Cell;
@@ -36,11 +39,12 @@ impl<M: Machine> History<M> {
     ///
     /// `execute` applies a request to that copy and returns its answer, and `answers` says whether an output can be the
     /// answer to a request. An output answers an open request to its own node, or one to another node if none of those
-    /// matches. If several match, each is tried. A request without an answer may have taken effect or not.
+    /// matches. If several match, each is tried, and the verdict names that assumption: a request that was lost or given up
+    /// can then explain a stale answer to a later one. A request without an answer may have taken effect or not.
     ///
     /// The result is also false if a node with an open request makes an output that matches no request, because `answers`
-    /// may have overlooked a wrong answer. Remove notifications and refusals with [`History::without_outputs`] first.
-    /// [`History::check_linearizable`] gives the reason for a failure.
+    /// may have overlooked a wrong answer. Remove notifications with [`History::without_outputs`] first, and declare
+    /// refusals and timeouts with [`History::ending_requests`]. [`History::check_linearizable`] gives the reason for a failure.
     ///
     /// In a long history, such as that of a simulated run, the search also tries `execute` with requests out of their order, to
     /// see which answers an object would give.
@@ -119,12 +123,7 @@ impl<M: Machine> History<M> {
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> bool {
-        match self.check_linearizable(object, execute, answers) {
-            Err(error @ LinearizabilityError::Undecided) => {
-                panic!("{error}")
-            }
-            result => result.is_ok(),
-        }
+        is_decided_ok(self.check_linearizable(object, execute, answers))
     }
 
     /// [`History::is_linearizable`] with a reason, whose text suits [`Scenario::always_because`](crate::Scenario::always_because).
@@ -139,8 +138,8 @@ impl<M: Machine> History<M> {
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let all = Operations::new(self.seen(), &answers);
-        self.judge(&all, &object, &execute, &|| false)
+        let all = Operations::new(self.seen(), &answers, None);
+        judge(self.seen(), &all, &object, &execute, &|| false)
     }
 
     /// [`History::check_linearizable`] for an object that can be compared and hashed. Prefer it in a simulation, because it can
@@ -157,35 +156,53 @@ impl<M: Machine> History<M> {
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let all = Operations::new(self.seen(), &answers);
+        let all = Operations::new(self.seen(), &answers, None);
         let has_no_order = || refute::has_no_order(&all, &object, &execute);
-        self.judge(&all, &object, &execute, &has_no_order)
+        judge(self.seen(), &all, &object, &execute, &has_no_order)
     }
+}
 
-    fn judge<O: Clone>(
-        &self,
-        all: &Operations<'_, M>,
-        object: &O,
-        execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
-        has_no_order: &dyn Fn() -> bool,
-    ) -> Result<(), LinearizabilityError> {
-        let earlier = Solved::take(self.seen()).unwrap_or_default();
-        let error = match find_order(all, object, execute, &earlier, has_no_order) {
-            Outcome::Found(order) => {
-                Solved::keep(self.seen(), order);
-                return Ok(());
-            }
-            Outcome::NotFound => LinearizabilityError::NoOrder,
-            Outcome::LimitReached => LinearizabilityError::Undecided,
-        };
-        Err(match all.first_unmatched() {
-            Some(answer) => LinearizabilityError::UnmatchedOutput {
-                node: answer.node,
-                output: format!("{:?}", answer.output),
-            },
-            None => error,
-        })
+/// Whether the history is linearizable. Panics if that is undecided.
+fn is_decided_ok(result: Result<(), LinearizabilityError>) -> bool {
+    match result {
+        Err(error @ LinearizabilityError::Undecided) => panic!("{error}"),
+        result => result.is_ok(),
     }
+}
+
+/// The result for the operations `all` of `history`.
+fn judge<M: Machine, O: Clone>(
+    history: &[Seen<M>],
+    all: &Operations<'_, M>,
+    object: &O,
+    execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
+    has_no_order: &dyn Fn() -> bool,
+) -> Result<(), LinearizabilityError> {
+    if all.is_ambiguous {
+        note_ambiguous_answer();
+    }
+    let earlier = Solved::take(history).filter(|order| order.iter().all(|it| it.is_of(all)));
+    let error = match find_order(
+        all,
+        object,
+        execute,
+        &earlier.unwrap_or_default(),
+        has_no_order,
+    ) {
+        Outcome::Found(order) => {
+            Solved::keep(history, order);
+            return Ok(());
+        }
+        Outcome::NotFound => LinearizabilityError::NoOrder,
+        Outcome::LimitReached => LinearizabilityError::Undecided,
+    };
+    Err(match all.first_unmatched() {
+        Some(answer) => LinearizabilityError::UnmatchedOutput {
+            node: answer.node,
+            output: format!("{:?}", answer.output),
+        },
+        None => error,
+    })
 }
 
 /// Tries the strategies, the cheapest first. `earlier` is an order for a prefix of the history. The outcome is `NotFound` only if
@@ -272,7 +289,8 @@ pub enum LinearizabilityError {
     NoOrder,
     /// A node with an open request has made an output that answers no request.
     #[error(
-        "{node} outputs {output}, which answers no request; if it is not meant to, remove it with `History::without_outputs`"
+        "{node} outputs {output}, which answers no request; if it is not meant to, remove it with `History::without_outputs`, \
+         or declare a refusal or a timeout with `History::ending_requests`"
     )]
     UnmatchedOutput {
         /// The node.

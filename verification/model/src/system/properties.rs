@@ -12,6 +12,7 @@
 //! For each state and each of its properties, stateright looks into a map that all threads share, which costs more than most
 //! conditions. So a search that ends at a violation shows it few slots: see [`System::watched`].
 
+use crate::reads::track_ambiguity;
 use crate::report::Expectation;
 use crate::system::declared::duplicate;
 use crate::system::state::{Envelope, Node};
@@ -210,7 +211,12 @@ impl<P: Protocol> System<P> {
             ..
         } = &self.slots[slot];
         let quiet = property.expectation == Expectation::Always;
-        let reports = property.holds(state, &self.protocol) != quiet;
+        let (holds, is_ambiguous) = track_ambiguity(|| property.holds(state, &self.protocol));
+        let has_ambiguity = &self.parts.has_ambiguous_answers;
+        if is_ambiguous && !has_ambiguity.load(Ordering::Relaxed) {
+            has_ambiguity.store(true, Ordering::Relaxed);
+        }
+        let reports = holds != quiet;
         if !has_applied.load(Ordering::Relaxed)
             && (reports || property.applies(state, &self.protocol))
         {

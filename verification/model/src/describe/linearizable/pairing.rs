@@ -1,12 +1,19 @@
 //! The requests and outputs of a history, and which output can answer which request.
 
+use super::ending::Closing;
 use crate::Seen;
 use quorate_machine::{Machine, NodeId};
+
+/// A user's function that says whether an output can belong to a request.
+pub(super) type Fits<'a, M> =
+    dyn Fn(&<M as Machine>::Command, &<M as Machine>::Output) -> bool + 'a;
 
 pub(super) struct Request<'a, M: Machine> {
     pub(super) node: NodeId,
     pub(super) command: &'a M::Command,
     pub(super) pairing: Pairing,
+    /// The first answer that comes too late for this request; `usize::MAX` if there is none.
+    pub(super) closed_at: usize,
 }
 
 /// The answer of a request, as far as the history determines it.
@@ -33,41 +40,68 @@ pub(super) struct Answer<'a, M: Machine> {
 pub(super) struct Operations<'a, M: Machine> {
     pub(super) requests: Vec<Request<'a, M>>,
     pub(super) answers: Vec<Answer<'a, M>>,
-    can_answer: &'a dyn Fn(&M::Command, &M::Output) -> bool,
+    /// Whether some answer has several candidates.
+    pub(super) is_ambiguous: bool,
+    can_answer: &'a Fits<'a, M>,
 }
 
 impl<'a, M: Machine> Operations<'a, M> {
+    /// The outputs that `can_end` a request are no answers.
     pub(super) fn new(
         history: &'a [Seen<M>],
-        can_answer: &'a dyn Fn(&M::Command, &M::Output) -> bool,
+        can_answer: &'a Fits<'a, M>,
+        can_end: Option<&Fits<'_, M>>,
     ) -> Self {
         let mut all = Operations {
             requests: Vec::with_capacity(history.len()),
             answers: Vec::with_capacity(history.len()),
+            is_ambiguous: false,
             can_answer,
         };
+        let mut closing = Closing::default();
         // The requests that are no answer's likely request so far, and those that have no certain answer so far.
         let (mut open, mut unsettled) = (Vec::new(), Vec::new());
         for seen in history {
             match seen {
                 Seen::Asked { node, command, .. } => {
                     open.push(all.requests.len());
+                    if can_end.is_some() {
+                        closing.open(all.requests.len());
+                    }
                     unsettled.push(all.requests.len());
                     all.requests.push(Request {
                         node: *node,
                         command,
                         pairing: Pairing::Unanswered,
+                        closed_at: usize::MAX,
                     });
                 }
                 Seen::Told { node, output } => {
-                    all.answers.push(Answer {
-                        node: *node,
-                        output,
-                        invoked: all.requests.len(),
-                        likely: None,
-                        is_certain: false,
-                    });
-                    all.pair_latest(&mut open, &mut unsettled);
+                    let ending = can_end
+                        .filter(|ends| all.requests.iter().any(|it| ends(it.command, output)));
+                    if ending.is_none() {
+                        all.answers.push(Answer {
+                            node: *node,
+                            output,
+                            invoked: all.requests.len(),
+                            likely: None,
+                            is_certain: false,
+                        });
+                        all.pair_latest(&mut open, &mut unsettled);
+                    }
+                    if can_end.is_some() {
+                        let fits = |request: usize| {
+                            let command = all.requests[request].command;
+                            ending.map_or_else(
+                                || can_answer(command, output),
+                                |ends| ends(command, output),
+                            )
+                        };
+                        let is_local = |request: usize| all.requests[request].node == *node;
+                        for request in closing.close(&fits, &is_local) {
+                            all.requests[request].closed_at = all.answers.len();
+                        }
+                    }
                 }
             }
         }
@@ -77,6 +111,7 @@ impl<'a, M: Machine> Operations<'a, M> {
     fn pair_latest(&mut self, open: &mut Vec<usize>, unsettled: &mut Vec<usize>) {
         let answer = self.answers.len() - 1;
         let candidates = self.candidates(answer, open.iter().copied());
+        self.is_ambiguous |= candidates.len() > 1;
         // Requests that were lost stay open for ever, so the newest one is the best guess.
         let likely = candidates.last().copied();
         open.retain(|request| Some(*request) != likely);
@@ -102,7 +137,12 @@ impl<'a, M: Machine> Operations<'a, M> {
         }
     }
 
+    /// Whether `answer` fits `request`, and does not come too late for it.
     pub(super) fn matches(&self, request: usize, answer: usize) -> bool {
+        answer < self.requests[request].closed_at && self.fits(request, answer)
+    }
+
+    fn fits(&self, request: usize, answer: usize) -> bool {
         (self.can_answer)(self.requests[request].command, self.answers[answer].output)
     }
 
@@ -125,14 +165,14 @@ impl<'a, M: Machine> Operations<'a, M> {
     }
 
     /// Whether an output without candidates may be an answer that the user's function has overlooked. An output that
-    /// matches an earlier request is a repeated answer.
+    /// fits an earlier request is a repeated or a late answer.
     pub(super) fn is_unmatched(
         &self,
         answer: usize,
         mut open: impl Iterator<Item = usize>,
     ) -> bool {
-        open.any(|request| self.is_local(request, answer))
-            && !(0..self.answers[answer].invoked).any(|request| self.matches(request, answer))
+        open.any(|it| self.is_local(it, answer) && answer < self.requests[it].closed_at)
+            && !(0..self.answers[answer].invoked).any(|request| self.fits(request, answer))
     }
 
     /// The first unmatched output if each output answers its oldest candidate.

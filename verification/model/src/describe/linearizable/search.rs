@@ -53,6 +53,13 @@ pub(super) struct Move {
     answer: Option<usize>,
 }
 
+impl Move {
+    /// Whether `all` has this move's answer. A history has fewer answers if some of its outputs end requests.
+    pub(super) fn is_of<M: Machine>(self, all: &Operations<'_, M>) -> bool {
+        self.answer.is_none_or(|answer| answer < all.answers.len())
+    }
+}
+
 /// For each answer, whether it is unassigned and the object would give it. The exhaustive strategy leaves this empty.
 type Profile = Vec<bool>;
 
@@ -293,6 +300,8 @@ impl<'a, M: Machine, O: Clone> Search<'a, M, O> {
                 let newer = &self.all.requests[*newer];
                 (newer.node, newer.pairing, newer.command)
                     == (request.node, request.pairing, request.command)
+                    && (newer.closed_at == request.closed_at
+                        || newer.pairing == Pairing::Unanswered)
             };
             if requests[index..].iter().any(is_twin) {
                 requests.remove(index - 1);

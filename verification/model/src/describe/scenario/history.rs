@@ -59,7 +59,9 @@ impl<M: Machine> History<M> {
         })
     }
 
-    /// The history without the outputs that `is_omitted` selects, such as those that answer no request.
+    /// The history without the outputs that `is_omitted` selects, such as notifications.
+    ///
+    /// All requests stay open, and can explain a later answer. For refusals and timeouts, use [`History::ending_requests`].
     #[must_use]
     pub fn without_outputs(&self, is_omitted: impl Fn(&M::Output) -> bool) -> Self {
         let mut kept = self.clone();

@@ -3,6 +3,7 @@
 use crate::verdicts::toy::{Toy, model};
 use quorate_machine::NodeId;
 use quorate_model::LinearizabilityError::{NoOrder, Undecided, UnmatchedOutput};
+use quorate_model::reads::track_ambiguity;
 use quorate_model::{History, Protocol, Request, Seen};
 use quorate_simulator::Random;
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
@@ -15,6 +16,8 @@ const READ: u8 = 0;
 const DONE: u8 = 200;
 /// An output that answers no command.
 const NOTICE: u8 = 201;
+/// An output that ends any request.
+const TIMED_OUT: u8 = 202;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Object {
@@ -145,7 +148,8 @@ fn stateright_accepts(
         }
     };
     let is_local = |it: &usize| matches!(events[*it], Seen::Asked { node: to, .. } if to == node);
-    let fits = |it: &usize| matches!(&events[*it], Seen::Asked { command, .. } if answers(command, &output));
+    let is_end = output == TIMED_OUT;
+    let fits = |it: &usize| matches!(&events[*it], Seen::Asked { command, .. } if is_end || answers(command, &output));
     let (local, others): (Vec<_>, Vec<_>) = open.iter().copied().filter(fits).partition(is_local);
     let candidates = if local.is_empty() { others } else { local };
     if candidates.is_empty() {
@@ -154,7 +158,9 @@ fn stateright_accepts(
     }
     candidates.into_iter().any(|request| {
         let (mut tester, mut open) = (tester.clone(), open.clone());
-        tester.on_return(request, output).expect("it is open");
+        if !is_end {
+            tester.on_return(request, output).expect("it is open");
+        }
         open.retain(|other| *other != request);
         stateright_accepts(events, at + 1, tester, open)
     })
@@ -199,6 +205,79 @@ fn short_histories_get_the_verdict_of_staterights_tester() {
     assert!(counts.iter().all(|count| *count > 50), "{counts:?}");
 }
 
+fn is_timeout(_: &u8, output: &u8) -> bool {
+    *output == TIMED_OUT
+}
+
+/// `events` in which some outputs are timeouts instead.
+fn with_timeouts(mut events: Vec<Seen<Toy>>, percent: u64, random: &mut Random) -> Vec<Seen<Toy>> {
+    for event in &mut events {
+        if let (Seen::Told { output, .. }, true) = (event, random.percent(percent)) {
+            *output = TIMED_OUT;
+        }
+    }
+    events
+}
+
+#[test]
+fn histories_with_timeouts_pass_only_as_in_staterights_tester_or_with_an_assumption() {
+    let (mut certain, mut refuted) = (0, 0);
+    for seed in 0..1_500 {
+        let (mut random, object) = (Random::new(seed, 0), &OBJECTS[seed as usize % 3]);
+        let workload = Workload {
+            requests: random.within(2..=6) as usize,
+            concurrent_max: 3,
+            lost_percent: 5,
+            faulty_percent: 30 * (seed % 2),
+        };
+        let events = generate(object.clone(), &workload, &mut random);
+        let events = with_timeouts(events, 30, &mut random);
+        let ended = history(&events).ending_requests(is_timeout);
+        let (result, is_ambiguous) =
+            track_ambiguity(|| ended.check_linearizable(object.clone(), Object::invoke, answers));
+        let hashed = ended.check_linearizable_hashed(object.clone(), Object::invoke, answers);
+        assert_eq!(hashed, result, "{object:?}: {events:?}");
+        if result.is_err() {
+            assert!(workload.faulty_percent > 0, "{object:?}: {events:?}");
+            refuted += 1;
+        } else if !is_ambiguous {
+            let tester = LinearizabilityTester::new(object.clone());
+            let is_accepted = stateright_accepts(&events, 0, tester, Vec::new());
+            assert!(is_accepted, "{object:?}: {events:?}");
+            certain += 1;
+        }
+    }
+    assert!(certain > 500 && refuted > 50, "{certain}, {refuted}");
+}
+
+#[test]
+fn an_ended_request_may_take_effect_but_gets_no_answer() {
+    let (one, two) = (NodeId(1), NodeId(2));
+    let check = |parts: &[&[Seen<Toy>]]| {
+        let ended = history(&parts.concat()).ending_requests(is_timeout);
+        ended.check_linearizable_hashed(Object::Register(0), Object::invoke, answers)
+    };
+    let read = |value| [asked(two, READ), told(two, value)];
+    let write = [asked(one, 1), told(one, DONE)];
+    let (given_up, timeout) = ([asked(two, 2), asked(two, READ)], [told(two, TIMED_OUT)]);
+    assert_eq!(check(&[&read(TIMED_OUT), &write, &read(0)]), Err(NoOrder));
+    assert_eq!(
+        check(&[&given_up, &timeout, &timeout, &write, &read(1), &read(2)]),
+        Ok(())
+    );
+    assert_eq!(
+        check(&[&given_up, &timeout, &timeout, &write, &read(0)]),
+        Err(NoOrder)
+    );
+
+    // A single timeout may have ended the write, so the first read can explain the stale answer.
+    let judged = track_ambiguity(|| check(&[&given_up, &timeout, &write, &read(0)]));
+    assert_eq!(judged, (Ok(()), true));
+
+    // A client ignores an answer to a request that it has given up.
+    assert_eq!(check(&[&write, &read(TIMED_OUT), &[told(two, 0)]]), Ok(()));
+}
+
 const LONG: Workload = Workload {
     requests: 100,
     concurrent_max: 3,
@@ -213,6 +292,21 @@ fn long_histories_of_each_object_are_linearizable() {
         let events = generate(object.clone(), &LONG, &mut Random::new(seed, 0));
         let result = history(&events).check_linearizable(object.clone(), Object::invoke, answers);
         assert_eq!(result, Ok(()), "seed {seed}, {object:?}");
+    }
+}
+
+#[test]
+fn long_histories_with_timeouts_are_linearizable_after_each_event() {
+    for seed in 0..2 {
+        let mut random = Random::new(seed, 0);
+        let events = generate(Object::Register(0), &LONG, &mut random);
+        let events = with_timeouts(events, 10, &mut random);
+        for length in 0..=events.len() {
+            let ended = history(&events[..length]).ending_requests(is_timeout);
+            let result =
+                ended.check_linearizable_hashed(Object::Register(0), Object::invoke, answers);
+            assert_eq!(result, Ok(()), "seed {seed}, {length} events");
+        }
     }
 }
 

@@ -29,6 +29,8 @@ pub(in crate::search::check) struct Recorded {
     is_mutated: bool,
     #[serde(default)]
     uses_debug: bool,
+    #[serde(default)]
+    has_ambiguous_answers: bool,
 }
 
 /// The first state that violates an invariant, or is an example of a `sometimes` property.
@@ -307,6 +309,8 @@ impl Space {
             has_lookalikes: self.0.system.parts.has_lookalikes(),
             has_own_messages: self.0.system.parts.has_own_messages.load(Ordering::Relaxed),
             is_mutated: self.0.system.parts.is_mutated.load(Ordering::Relaxed),
+            has_ambiguous_answers: (self.0.system.parts.has_ambiguous_answers)
+                .load(Ordering::Relaxed),
             uses_debug: self.0.system.parts.uses_debug.load(Ordering::Relaxed),
         }
     }
@@ -321,6 +325,7 @@ impl Space {
         }
         *self.0.system.parts.is_mutated.get_mut() = recorded.is_mutated;
         *self.0.system.parts.uses_debug.get_mut() |= recorded.uses_debug;
+        *self.0.system.parts.has_ambiguous_answers.get_mut() |= recorded.has_ambiguous_answers;
         let has_own_messages = &self.0.system.parts.has_own_messages;
         has_own_messages.fetch_or(recorded.has_own_messages, Ordering::Relaxed);
         if recorded.has_lookalikes {
