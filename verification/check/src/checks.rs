@@ -368,8 +368,9 @@ impl Checks {
     /// Adds a simulation: seeded runs of the subject that `make` draws. Only simulations call the methods of a machine
     /// that the driver needs [occasionally](quorate_simulator#the-driver), such as `compact`.
     ///
-    /// Unless a search has a property of the same name, some run must reach each `sometimes` property and the premise of
-    /// each other one.
+    /// Some run must reach each `sometimes` property and the premise of each other one. A search with a property of the same
+    /// name can do that instead, unless the protocol relies on the durations of its timers. The runs must then also last
+    /// three times as long as those timers; see [`Scenario::timer_waits_for`](quorate_model::Scenario::timer_waits_for).
     pub fn simulation<S: Subject>(
         self,
         part: impl Into<String>,
@@ -563,10 +564,11 @@ impl Checks {
                 begins(&Self::title(&self.protocol, &*task));
             }
             let plan = Plan::of(&*task);
-            runs.push(
-                plan.run(task, settings)
-                    .or_else(|error| recover(&plan, error))?,
-            );
+            let untested = self.searched.untested_order(&*task);
+            let run = plan.run(task, settings);
+            let mut run = run.or_else(|error| recover(&plan, error))?;
+            run.assumed.extend(untested.map(String::from));
+            runs.push(run);
         }
         Ok(self.named(runs))
     }

@@ -19,7 +19,8 @@ use quorate_model::{
 };
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{
-    Counts, Goal, Happened, Plan, Random, Subject, Time, View, Violation, Wake, draw_core,
+    Counts, Goal, Happened, Plan, Random, Subject, Time, TimerOrder, View, Violation, Wake,
+    draw_core,
 };
 use std::sync::Arc;
 
@@ -769,6 +770,10 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
 
     fn goals(&self) -> Vec<Goal> {
         vacuity::goals(self)
+    }
+
+    fn timer_order(&self) -> TimerOrder {
+        faults::timer_order(&self.protocol)
     }
 
     fn model(make: Arc<dyn Fn() -> Self + Send + Sync>, _: &Plan) -> Option<RunModel> {

@@ -1,6 +1,7 @@
 //! Seeded runs in virtual time, by `quorate-simulator`.
 
 mod budget;
+mod durations;
 mod failure;
 mod source;
 mod timing;
@@ -12,6 +13,7 @@ pub(crate) use self::failure::{counterexample, is_seed, is_simulated};
 pub use self::vacuity::Searched;
 
 use self::source::{Drawn, Source};
+use self::vacuity::Judgement;
 use crate::link::{FOLLOWS_RULES, SimulatedLink};
 use crate::{
     CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Shard, Simulation, Task,
@@ -22,8 +24,8 @@ use quorate_model::{
     Trace, Verdict, Watchdog, What,
 };
 use quorate_simulator::{
-    Campaign, ENCODED, Goal, Limits, Plan, Random, RunReport, Simulated, Subject,
-    UNBOUNDED_CRASHES, campaign,
+    Campaign, ENCODED, Limits, Plan, Random, RunReport, Simulated, Subject, UNBOUNDED_CRASHES,
+    campaign,
 };
 use std::any::Any;
 use std::sync::Arc;
@@ -135,20 +137,14 @@ impl SimulationTask {
             finding.length = is_shortened.then_some(trace.steps.len());
             finding.evidence = Some(Evidence::Trace(trace));
         }
-        let is_idle = campaign.runs > 0 && campaign.steps == 0;
-        if verdict == Verdict::Holds && is_idle && !self.searched.has_configuration(&self.part) {
-            finding.verdict = Verdict::Undecided;
-            finding.evidence = Some(Evidence::Text(vacuity::NO_STEPS.to_owned()));
-        }
         finding
     }
 
-    /// The goals of the runs so far that no search decides. A link has rules of its own for them.
-    fn goals(&self) -> Vec<Goal> {
+    /// What the runs so far have left open. A link has rules of its own for its goals.
+    fn judgement(&self, is_idle: bool) -> Judgement {
         let source = self.source.as_ref().filter(|_| self.link.is_none());
-        let mut goals = source.map(|source| source.goals()).unwrap_or_default();
-        goals.retain(|goal| !self.searched.decides(goal));
-        goals
+        let reached = source.map(|source| source.reached()).unwrap_or_default();
+        self.searched.judge(&self.part, reached, is_idle)
     }
 
     /// Runs the planned seeds and those of the budget, until one fails or a limit is reached. Also returns whether the
@@ -369,7 +365,7 @@ impl Task for SimulationTask {
     }
 
     fn unreached(&self) -> Vec<String> {
-        self.goals().iter().filter_map(vacuity::unreached).collect()
+        self.judgement(false).warnings()
     }
 
     fn shorten(&self, plan: &Plan, property: &str) -> Option<(Counterexample, Trace)> {
@@ -402,16 +398,20 @@ impl Task for SimulationTask {
             Err(Abandoned::Stuck(_, reason)) => (Default::default(), reason),
         };
         let has_passed = campaign.failures.is_empty() && campaign.runs >= runs;
-        let goals = if has_passed { self.goals() } else { Vec::new() };
-        if runs < settings.runs
-            && self.shard != Shard::default()
-            && goals.iter().any(|goal| !goal.is_reached)
-        {
+        let judgement = match has_passed {
+            true => self.judgement(campaign.runs > 0 && campaign.steps == 0),
+            false => Judgement::default(),
+        };
+        if runs < settings.runs && self.shard != Shard::default() && judgement.is_incomplete() {
             // Only all seeds together can show that no run reaches a goal.
             self.shard = Shard::default();
             return self.run(settings);
         }
         let mut finding = self.finding(&campaign, settings);
+        if let (Verdict::Holds, Some(reason)) = (finding.verdict, judgement.objection()) {
+            finding.verdict = Verdict::Undecided;
+            finding.evidence = Some(Evidence::Text(reason));
+        }
         finding.evidence = finding.evidence.or(stuck.map(Evidence::Text));
         if campaign.runs == 0 {
             finding.verdict = Verdict::Undecided;
@@ -438,10 +438,10 @@ impl Task for SimulationTask {
         }
         let mut findings = vec![finding];
         findings.extend(self.link.iter().flat_map(|link| (link.findings)(&campaign)));
-        findings.extend(goals.into_iter().filter_map(vacuity::finding));
+        findings.extend(judgement.findings);
         // The result of a mutant or a link claims nothing about the protocol's own properties.
         let has_notes = has_passed && !self.is_mutant && self.link.is_none();
-        let notes = has_notes.then(|| notes(&campaign, is_spent));
+        let notes = has_notes.then(|| [judgement.notes, notes(&campaign, is_spent)].concat());
         let counts = &campaign.counts;
         let run = Run {
             protocol: String::new(),
@@ -501,7 +501,9 @@ fn notes(campaign: &Campaign, is_budget_spent: bool) -> Vec<Note> {
     ];
     let notes = notes.into_iter();
     let notes = notes.filter_map(|(applies, note)| applies.then_some(note));
-    Vec::from_iter(campaign.assumptions().into_iter().chain(notes))
+    let seconds = SECONDS as usize;
+    let limits = campaign.assumptions().into_iter();
+    Vec::from_iter(limits.chain([Note::RunLength { seconds }]).chain(notes))
 }
 
 fn coverage(campaign: &Campaign) -> Coverage {

@@ -4,6 +4,7 @@
 //! A simulated run has none of these, so each run draws how often it happens anyway. The draws have a stream of their
 //! own: a machine that implements none of these methods has the same run with and without them.
 
+use crate::durations::TimerLog;
 use crate::encoding::{ENCODED, Encoding};
 use crate::scramble::Tempo;
 use crate::{Random, Violation};
@@ -51,6 +52,8 @@ pub(crate) struct Driver<M: Machine> {
     pub(crate) tries_repairs: bool,
     /// Present if the run is scrambled.
     pub(crate) tempo: Option<Tempo>,
+    /// Present if the run is measured.
+    pub(crate) timers: Option<TimerLog<M>>,
     encoding: Option<Encoding<M>>,
     encoded: u64,
     deeds: [u64; DRIVER_COUNTERS.len()],
@@ -76,6 +79,7 @@ impl<M: Machine> Driver<M> {
             limits_copies,
             tries_repairs,
             tempo,
+            timers: None,
             encoding,
             encoded: 0,
             deeds: Default::default(),

@@ -112,6 +112,7 @@ mod compat;
 mod determinism;
 mod disk;
 mod driver;
+mod durations;
 mod encoding;
 pub mod fault;
 mod journal;
@@ -139,6 +140,8 @@ pub use determinism::DETERMINISTIC;
 #[doc(hidden)]
 pub use driver::DRIVER_COUNTERS;
 #[doc(hidden)]
+pub use durations::{Durations, TimerOrder, TimerUse};
+#[doc(hidden)]
 pub use encoding::{ENCODED, Encoding};
 pub use journal::{COMPACTION, Cause, Consequence, Keep, LoggedEvent};
 #[doc(hidden)]
@@ -152,7 +155,7 @@ pub use report::liveness_of;
 pub use report::{Counts, Failure, RunReport};
 pub use run::{Plan, Runner, run, run_encoded};
 #[doc(hidden)]
-pub use run::{UNBOUNDED_CRASHES, run_subject};
+pub use run::{UNBOUNDED_CRASHES, run_measured, run_subject};
 pub use scenario::Scenario;
 pub use scramble::scrambled_seed;
 #[doc(hidden)]

@@ -184,6 +184,10 @@ impl<M: Machine> Environment<M> for NodeEnvironment<'_, M> {
         let length = drawn.saturating_mul(self.tick.0).saturating_mul(self.rate) / 1000;
         let due = (drawn > 0).then(|| Moment(self.now + Time(length)));
         self.turn.timers.arm(timer, due);
+        if let Some(log) = &mut self.driver.timers {
+            let longest = u64::from(most.max(least)).saturating_mul(self.tick.0);
+            log.arm(self.id, timer, Time(longest));
+        }
     }
 
     fn disarm(&mut self, timer: M::Timer) {

@@ -1,6 +1,7 @@
 //! One run of a protocol.
 
 use crate::driver::Driver;
+use crate::durations::{Durations, TimerLog};
 use crate::encoding::Encoding;
 use crate::fault::{self, Fault, Injected, Kind};
 use crate::journal::{Journal, Keep};
@@ -119,6 +120,16 @@ pub fn run_subject<S: Subject>(
     subject: S,
     encoding: Option<Encoding<S::Machine>>,
 ) -> (RunReport, S) {
+    run_measured(plan, subject, encoding, None)
+}
+
+/// [`run_subject`] that adds the run to `durations`, unless it fails.
+pub fn run_measured<S: Subject>(
+    plan: &Plan,
+    subject: S,
+    encoding: Option<Encoding<S::Machine>>,
+    durations: Option<&mut Durations>,
+) -> (RunReport, S) {
     let stream = |number| Random::new(plan.seed, number);
     let ids = subject.nodes().to_vec();
     let nodes = ids.len();
@@ -136,7 +147,12 @@ pub fn run_subject<S: Subject>(
         clients: stream(7),
         core: stream(8),
     };
-    let driver = Driver::draw(stream(9), subject.varies_driver(), encoding, tempo);
+    let mut driver = Driver::draw(stream(9), subject.varies_driver(), encoding, tempo);
+    if durations.is_some() {
+        let has_jumps = subject.clocks_jump() && subject.tolerates(Kind::Jump);
+        let is_drift_stated = subject.drift_percent().is_some();
+        driver.timers = Some(TimerLog::new(plan.end(), has_jumps, is_drift_stated));
+    }
     let journal = Journal::new(plan.keep);
     let mut world = World::new(subject, faults.clone(), streams, journal, driver);
     let end = plan.end();
@@ -178,6 +194,9 @@ pub fn run_subject<S: Subject>(
     }
     if !world.subject.clocks_jump() {
         world.counts.discount(Kind::Jump);
+    }
+    if let Some(durations) = durations.filter(|_| violation.is_none()) {
+        durations.add(world.take_durations().unwrap_or_default());
     }
     let (log, events, digest) = world.journal.finish();
     let report = RunReport {

@@ -2,7 +2,7 @@
 
 use crate::fault::{Fault, Kind};
 use crate::node::Node;
-use crate::{Counts, Plan, Random, Time};
+use crate::{Counts, Plan, Random, Time, TimerOrder};
 use quorate_machine::{Effects, Host, Machine, NodeId};
 use quorate_model::RunModel;
 use std::num::NonZeroU64;
@@ -322,6 +322,12 @@ pub trait Subject {
     #[doc(hidden)]
     fn goals(&self) -> Vec<Goal> {
         Vec::new()
+    }
+
+    /// The statements of the subject's model about the order of its timers.
+    #[doc(hidden)]
+    fn timer_order(&self) -> TimerOrder {
+        TimerOrder::default()
     }
 
     /// The model of the run of `plan`, whose subject `make` returns, if there is one.

@@ -15,6 +15,7 @@ use self::network::LinkTimes;
 use crate::clock::Timeouts;
 use crate::disk::Disk;
 use crate::driver::Driver;
+use crate::durations::Durations;
 use crate::fault::{Fault, Injected};
 use crate::journal::{Cause, Consequence, Journal};
 use crate::node::{Collected, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
@@ -171,6 +172,19 @@ impl<S: Subject> World<S> {
             })?;
         }
         Ok(())
+    }
+
+    /// The durations of a measured run that has ended without a failure. Its machines must not be used afterwards.
+    pub(crate) fn take_durations(&mut self) -> Option<Durations> {
+        let mut log = self.driver.timers.take()?;
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            let Some(up) = &mut node.up else { continue };
+            for timer in up.turn.timers.armed() {
+                let config = self.subject.config(index);
+                log.probe(node.id, timer, &mut up.host.machine, config);
+            }
+        }
+        Some(log.finish())
     }
 
     fn happen(&mut self, what: What<S::Machine>) -> Step {
@@ -526,9 +540,15 @@ impl<S: Subject> World<S> {
         if let Some(up) = &mut self.nodes[node].up {
             self.driver.begin_step(&mut up.time);
         }
+        if let Some(log) = &mut self.driver.timers {
+            log.begin_step(id, &event, self.now);
+        }
         self.with(node, |host, config, fx, env| {
             host.step(config, event, fx, env);
         });
+        if let Some(log) = &mut self.driver.timers {
+            log.end_step();
+        }
         self.check(node, Happened::Stepped)?;
         self.release(node)
     }

@@ -1,8 +1,19 @@
 //! The faults of a simulated model, where they differ from those that its protocol states.
 
 use super::SimulatedModel;
-use quorate_model::Protocol;
+use quorate_model::{Protocol, Scenario};
+use quorate_simulator::TimerOrder;
 use quorate_simulator::fault::Kind;
+use std::any::Any;
+
+pub(super) fn timer_order<P: Protocol>(protocol: &P) -> TimerOrder {
+    let mut order = TimerOrder::default();
+    order.waits = protocol.timer_waits().to_vec();
+    order.omitted = protocol.omitted();
+    // Any other model may implement `Protocol::fires`.
+    order.has_own_rule = !(protocol as &dyn Any).is::<Scenario<P::Machine>>();
+    order
+}
 
 impl<P: Protocol> SimulatedModel<P> {
     /// The number of nodes that are enough for progress: in half of the runs no more are up after the last fault. This

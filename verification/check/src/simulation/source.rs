@@ -3,7 +3,10 @@
 use super::timing::Timing;
 use quorate_machine::Machine;
 use quorate_model::RunModel;
-use quorate_simulator::{Encoding, Goal, Plan, Random, RunReport, Subject, run_subject};
+use quorate_model::reads::track_ambiguity;
+use quorate_simulator::{
+    Durations, Encoding, Goal, Plan, Random, RunReport, Subject, TimerOrder, run_measured,
+};
 use std::any::Any;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -12,17 +15,28 @@ pub(super) trait Source: Send + Sync {
     fn run(&self, plan: &Plan) -> RunReport;
     /// Uses `encoding` in all later runs, if it is the [`Encoding`] of the subject's machine.
     fn encode(&self, encoding: &dyn Any);
-    /// The goals of all runs so far. Each is reached if some run has reached it.
-    fn goals(&self) -> Vec<Goal>;
+    /// What all runs so far have reached.
+    fn reached(&self) -> Reached;
     fn model(&self, plan: &Plan) -> Option<RunModel>;
     /// `None` if clocks may jump in the run of `plan`.
     fn timing(&self, plan: &Plan) -> Option<Timing>;
 }
 
+/// What one run or many have reached.
+#[derive(Clone, Default)]
+pub(super) struct Reached {
+    /// Each is reached if some run has reached it.
+    pub(super) goals: Vec<Goal>,
+    pub(super) durations: Durations,
+    pub(super) order: TimerOrder,
+    /// Whether an answer has fitted several open requests in a test of linearizability.
+    pub(super) has_ambiguous_answers: bool,
+}
+
 pub(super) struct Drawn<F, M: Machine> {
     make: Arc<F>,
     encoding: OnceLock<Encoding<M>>,
-    goals: Mutex<Vec<Goal>>,
+    reached: Mutex<Reached>,
 }
 
 impl<F, M: Machine> Drawn<F, M> {
@@ -30,7 +44,7 @@ impl<F, M: Machine> Drawn<F, M> {
         Drawn {
             make: Arc::new(make),
             encoding: OnceLock::new(),
-            goals: Mutex::default(),
+            reached: Mutex::default(),
         }
     }
 }
@@ -43,8 +57,16 @@ where
 {
     fn run(&self, plan: &Plan) -> RunReport {
         let subject = (self.make)(&mut plan.subject_stream());
-        let (report, subject) = run_subject(plan, subject, self.encoding.get().copied());
-        merge(&self.goals, subject.goals());
+        let (encoding, mut durations) = (self.encoding.get().copied(), Durations::default());
+        let ((report, subject), has_ambiguous_answers) =
+            track_ambiguity(|| run_measured(plan, subject, encoding, Some(&mut durations)));
+        let run = Reached {
+            goals: subject.goals(),
+            durations,
+            order: subject.timer_order(),
+            has_ambiguous_answers,
+        };
+        merge(&self.reached, run);
         report
     }
 
@@ -54,9 +76,9 @@ where
         }
     }
 
-    fn goals(&self) -> Vec<Goal> {
-        let goals = self.goals.lock();
-        goals.unwrap_or_else(PoisonError::into_inner).clone()
+    fn reached(&self) -> Reached {
+        let reached = self.reached.lock();
+        reached.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn model(&self, plan: &Plan) -> Option<RunModel> {
@@ -70,13 +92,26 @@ where
     }
 }
 
-fn merge(all: &Mutex<Vec<Goal>>, goals: Vec<Goal>) {
+fn merge(all: &Mutex<Reached>, run: Reached) {
     let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
-    for goal in goals {
+    for goal in run.goals {
         let is_same = |one: &&mut Goal| (&one.property, one.kind) == (&goal.property, goal.kind);
-        match all.iter_mut().find(is_same) {
+        match all.goals.iter_mut().find(is_same) {
             Some(known) => known.is_reached |= goal.is_reached,
-            None => all.push(goal),
+            None => all.goals.push(goal),
+        }
+    }
+    all.durations.add(run.durations);
+    add_missing(&mut all.order.waits, run.order.waits);
+    add_missing(&mut all.order.omitted, run.order.omitted);
+    all.order.has_own_rule |= run.order.has_own_rule;
+    all.has_ambiguous_answers |= run.has_ambiguous_answers;
+}
+
+pub(super) fn add_missing<T: PartialEq>(all: &mut Vec<T>, items: Vec<T>) {
+    for item in items {
+        if !all.contains(&item) {
+            all.push(item);
         }
     }
 }

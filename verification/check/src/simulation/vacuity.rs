@@ -1,50 +1,166 @@
-//! The rules against vacuous passes, for the properties that no search decides.
+//! The rules against vacuous passes: what the runs of a simulation must have reached, given the searches beside it.
+//!
+//! A goal that no run has reached is left to a search with the same property, and the verdict says so. That is not enough
+//! if the protocol relies on [durations](super::durations), which no search tests.
 
+use super::durations::Timers;
+use super::source::{Reached, add_missing};
 use crate::{Engine, Evidence, Finding, Task};
-use quorate_model::Verdict;
+use quorate_model::note::Note;
+use quorate_model::{Pattern, Verdict};
 use quorate_simulator::{Goal, GoalKind};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// The reason why runs without a step decide nothing.
-pub(super) const NO_STEPS: &str =
+const NO_STEPS: &str =
     "no machine has taken a step in any run; add a client, or arm a timer in `start`";
+
+/// The reason why a goal that a search has is undecided.
+const NOT_SIMULATED: &str = "no simulated run has reached this, and the search ignores the durations on which the protocol relies\n\
+                             add requests, or shorten all durations of the model in the same ratio";
 
 /// The configurations and the properties of a protocol's searches.
 #[derive(Clone, Default)]
 pub struct Searched {
     parts: HashSet<String>,
-    properties: HashSet<(Engine, String)>,
+    /// Each with whether some search has it without assuming an order of timers.
+    properties: HashMap<(Engine, String), bool>,
+    /// The orders that the searches assume.
+    waits: Vec<(Pattern, Pattern)>,
+    has_simulation: bool,
 }
 
 impl Searched {
     pub(crate) fn add(&mut self, task: &dyn Task) {
         let (engine, declared) = (task.engine(), task.declared());
-        let names = match engine {
+        self.has_simulation |= engine == Engine::Simulation && !task.is_linked();
+        let mut names = match engine {
             Engine::Safety => declared.safety,
             Engine::Liveness => declared.liveness,
             Engine::Simulation | Engine::SeededBugs => return,
         };
+        // A refuted design says nothing about a sound one whose property has the same name.
+        names.retain(|name| !declared.must_fail.contains(name));
         self.parts.insert(task.part().to_owned());
-        self.properties
-            .extend(names.into_iter().map(|name| (engine, name)));
+        for name in names {
+            *self.properties.entry((engine, name)).or_default() |= declared.timer_waits.is_empty();
+        }
+        add_missing(&mut self.waits, declared.timer_waits);
     }
 
-    pub(super) fn has_configuration(&self, part: &str) -> bool {
-        self.parts.contains(part)
+    /// The note for a search that assumes an order of timers, if the protocol has no simulation.
+    pub(crate) fn untested_order(&self, task: &dyn Task) -> Option<Note> {
+        let is_untested = !self.has_simulation && !task.declared().timer_waits.is_empty();
+        is_untested.then_some(Note::OrderUntested)
     }
 
-    pub(super) fn decides(&self, goal: &Goal) -> bool {
+    /// `None` if no search has the property of `goal`, and otherwise whether one tries every order of timers.
+    fn covers(&self, goal: &Goal) -> Option<bool> {
         let engine = match goal.kind {
             GoalKind::Cause => Engine::Liveness,
             GoalKind::Example | GoalKind::Premise | GoalKind::Rest => Engine::Safety,
         };
-        self.properties.contains(&(engine, goal.property.clone()))
+        let key = (engine, goal.property.clone());
+        self.properties.get(&key).copied()
+    }
+
+    /// Judges the runs of the simulation `part`, none of which has failed. They are `idle` if no machine has taken a step.
+    pub(super) fn judge(&self, part: &str, reached: Reached, is_idle: bool) -> Judgement {
+        let (durations, order) = (&reached.durations, &reached.order);
+        let timers = Timers { durations, order };
+        let mut invariants = reached
+            .goals
+            .iter()
+            .filter(|it| it.kind == GoalKind::Premise);
+        let is_all_searched = !reached.goals.is_empty()
+            && !order.has_own_rule
+            && invariants.all(|goal| self.covers(goal) == Some(true));
+        let relies_on_drift =
+            durations.is_drift_stated && order.waits.is_empty() && !is_all_searched;
+        let is_timed = relies_on_drift || !order.waits.is_empty();
+
+        let mut waits = order.waits.iter().chain(&self.waits);
+        let untested =
+            (waits.find_map(|statement| timers.untested_order(statement))).or_else(|| {
+                // The searches name the relevant timers even if this model does not.
+                let is_unnamed = relies_on_drift && self.waits.is_empty();
+                is_unnamed.then(|| timers.untested_drift())?
+            });
+        let is_excused = !is_timed && self.parts.contains(part);
+        let mut judgement = Judgement {
+            untested,
+            is_idle: is_idle && !is_excused,
+            ..Judgement::default()
+        };
+
+        let mut left = Vec::new();
+        for goal in &reached.goals {
+            match self.covers(goal) {
+                None => judgement.findings.extend(finding(goal)),
+                Some(_) if goal.is_reached => continue,
+                // Runs with more faults than a search has are not judged at rest, whatever the durations.
+                Some(is_untimed) if (is_untimed && !is_timed) || goal.kind == GoalKind::Rest => {
+                    left.push(format!("`{}`", goal.property));
+                    continue;
+                }
+                Some(_) => judgement.findings.push(Finding {
+                    property: goal.property.clone(),
+                    verdict: Verdict::Undecided,
+                    length: None,
+                    evidence: Some(Evidence::Text(NOT_SIMULATED.to_owned())),
+                }),
+            }
+            judgement.unreached.extend(unreached(goal));
+        }
+        let properties = left.join(", ");
+        let notes = [
+            (reached.has_ambiguous_answers).then_some(Note::AmbiguousAnswers),
+            is_idle.then_some(Note::NoSteps),
+            (!left.is_empty()).then_some(Note::LeftToSearch { properties }),
+            timers.note(),
+        ];
+        judgement.notes.extend(notes.into_iter().flatten());
+        judgement
+    }
+}
+
+/// What runs without a failure have left open.
+#[derive(Default)]
+pub(super) struct Judgement {
+    /// The reason why the runs do not test the durations of timers.
+    untested: Option<String>,
+    is_idle: bool,
+    /// The results for the goals that are not left to a search.
+    pub(super) findings: Vec<Finding>,
+    /// A line for each of those goals that no run has reached.
+    unreached: Vec<String>,
+    pub(super) notes: Vec<Note>,
+}
+
+impl Judgement {
+    /// The reason why the simulation's own property is undecided, if it is.
+    pub(super) fn objection(&self) -> Option<String> {
+        let idle = || self.is_idle.then(|| NO_STEPS.to_owned());
+        self.untested.clone().or_else(idle)
+    }
+
+    /// Whether further seeds could change a verdict.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.untested.is_some() || !self.unreached.is_empty()
+    }
+
+    /// The warnings of `simulate`.
+    pub(super) fn warnings(mut self) -> Vec<String> {
+        let untested = self.untested.as_ref().and_then(|text| text.lines().next());
+        (self.unreached)
+            .extend(untested.map(|text| format!("a test of the timers, because {text}")));
+        self.unreached
     }
 }
 
 /// The result for a goal after runs without a failure. An invariant or a promise whose goal is reached needs none,
 /// because the simulation's own property covers it.
-pub(super) fn finding(goal: Goal) -> Option<Finding> {
+fn finding(goal: &Goal) -> Option<Finding> {
     let (verdict, reason) = match (goal.kind, goal.is_reached) {
         (GoalKind::Example, true) => (Verdict::Found, None),
         (GoalKind::Rest, true) => (Verdict::Holds, None),
@@ -63,7 +179,7 @@ pub(super) fn finding(goal: Goal) -> Option<Finding> {
         ),
     };
     Some(Finding {
-        property: goal.property,
+        property: goal.property.clone(),
         verdict,
         length: None,
         evidence: reason.map(|reason| Evidence::Text(reason.to_owned())),
@@ -71,7 +187,7 @@ pub(super) fn finding(goal: Goal) -> Option<Finding> {
 }
 
 /// The warning of `simulate` about a goal, unless some run has reached it.
-pub(super) fn unreached(goal: &Goal) -> Option<String> {
+fn unreached(goal: &Goal) -> Option<String> {
     let name = &goal.property;
     (!goal.is_reached).then(|| match goal.kind {
         GoalKind::Example => format!("the state of `{name}`"),

@@ -119,7 +119,7 @@ fn a_correct_machine_passes_every_action_of_the_driver() {
         assert!(coverage.iter().any(|(_, other, _)| other == name), "{name}");
     }
     let assumed = "assumed for simulation: clocks run at half to twice their speed (`drifting`); \
-                   an outage lasts up to 6 s, and all faults end; \
+                   an outage lasts up to 6 s, and all faults end; a run has 20 s of faults; \
                    progress is not checked (no liveness property was tested after the last fault)\n";
     assert_eq!(assumptions(&runs), assumed);
 }

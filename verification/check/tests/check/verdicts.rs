@@ -8,6 +8,7 @@ mod budget;
 mod clocks;
 mod covered;
 mod deadlock;
+mod durations;
 mod effort;
 mod endings;
 mod faults;

@@ -1,6 +1,6 @@
 //! The properties that a configuration declares, known before any search.
 
-use crate::Protocol;
+use crate::{Pattern, Protocol};
 use std::collections::HashSet;
 
 /// The names of a configuration's own properties. A check is planned from them, so that a property which no engine has
@@ -14,6 +14,9 @@ pub struct Declared {
     pub liveness: Vec<String>,
     /// Those of these properties that the configuration must violate.
     pub must_fail: Vec<String>,
+    /// The order of timers that its searches assume; see [`Protocol::timer_waits`].
+    #[doc(hidden)]
+    pub timer_waits: Vec<(Pattern, Pattern)>,
 }
 
 impl Declared {
@@ -31,6 +34,7 @@ impl Declared {
                 true => liveness.names(),
                 false => Vec::new(),
             },
+            timer_waits: protocol.timer_waits().to_vec(),
         }
     }
 }

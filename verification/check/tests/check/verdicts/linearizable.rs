@@ -1,7 +1,8 @@
 //! `History::is_linearizable` pairs each answer with the right request, and overlooks no answer.
 
 use crate::verdicts::toy::{Config, Input, Message, Model, TICKS, Timer, Toy};
-use crate::verdicts::toy::{checks, expect, expect_because, model, run};
+use crate::verdicts::toy::{checks, expect, expect_because, model, run, settings};
+use quorate_check::{Run, Settings, SimulatedModel, Table, assumptions, passed};
 use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Violated};
 use quorate_model::{ClientView, History};
@@ -38,7 +39,7 @@ fn judged(
     model: Model,
     prepare: fn(&History<Toy>) -> History<Toy>,
     answers: fn(&u8, &u8) -> bool,
-) -> Vec<quorate_check::Run> {
+) -> Vec<Run> {
     let model = model.always_because(LINEARIZABLE, move |state| {
         let history = prepare(state.clients());
         let result = history.check_linearizable(0, execute, answers);
@@ -123,4 +124,90 @@ fn a_repeated_answer_needs_no_declaration() {
     };
     let runs = judged(model(1, step).client([1, READ]), History::clone, answers);
     expect(&runs, LINEARIZABLE, Holds);
+}
+
+const TIMED_OUT: u8 = 102;
+const AMBIGUOUS: &str = "an answer may belong to any open request";
+
+/// A read at n2 times out, a write at n1 completes, and n2 reads again. n2 fetches each value from n1, and gives a late
+/// reply to its next read unless it `skips_late` replies.
+fn proxy(skips_late: bool) -> Model {
+    // At n2, `phase` says whether a read waits, and `count` counts the replies that are still due.
+    let step = move |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match (
+        config.me, input,
+    ) {
+        (NodeId(1), Some(Event::Command(value))) => fx.output(execute(&mut toy.count, &value)),
+        (NodeId(1), Some(Event::Receive { from, .. })) => {
+            fx.send(
+                from,
+                [Message::Ask, Message::Answer][usize::from(toy.count)],
+            );
+        }
+        (_, Some(Event::Command(_))) => {
+            (toy.phase, toy.count) = (1, toy.count + 1);
+            fx.send(NodeId(1), Message::Ask);
+            fx.arm(Timer::Tick, TICKS);
+        }
+        (_, Some(Event::Receive { message, .. })) => {
+            toy.count -= 1;
+            if toy.phase == 1 && !(skips_late && toy.count > 0) {
+                toy.phase = 0;
+                fx.output(u8::from(message == Message::Answer));
+            }
+        }
+        (_, Some(Event::Timeout(_))) if toy.phase == 1 => {
+            toy.phase = 0;
+            fx.output(TIMED_OUT);
+        }
+        _ => {}
+    };
+    let model = model(2, step).ordered();
+    let model = model.never_crashing([NodeId(1), NodeId(2)]);
+    model.client_fn(|me, node| {
+        let made = me.requests().count();
+        let (to, command) = *[(2, READ), (1, 1), (2, READ)].get(made)?;
+        let is_free = made == 0 || me.outputs().next().is_some();
+        (is_free && node == NodeId(to)).then_some(command)
+    })
+}
+
+fn ending(model: Model) -> Vec<Run> {
+    run(checks().safety(model.always(LINEARIZABLE, |state| {
+        let history = state.clients().ending_requests(|_, it| *it == TIMED_OUT);
+        history.is_linearizable(0, execute, answers)
+    })))
+}
+
+#[test]
+fn a_request_that_has_timed_out_does_not_explain_a_stale_read() {
+    expect(&ending(proxy(false)), LINEARIZABLE, Violated);
+    expect_ambiguity(&ending(proxy(true)), false);
+}
+
+#[test]
+fn every_engine_says_that_an_answer_fits_several_requests() {
+    let make = || {
+        proxy(false).always(LINEARIZABLE, |state| {
+            let history = state.clients().without_outputs(|it| *it == TIMED_OUT);
+            history.is_linearizable(0, execute, answers)
+        })
+    };
+    // Some of these runs lose the first reply.
+    let simulated = checks().simulation("toy", move |_| SimulatedModel::new(make()));
+    let searched = || checks().safety(make());
+    for checks in [searched(), searched().in_actor_model(), simulated] {
+        let runs = checks.run_all(&Settings {
+            runs: 200,
+            ..settings()
+        });
+        expect_ambiguity(&runs, true);
+    }
+    expect_ambiguity(&judged(separate(1, &[]), History::clone, answers), false);
+}
+
+#[track_caller]
+fn expect_ambiguity(runs: &[Run], is_expected: bool) {
+    assert!(passed(runs), "{}", Table(runs));
+    let text = assumptions(runs);
+    assert_eq!(text.contains(AMBIGUOUS), is_expected, "{text}");
 }

@@ -58,7 +58,9 @@ impl<M: Machine> Scenario<M> {
     /// Declares that the rate of every clock is within `percent` of true time, and that no clock jumps. By default a
     /// simulated clock runs at half to twice its speed, and jumps.
     ///
-    /// Only simulations have clocks. For a search, state the resulting order with [`Scenario::timer_waits_for`].
+    /// Only simulations have clocks. For a search, state the resulting order with [`Scenario::timer_waits_for`]. Without
+    /// that, a simulation with an invariant that no search has is undecided unless its faults and its requests last three
+    /// times as long as each timer that is neither periodic nor [omitted](Scenario::omit).
     ///
     /// # Panics
     ///
@@ -81,7 +83,9 @@ impl<M: Machine> Scenario<M> {
     /// `timer_waits_for(Pattern::timers().at(NodeId(1)), Pattern::timers())`.
     ///
     /// A timer also waits for one that was armed after it. Simulations ignore the assumption, and so test whether the
-    /// durations justify it. A search is undecided if it arms no timer of a named kind, unless [`Scenario::omit`] names it.
+    /// durations justify it. A simulation is undecided unless its faults and its requests last three times as long as these
+    /// timers, and its own runs reach every `sometimes` property and premise. A search is undecided if it arms no timer of a
+    /// named kind, unless [`Scenario::omit`] names it.
     ///
     /// # Panics
     ///

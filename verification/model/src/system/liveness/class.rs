@@ -44,6 +44,15 @@ pub enum Class {
     },
 }
 
+impl Class {
+    /// The class of this timer of `node`.
+    #[doc(hidden)]
+    pub fn of_timer(node: NodeId, timer: &dyn Debug) -> Self {
+        let timer = name(&timer);
+        Class::Timer { timer, node }
+    }
+}
+
 impl fmt::Display for Class {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -168,7 +177,8 @@ impl Pattern {
     }
 
     /// The kind of message or timer that the pattern names.
-    pub(crate) fn kind(&self) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn kind(&self) -> Option<&str> {
         self.named.as_deref()
     }
 

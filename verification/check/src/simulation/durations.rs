@@ -1,0 +1,158 @@
+//! Whether simulated runs are long enough to test the timers on which a protocol relies.
+//!
+//! A search ignores durations. If it assumes an order of timers, only the simulation tests that order, and runs that end
+//! before the timers have fired a few times test nothing. The same holds for a protocol that bounds the drift of clocks and
+//! has no search. Its relevant timers are not named, so all count except the periodic ones, which usually do chores.
+
+use quorate_model::Pattern;
+use quorate_model::liveness::Class;
+use quorate_model::note::Note;
+use quorate_simulator::{Durations, Time, TimerOrder, TimerUse};
+use std::collections::BTreeMap;
+
+/// The faults and the requests of a run must last this many times as long as a timer.
+const ROUNDS_MIN: u64 = 3;
+/// Clocks that jump let a timer of any length fire within about this time.
+const JUMPED_MAX: Time = Time::seconds(2);
+
+/// A kind of timer, with its use on some nodes.
+type Timer<'a> = (&'a str, TimerUse);
+
+/// The timers of some runs.
+pub(super) struct Timers<'a> {
+    pub(super) durations: &'a Durations,
+    pub(super) order: &'a TimerOrder,
+}
+
+impl<'a> Timers<'a> {
+    /// The reason why the runs do not test that `timers` fire after `others`, if there is one.
+    pub(super) fn untested_order(&self, statement: &(Pattern, Pattern)) -> Option<String> {
+        let (timers, others) = statement;
+        let waiting = self.kinds(&|class| timers.matches(class));
+        let awaited = self.kinds(&|class| others.matches(class) && !timers.matches(class));
+        let untested = format!("the runs do not test that {timers} wait for {others}");
+        let Some(decisive_waiting) = decisive(&waiting) else {
+            // The statement of another configuration may be about timers that this one lacks.
+            let is_needed = self.order.waits.contains(statement)
+                && !timers.kind().is_some_and(|kind| self.is_omitted(kind));
+            return is_needed.then(|| {
+                format!(
+                    "{untested}: no run arms one\nadd requests that do, or name the timer in `omit`"
+                )
+            });
+        };
+        let longest = decisive(&awaited)
+            .filter(|(_, timer)| timer.longest > decisive_waiting.1.longest)
+            .unwrap_or(decisive_waiting);
+        let has_fired = waiting.iter().any(|(_, timer)| {
+            timer.has_fired && (timer.longest > Time(0) || decisive_waiting.1.longest == Time(0))
+        });
+        let reason = self.outlasts(longest)
+            .or_else(|| {
+                (!has_fired).then(|| {
+                    format!("none of the {timers} fires before the faults end\nallow the faults, or add the requests, that let one expire")
+                })
+            })?;
+        Some(format!("{untested}: {reason}"))
+    }
+
+    /// The reason why the runs do not test a protocol that bounds the drift of clocks, if there is one.
+    pub(super) fn untested_drift(&self) -> Option<String> {
+        let all = self.kinds(&|_| true).into_iter();
+        let once = all.filter(|(_, timer)| !timer.is_periodic);
+        let longest = once.max_by_key(|(_, timer)| timer.longest)?;
+        let (kind, reason) = (longest.0, self.outlasts(longest)?);
+        Some(format!(
+            "the runs do not test the durations on which `drifting` relies: {reason}\n\
+             if no property depends on this timer, use `omit(\"timer {kind}\")`"
+        ))
+    }
+
+    /// The note on the timers that the runs do not outlast, if there are any.
+    pub(super) fn note(&self) -> Option<Note> {
+        let timers = self.durations.timers.iter();
+        let long = timers.filter(|(_, timer)| self.needed(timer) > self.durations.faults_end);
+        let mut kinds = Vec::from_iter(long.filter_map(|(class, _)| kind(class)));
+        kinds.dedup();
+        (!kinds.is_empty()).then(|| Note::LongTimers {
+            kinds: kinds.join(", "),
+        })
+    }
+
+    /// The kinds of the timers that are `wanted`, unless the model omits them.
+    fn kinds(&self, wanted: &dyn Fn(&Class) -> bool) -> Vec<Timer<'a>> {
+        let mut kinds = BTreeMap::<_, TimerUse>::new();
+        for (class, timer) in &self.durations.timers {
+            if let Some(kind) = kind(class).filter(|kind| wanted(class) && !self.is_omitted(kind)) {
+                kinds.entry(kind).or_default().add(*timer);
+            }
+        }
+        kinds.into_iter().collect()
+    }
+
+    fn is_omitted(&self, kind: &str) -> bool {
+        let mut omitted = self.order.omitted.iter();
+        omitted.any(|step| step.strip_prefix("timer ") == Some(kind))
+    }
+
+    /// The time that a run needs to test `timer`.
+    fn needed(&self, timer: &TimerUse) -> Time {
+        let length = match self.durations.has_jumps {
+            true => timer.longest.min(JUMPED_MAX),
+            false => timer.longest,
+        };
+        Time(length.0.saturating_mul(ROUNDS_MIN))
+    }
+
+    /// The reason why the faults or the requests end too early for `timer`, if they do.
+    fn outlasts(&self, timer: Timer<'_>) -> Option<String> {
+        (self.outlasts_faults(timer)).or_else(|| self.outlasts_requests(timer))
+    }
+
+    fn outlasts_faults(&self, (kind, timer): Timer<'_>) -> Option<String> {
+        let end = self.durations.faults_end;
+        (self.needed(&timer) > end).then(|| {
+            format!(
+                "timer {kind} lasts {}, and a run has {} of faults\n\
+                 shorten all durations of the model in the same ratio, to at most {}",
+                seconds(timer.longest),
+                seconds(end),
+                seconds(Time(end.0 / ROUNDS_MIN / 100_000 * 100_000)),
+            )
+        })
+    }
+
+    fn outlasts_requests(&self, (kind, timer): Timer<'_>) -> Option<String> {
+        let (latest, needed) = (self.durations.latest_request?, self.needed(&timer));
+        (needed > latest).then(|| {
+            format!(
+                "timer {kind} lasts {}, and the last request comes after {}\n\
+                 let the requests last for {}: add more, or spread them with `SimulatedModel::think`",
+                seconds(timer.longest),
+                seconds(latest),
+                seconds(needed),
+            )
+        })
+    }
+}
+
+/// The timer that a pattern is taken to mean: the longest that is not periodic, or else the shortest periodic one.
+fn decisive<'a>(kinds: &[Timer<'a>]) -> Option<Timer<'a>> {
+    let timed = || kinds.iter().filter(|(_, timer)| timer.longest > Time(0));
+    let once = timed().filter(|(_, timer)| !timer.is_periodic);
+    let longest = once.max_by_key(|(_, timer)| timer.longest);
+    let shortest = || timed().min_by_key(|(_, timer)| timer.longest);
+    longest.or_else(shortest).or(kinds.first()).copied()
+}
+
+fn kind(class: &Class) -> Option<&str> {
+    match class {
+        Class::Timer { timer, .. } => Some(timer),
+        _ => None,
+    }
+}
+
+/// The time to a hundredth of a second.
+fn seconds(time: Time) -> String {
+    format!("{} s", (time.as_seconds() * 100.0).round() / 100.0)
+}
