@@ -12,6 +12,7 @@ use crate::{Index, NodeId, SessionId, StateMachine, Term};
 use answers::{Opaque, Told};
 use client::Encoded;
 use parking_lot::Mutex;
+use quorate_model::note::Note;
 use quorate_model::{Bounds, Expectation, Node, Property, Protocol, Request, State};
 use quorate_raft::{
     Command, Config, Durable, Message, Outcome, Output, Payload, Raft, Replicated,
@@ -451,6 +452,11 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
 
     fn may_crash(&self, node: NodeId) -> bool {
         !self.never_crashing.contains(&node)
+    }
+
+    fn assumptions(&self) -> Vec<Note> {
+        let has_ticks = self.ticking.limit().is_some_and(|limit| limit > 0);
+        Vec::from_iter(has_ticks.then_some(Note::SampledTicks))
     }
 
     fn is_dead(&self, message: &Message<S::Command>, receiver: &Durable<S::Command>) -> bool {

@@ -41,7 +41,7 @@ pub(crate) fn awaited<'a, P: Protocol>(
     Some(others)
 }
 
-/// The notes on the nodes that never crash, and on the timers that wait for others.
+/// The notes on the nodes that never crash and on the timers that wait for others, and the protocol's own.
 pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     let (crashing, stable) = crashing(protocol);
     let mut notes = Vec::new();
@@ -55,6 +55,7 @@ pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
         let [steps, others] = [timers, others].map(|pattern| Steps(pattern.to_string()));
         notes.push(Note::TimersWait { steps, others });
     }
+    notes.extend(protocol.assumptions());
     notes
 }
 

@@ -143,6 +143,7 @@ impl<M: Machine, P: Protocol<Machine = M>, W: Monitor<M>> Protocol for Monitored
         fn may_crash(node: NodeId) -> bool;
         fn drift_percent() -> Option<u32>;
         fn timer_waits() -> &[(crate::Pattern, crate::Pattern)];
+        fn assumptions() -> Vec<crate::note::Note>;
         fn is_dead(message: &M::Message, receiver: &M::Durable) -> bool;
         fn is_ordered() -> bool;
         fn loses_messages() -> bool;

@@ -66,6 +66,12 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         &[]
     }
 
+    /// The limits of the model that no bound names, for the verdict of a search.
+    #[doc(hidden)]
+    fn assumptions(&self) -> Vec<crate::note::Note> {
+        Vec::new()
+    }
+
     /// Disks that are lost in a run, of all nodes together. Their nodes return by
     /// [`Machine::restore`]; in a protocol without it they stay out, as in production.
     fn lost_disks(&self) -> u8 {

@@ -6,6 +6,9 @@
 //!
 //! Most of these ticks also count their time for the timers that they start. Each stands for two ticks of a leader, of which the
 //! first fires nothing, and so keeps the runs short.
+//!
+//! If a tick leaves timers for a later one to start, their deadlines can fall between those of the others. That depends on the
+//! times that are left, and not only on their order. So each result of such a tick is offered at its first and its last time.
 
 #[cfg(test)]
 mod tests;
@@ -17,7 +20,7 @@ use std::collections::BTreeSet;
 type TickResult = (Vec<u64>, Vec<Vec<u64>>);
 
 impl<K: Ord> Timers<K> {
-    /// A tick at each deadline, one just before it, one for each other result, and last a stale tick.
+    /// A tick at each deadline, one just before it, one for each other result, those that precede unseen timers, and last a stale tick.
     pub(crate) fn ticks_to_check(&self) -> Vec<Tick> {
         let views = self.views();
         let mut ticks = Vec::from_iter(views.iter().flat_map(|sets| self.at_deadlines(*sets)));
@@ -27,6 +30,12 @@ impl<K: Ord> Timers<K> {
         let mut results = BTreeSet::from_iter(known.map(|tick| self.result_of(tick)));
         let starting = views.iter().flat_map(|sets| self.starting_late(*sets));
         ticks.extend(starting.filter(|tick| results.insert(self.result_of(tick))));
+
+        let known = ticks.iter().chain([&idle]);
+        let mut deadlines = BTreeSet::from_iter(known.map(|tick| self.times_left(tick)));
+        let lagging = &views[..views.len().saturating_sub(1)];
+        let extremes = lagging.iter().flat_map(|sets| self.extremes(*sets));
+        ticks.extend(extremes.filter(|tick| deadlines.insert(self.times_left(tick))));
 
         ticks.extend(self.punctual_ticks().pop());
         ticks
@@ -87,14 +96,45 @@ impl<K: Ord> Timers<K> {
             let changes = running.iter().map(|left| left.saturating_sub(duration));
             times.extend(changes.filter_map(|at| at.checked_sub(1)));
         }
-        times.into_iter().map(move |nanos| Tick {
-            includes_new: false,
-            ..self.tick_for(sets, nanos)
-        })
+        (times.into_iter()).map(move |nanos| self.leader_tick(sets, nanos))
     }
 
-    /// The checker calls this in every state, so it computes the result without a copy of the timers.
+    /// The first and the last tick with each result, of those that start the new timers at their end.
+    fn extremes(&self, sets: u64) -> Vec<Tick> {
+        let running = self.deadlines(0);
+        let mut times = BTreeSet::from([0]);
+        for duration in self.durations(sets).chain([0]) {
+            for at in running.iter().filter_map(|left| left.checked_sub(duration)) {
+                times.extend([at.saturating_sub(1), at, at.saturating_add(1)]);
+            }
+        }
+        let times = times.range(..=running.last().copied().unwrap_or(0));
+        let ticks = times.map(|nanos| self.leader_tick(sets, *nanos));
+        let ticks = Vec::from_iter(ticks.map(|tick| (self.result_of(&tick), tick)));
+        let alike = ticks.chunk_by(|one, other| one.0 == other.0);
+        let ends = alike.flat_map(|ticks| [ticks.first(), ticks.last()]);
+        ends.flatten().map(|(_, tick)| *tick).collect()
+    }
+
+    /// A tick that starts the new timers at its end, as a leader's does.
+    fn leader_tick(&self, sets: u64, nanos: u64) -> Tick {
+        Tick {
+            includes_new: false,
+            ..self.tick_for(sets, nanos)
+        }
+    }
+
     fn result_of(&self, tick: &Tick) -> TickResult {
+        let all = self.times_left(tick);
+        let (fired, left) = all.split_at(all.partition_point(|it| it.0 == 0));
+        let numbers = |timers: &[(u64, u64)]| Vec::from_iter(timers.iter().map(|it| it.1));
+        let groups = left.chunk_by(|one, other| one.0 == other.0);
+        (numbers(fired), groups.map(numbers).collect())
+    }
+
+    /// The time left and the number of each timer that has started after `tick`, in the order of their deadlines. The checker
+    /// calls this in every state, so it does not copy the timers.
+    fn times_left(&self, tick: &Tick) -> Vec<(u64, u64)> {
         let now = self.clock.now_nanos;
         let start = if tick.includes_new {
             0
@@ -107,9 +147,9 @@ impl<K: Ord> Timers<K> {
         let started = started.map(|&(number, duration)| (start.saturating_add(duration), number));
         let mut all = Vec::from_iter(running.chain(started));
         all.sort_unstable();
-        let (fired, left) = all.split_at(all.partition_point(|it| it.0 <= tick.elapsed_nanos));
-        let numbers = |timers: &[(u64, u64)]| Vec::from_iter(timers.iter().map(|it| it.1));
-        let groups = left.chunk_by(|one, other| one.0 == other.0);
-        (numbers(fired), groups.map(numbers).collect())
+        for (at, _) in &mut all {
+            *at = at.saturating_sub(tick.elapsed_nanos);
+        }
+        all
     }
 }

@@ -98,6 +98,7 @@ forwarded! {
     fn may_crash(node: NodeId) -> bool { P::may_crash(p, node) }
     fn drift_percent() -> Option<u32> { P::drift_percent(p) }
     fn timer_waits() -> &[(Pattern, Pattern)] { P::timer_waits(p) }
+    fn assumptions() -> Vec<crate::note::Note> { P::assumptions(p) }
     fn lost_disks() -> u8 { if damage.is_some() { 0 } else { P::lost_disks(p) } }
     fn damaged_records() -> u8 { P::damaged_records(p) }
     fn disk_fault(made: &Request<AnyMachine>) -> Option<DiskFault> {

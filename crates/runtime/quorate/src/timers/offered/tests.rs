@@ -16,22 +16,15 @@ fn random_timers(seed: u64) -> Timers<u8> {
         let duration = Duration::from_nanos(random.random_range(0..NANOS_MAX));
         timers.set(random.random_range(0..4), duration);
         if random.random_bool(0.3) {
-            let tick = leader_tick(&timers, timers.clock.sets, random.random_range(0..3));
+            let tick = timers.leader_tick(timers.clock.sets, random.random_range(0..3));
             let _fired = timers.advance(tick);
         }
     }
     timers
 }
 
-fn leader_tick(timers: &Timers<u8>, sets: u64, nanos: u64) -> Tick {
-    Tick {
-        includes_new: false,
-        ..timers.tick_for(sets, nanos)
-    }
-}
-
 fn leader_ticks(timers: &Timers<u8>) -> Vec<Tick> {
-    let at = |sets| (0..=NANOS_MAX).map(move |nanos| leader_tick(timers, sets, nanos));
+    let at = |sets| (0..=NANOS_MAX).map(move |nanos| timers.leader_tick(sets, nanos));
     (0..=timers.clock.sets).flat_map(at).collect()
 }
 
@@ -40,24 +33,33 @@ fn after(timers: &Timers<u8>, tick: Tick) -> (Vec<u8>, Timers<u8>) {
     (timers.advance(tick), timers)
 }
 
-/// The keys that each of `count` consecutive ticks returns, for every choice of those ticks. A tick may also be left out.
+/// The keys that each tick of a run returns, without the ticks that return none.
+type Returns = Vec<Vec<u8>>;
+
+/// What `count` consecutive ticks return, for every choice of those ticks. A tick may also be left out.
 fn returns(
     timers: &Timers<u8>,
     count: usize,
     ticks: fn(&Timers<u8>) -> Vec<Tick>,
-) -> BTreeSet<Vec<Vec<u8>>> {
-    let mut all = BTreeSet::from([Vec::new()]);
-    if count == 0 {
-        return all;
-    }
-    for tick in ticks(timers) {
-        let (fired, next) = after(timers, tick);
-        for mut later in returns(&next, count - 1, ticks) {
-            later.splice(..0, (!fired.is_empty()).then(|| fired.clone()));
-            all.insert(later);
+) -> BTreeSet<Returns> {
+    let mut latest = vec![(Returns::new(), timers.clone())];
+    let mut seen = BTreeSet::new();
+    for _ in 0..count {
+        for (earlier, timers) in std::mem::take(&mut latest) {
+            for tick in ticks(&timers) {
+                let (fired, next) = after(&timers, tick);
+                let mut returned = earlier.clone();
+                returned.extend((!fired.is_empty()).then_some(fired));
+                let left = next.by_key.values();
+                let left = left.map(|it| (it.number, it.is_running, next.time_left(it)));
+                if seen.insert((returned.clone(), Vec::from_iter(left))) {
+                    latest.push((returned, next));
+                }
+            }
         }
     }
-    all
+    let all = seen.into_iter().map(|(returned, _)| returned);
+    all.chain([Returns::new()]).collect()
 }
 
 #[test]
@@ -65,7 +67,7 @@ fn offered_ticks_return_all_that_as_many_ticks_of_a_leader_can() {
     let mut several_keys = 0;
     for seed in 0..100 {
         let timers = random_timers(seed);
-        for count in [1, 2] {
+        for count in 1..=if seed < 40 { 3 } else { 2 } {
             let real = returns(&timers, count, leader_ticks);
             let offered = returns(&timers, count, Timers::ticks_to_check);
             let missed = Vec::from_iter(real.difference(&offered));
@@ -74,6 +76,16 @@ fn offered_ticks_return_all_that_as_many_ticks_of_a_leader_can() {
         }
     }
     assert!(several_keys > 100, "{several_keys}");
+}
+
+#[test]
+fn an_older_timer_can_fire_between_two_that_were_set_together() {
+    let mut timers = Timers::new();
+    for (key, seconds) in [(b'a', 60), (b'b', 30), (b'c', 20)] {
+        timers.set(key, Duration::from_secs(seconds));
+    }
+    let runs = returns(&timers, 3, Timers::ticks_to_check);
+    assert!(runs.contains(&vec![b"cab".to_vec()]));
 }
 
 #[test]
@@ -110,9 +122,9 @@ fn each_offered_tick_is_stale_or_does_what_a_leader_can() {
         for &tick in fresh {
             let (mut fired, mut real) = (Vec::new(), timers.clone());
             if tick.includes_new {
-                fired = real.advance(leader_tick(&real, tick.sets, 0));
+                fired = real.advance(real.leader_tick(tick.sets, 0));
             }
-            let later = real.advance(leader_tick(&real, tick.sets, tick.elapsed_nanos));
+            let later = real.advance(real.leader_tick(tick.sets, tick.elapsed_nanos));
             assert!(
                 fired.is_empty() || later.is_empty(),
                 "seed {seed}: {tick:?}"

@@ -1,5 +1,6 @@
 //! One tick can return several keys, and the model finds a state machine that overlooks this.
 
+use quorate::checking::{Checks, Settings};
 use quorate::{Index, Options, ReplicaScenario, StateMachine, Tick, Timers, check};
 use std::time::Duration;
 
@@ -74,6 +75,20 @@ impl StateMachine for Alarm {
     }
 
     fn query(&self, (): &()) {}
+}
+
+#[test]
+fn the_verdict_says_that_ticks_report_only_some_times() {
+    let mut alarm = Alarm::default();
+    alarm.timers.set(0, Duration::ZERO);
+    let scenario = ReplicaScenario::new("an alarm", alarm)
+        .terms(1)
+        .timers(|alarm| &alarm.timers, |tick| tick)
+        .ticks(1);
+    let checks = Checks::new("alarm").safety(scenario);
+    let assumed = checks.run_all(&Settings::for_tests()).remove(0).assumed;
+    let is_named = assumed.iter().any(|it| it.contains("ticks report only"));
+    assert!(is_named, "{assumed:?}");
 }
 
 #[test]
