@@ -95,7 +95,7 @@ async fn fulfil(
 
 async fn apply(shop: &Replica<Inventory>, command: Command) -> Answer {
     // Refuse writes before the disk is full, so that reads still work.
-    shop.node().check_space().map_err(unavailable)?;
+    shop.check_room().map_err(unavailable)?;
     answer(shop.apply(command).await)
 }
 

@@ -192,7 +192,7 @@ async fn execute(
     State(db): Db,
     Json(statement): Json<Statement>,
 ) -> Answer<(StatusCode, Json<Outcome>)> {
-    db.node().check_space().map_err(unavailable)?;
+    db.check_space().map_err(unavailable)?;
     Ok(answer(db.apply(statement).await.map_err(failed)?))
 }
 
@@ -219,7 +219,7 @@ async fn execute_once(
     Path((session, sequence)): Path<(SessionId, u64)>,
     Json(statement): Json<Statement>,
 ) -> Answer<(StatusCode, Json<Outcome>)> {
-    db.node().check_space().map_err(unavailable)?;
+    db.check_space().map_err(unavailable)?;
     match db
         .apply_in(session, sequence, statement)
         .await

@@ -79,6 +79,35 @@ fn a_leader_that_is_short_of_space_hands_over() {
         let has_moved = async || ![0, leader].contains(&follower.leader().await);
         eventually("another member leads", has_moved).await;
         follower.put("key", "1").await;
+        Client(leader, "").put("key", "2").await;
+        members.iter_mut().for_each(kill);
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn every_member_accepts_puts_while_a_majority_has_room_and_no_longer() {
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|it| start_on_host(it, 3));
+        let leader = Client(1, "").leader().await;
+        let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        let key = json!({ "key": base64("key") });
+        host(followers[0]).limit_disk(Some(40 << 20));
+        sleep(Duration::from_secs(3)).await;
+        let short = Client(followers[0], "");
+        short.put("key", "1").await;
+        assert!(short.get("/health").await.contains("NOSPACE"));
+
+        host(followers[1]).limit_disk(Some(40 << 20));
+        sleep(Duration::from_secs(3)).await;
+        for client in [1, 2, 3].map(|it| Client(it, "")) {
+            let refusal = client.ask("kv/put", key.clone()).await;
+            assert_eq!(refusal["code"], Code::ResourceExhausted as i32, "{refusal}");
+            client.assert_has("key", "1").await;
+        }
+        short.call("kv/deleterange", key).await;
+        // A load balancer still sends reads and deletions to the member that has room.
+        assert!(Client(leader, "").get("/health").await.contains("true"));
         members.iter_mut().for_each(kill);
     });
 }

@@ -1,9 +1,10 @@
-//! Embedded replicas hand over when their member is unfit, without any call of the program.
+//! Embedded replicas hand over when their member is unfit, without any call of the program, and agree on whether they have room.
 
 use crate::{GROUP, NODES, Sum};
 use quorate::testing::Cluster;
-use quorate::{NodeId, Replica, RoleName, Tuning};
+use quorate::{NoRoom, NodeId, Reads, Replica, RoleName, Tuning};
 use quorate_lockstep::Host;
+use quorate_multi_paxos::MultiPaxos;
 use quorate_test_macros::simulated;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -53,6 +54,52 @@ async fn a_short_leader_hands_over_only_if_a_majority_has_room() {
     sleep(60 * SECOND).await;
     assert_ne!(cluster.leader().await.unwrap(), first);
     assert_eq!(cluster[third].status().term.0, term.0 + 1);
+}
+
+/// For each running member, the member whose disk its refusal names.
+fn refusals(cluster: &Members) -> Vec<Option<NodeId>> {
+    let replicas = cluster.running().map(|(_, replica)| replica);
+    Vec::from_iter(replicas.map(|it| it.check_space().err().map(|full| full.member)))
+}
+
+/// Multi-Paxos cannot hand over, and nothing but a shortage starts the probes.
+#[simulated(flavor = "current_thread")]
+async fn every_member_requires_room_at_the_leader_and_at_a_majority() {
+    let cluster = Cluster::start(3, |node, _| {
+        let (tuning, reads) = (Tuning::default(), Reads::Confirmed);
+        let replica = Replica::start_on::<MultiPaxos<Sum>>(node, GROUP, tuning, reads, Sum::ZERO);
+        Ok(replica?)
+    });
+    let cluster: Members = cluster.await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let followers = Vec::from_iter(NODES.into_iter().filter(|id| *id != leader));
+    let (short, other) = (followers[0], followers[1]);
+    set_short(&cluster, leader, true);
+    sleep(3 * SECOND).await;
+    assert_eq!(refusals(&cluster), [Some(leader); 3]);
+
+    set_short(&cluster, leader, false);
+    set_short(&cluster, short, true);
+    sleep(3 * SECOND).await;
+    assert_eq!(refusals(&cluster), [None; 3]);
+    assert!(cluster.node(short).check_space().is_err());
+
+    // The short member would be needed for every commit.
+    cluster.isolate(other);
+    sleep(3 * SECOND).await;
+    assert_eq!(cluster[leader].check_space().unwrap_err().member, short);
+    assert!(cluster.node(leader).check_space().is_err());
+
+    cluster.heal_all();
+    cluster.node(other).limit_memory(1);
+    sleep(5 * SECOND).await;
+    assert_eq!(refusals(&cluster), [None; 3]);
+    assert!(cluster[leader].check_room().is_err());
+    set_short(&cluster, short, false);
+    cluster.node(short).limit_memory(1);
+    sleep(3 * SECOND).await;
+    let room = cluster[leader].check_room();
+    assert!(matches!(room, Err(NoRoom::Memory(_))), "{room:?}");
 }
 
 #[simulated(flavor = "current_thread")]

@@ -131,6 +131,25 @@ impl Cluster {
     }
 }
 
+#[simulated(flavor = "current_thread")]
+async fn a_learner_that_is_down_does_not_count_against_the_majority_with_room() {
+    let mut cluster = Cluster::found(3).await;
+    let leader = cluster.leader(0).unwrap().clone();
+    let short = &cluster.nodes[&(leader.id().0 % 3 + 1)][0];
+    short.node().limit_memory(1);
+    sleep(Duration::from_secs(3)).await;
+    assert!(short.node().check_memory().is_err());
+    cluster.start(4, true, 3).await;
+    let change = cluster.plan(&[4], &[]).await;
+    cluster.stop(4).await;
+    tokio::select! {
+        ended = leader.as_leader().change_members(&change) => panic!("{ended:?}"),
+        () = sleep(Duration::from_secs(2)) => {}
+    }
+    assert_eq!(leader.node().members().len(), 4);
+    assert_eq!(leader.check_room(), Ok(()));
+}
+
 /// Both votes are needed to remove one of two members, so the member must stay connected until all groups have done so.
 #[simulated(flavor = "current_thread", or_real_time)]
 async fn the_leader_of_a_following_group_is_removed_from_two_members() {
