@@ -280,9 +280,15 @@ impl Server {
     }
 
     pub(crate) async fn submit(&self, caller: Option<Caller>, command: Kind) -> Reply<Outcome> {
+        // Commands for leases wait longer than those of clients, so that they reach the front of the leader's queue.
+        let has_deadline = !matches!(command, Kind::Renew(_) | Kind::Expire(_));
         let kind = Some(command);
         let _pending = self.metrics.begin_command();
-        let applied = deadline::wait(&self.config, self.role.apply(Command { kind, caller })).await;
+        let applied = self.role.apply(Command { kind, caller });
+        let applied = match has_deadline {
+            true => deadline::wait(&self.config, applied).await,
+            false => Ok(applied.await),
+        };
         let outcome = applied
             .and_then(|it| it.map_err(unavailable))
             .inspect_err(|_| {

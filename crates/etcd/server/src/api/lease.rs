@@ -6,7 +6,7 @@ use crate::deadline;
 use crate::errors::{Reply, etcd_error, timed_out};
 use crate::server::Server;
 use crate::server::callers::Credentials;
-use crate::server::renewals::OF_STREAM_MAX;
+use crate::server::renewals::{GROUPS_MAX, OF_STREAM_MAX};
 use crate::services::lease_client::LeaseClient;
 use crate::services::lease_server::Lease;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -92,40 +92,37 @@ impl Lease for Server {
         request: Request<Streaming<pb::LeaseId>>,
     ) -> Answer<Self::LeaseKeepAliveStream> {
         let (requires_leader, credentials) = (requires_leader(&request), Credentials::of(&request));
-        let state = (
-            self.clone(),
-            credentials,
-            request.into_inner().ready_chunks(OF_STREAM_MAX),
-        );
-        let batches = stream::try_unfold(
-            state,
-            move |(server, credentials, mut requests)| async move {
-                let batch = tokio::select! {
-                    status = server.interruption(requires_leader) => return Err(status),
-                    batch = requests.next() => batch,
-                };
-                let Some(batch) = batch else { return Ok(None) };
-                let ids = batch
-                    .into_iter()
-                    .map(|request| Ok(request?.id))
-                    .collect::<Reply<_>>()?;
+        let requests = request.into_inner().ready_chunks(OF_STREAM_MAX);
+        let state = (self.clone(), requests);
+        let groups = stream::try_unfold(state, move |(server, mut requests)| async move {
+            let group = tokio::select! {
+                status = server.interruption(requires_leader) => return Err(status),
+                group = requests.next() => group,
+            };
+            let Some(group) = group else { return Ok(None) };
+            let ids = group.into_iter().map(|request| Ok(request?.id));
+            Ok(Some((ids.collect::<Reply<_>>()?, (server, requests))))
+        });
+        let server = self.clone();
+        let renew = move |ids: Reply<Vec<i64>>| {
+            let (server, credentials) = (server.clone(), credentials.clone());
+            Box::pin(async move {
+                let ids = ids?;
                 let renewed = deadline::shared(async {
                     server
                         .renew(server.identify(&credentials).await?, ids)
                         .await
                 });
-                let responses = tokio::select! {
+                tokio::select! {
                     biased;
-                    responses = renewed => responses?,
-                    status = server.interruption(requires_leader) => return Err(status),
-                };
-                Ok(Some((
-                    stream::iter(responses),
-                    (server, credentials, requests),
-                )))
-            },
-        );
-        Ok(Response::new(batches.try_flatten().boxed()))
+                    responses = renewed => responses.map(stream::iter),
+                    status = server.interruption(requires_leader) => Err(status),
+                }
+            })
+        };
+        // A keep-alive must not wait here for the one before it, or the expiry of its lease could overtake it.
+        let responses = groups.map(renew).buffered(GROUPS_MAX);
+        Ok(Response::new(responses.try_flatten().boxed()))
     }
 
     /// Only the leader answers, because a member that has restarted would overstate the time.

@@ -3,16 +3,20 @@
 use super::{Phase, Server};
 use crate::deadline;
 use crate::errors::{Reply, no_leader, status_of, timed_out};
+use quorate::task;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Caller, Refusal, Renew};
 use quorate_etcd_core::pb;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Status;
 
 /// The most keep-alives of one stream that are renewed together.
 pub(crate) const OF_STREAM_MAX: usize = 1024;
+
+/// The most such groups of one stream that wait at a time.
+pub(crate) const GROUPS_MAX: usize = 32;
 
 /// The most streams that wait in the queue. Others wait for room in it.
 pub(crate) const WAITING_MAX: usize = 4096;
@@ -22,6 +26,9 @@ const COMMAND_BYTES: usize = 256 << 10;
 
 /// The least time between two commands, while keep-alives arrive faster than they are applied.
 const TICK: Duration = Duration::from_millis(10);
+
+/// The next command waits for at most this time for the previous one. An expiry could overtake keep-alives that wait here.
+const TURN_MAX: Duration = Duration::from_millis(50);
 
 /// While a command is pending, the member checks at this interval whether it can commit. A handover usually takes less time.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -126,7 +133,12 @@ pub(crate) async fn run(server: &Server, mut waiting: mpsc::Receiver<Renewal>) {
                 .flatten();
         }
         if !batch.is_empty() {
-            server.renew_together(batch).await;
+            let (server, (done, ended)) = (server.clone(), oneshot::channel());
+            task::spawn_for_request(async move {
+                server.renew_together(batch).await;
+                done.send(())
+            });
+            let _ = timeout(TURN_MAX, ended).await;
         }
         if !waiting.is_empty() && bytes < COMMAND_BYTES {
             sleep_until(began + TICK).await;

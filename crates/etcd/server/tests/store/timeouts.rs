@@ -69,6 +69,31 @@ fn a_member_that_cannot_commit_fails_its_requests_in_time_to_keep_a_lease() {
 
 #[uses_simulation]
 #[test]
+fn an_expiry_does_not_overtake_a_keep_alive_that_waits_behind_another() {
+    simulate(1, async || {
+        let host = |member| Host::named(&format!("m{member}"));
+        let mut members = [1, 2, 3].map(|it| host(it).run(|| start(it, 3, &[])));
+        let follower = Client(Client(1, "").leader().await % 3 + 1, "");
+        // These writes leave two idle sessions for the keep-alives.
+        tokio::join!(follower.put("a", ""), follower.put("b", ""));
+        for (id, ttl) in [(1, 60), (2, 6)] {
+            let lease = json!({ "ID": id, "TTL": ttl });
+            follower.call("lease/grant", lease).await;
+        }
+        sleep(Duration::from_millis(5_600)).await;
+        (1..=3).for_each(|it| host(it).slow_disk(SECOND * 7 / 10));
+        let renew = async |id, delay| {
+            sleep(delay).await;
+            follower.ask("lease/keepalive", json!({ "ID": id })).await
+        };
+        let (_, renewed) = tokio::join!(renew(1, Duration::ZERO), renew(2, SECOND / 10));
+        assert_eq!(renewed["result"]["TTL"], "6", "{renewed}");
+        members.iter_mut().for_each(kill);
+    });
+}
+
+#[uses_simulation]
+#[test]
 fn the_gateway_reports_a_timeout_as_an_error() {
     simulate(1, async || {
         let (mut member, client) = (start(1, 1, &[]), Client(1, ""));
