@@ -1,14 +1,15 @@
 //! Equal attempts: spans that a caller's retries have repeated, with the same result.
 //!
-//! Two spans are equal attempts if the same operations lead to them from a common ancestor, and they have the same target and
-//! the same error. This also covers retries at several levels, and calls in parallel that fail alike.
+//! Two spans are equal attempts if the same operations lead to them from a common ancestor, they [ask for the
+//! same](crate::requests), and they get the same error from the same callee. This also covers retries at several levels,
+//! and calls in parallel that fail alike.
 
 use hashbrown::HashMap;
-use quorate_trace::wire::SpanKind;
+use quorate_trace::wire::{SpanKind, StatusCode};
 
-use crate::Graph;
-use crate::conventions::{self, request};
+use crate::conventions::{self, Key, Known};
 use crate::failures::Failures;
+use crate::{Graph, requests};
 
 /// For each of `spans`, the position in `spans` of the first attempt that equals it.
 pub(crate) fn first_equal(graph: &Graph<'_, '_>, failures: &Failures, spans: &[u32]) -> Vec<usize> {
@@ -16,20 +17,48 @@ pub(crate) fn first_equal(graph: &Graph<'_, '_>, failures: &Failures, spans: &[u
         return vec![0; spans.len()];
     }
     let paths = paths(graph);
+    first_alike(graph, spans, &|at| {
+        (paths[at as usize], failures.has_failed(at))
+    })
+}
+
+/// For each span whose status is an error, the position of the first span that would be an equal attempt if the two were
+/// siblings. The web page folds its rows by this number.
+pub fn attempt_groups(graph: &Graph<'_, '_>) -> Vec<Option<u32>> {
+    let all = 0..graph.spans().len() as u32;
+    let failed = Vec::from_iter(all.filter(|at| graph.span(*at).status == StatusCode::Error));
+    let mut groups = vec![None; graph.spans().len()];
+    let firsts = first_alike(graph, &failed, &|_| (0, true));
+    for (at, first) in failed.iter().zip(firsts) {
+        groups[*at as usize] = Some(failed[first]);
+    }
+    groups
+}
+
+/// `context` returns a number that equal attempts share, and whether the span has failed.
+fn first_alike(
+    graph: &Graph<'_, '_>,
+    spans: &[u32],
+    context: &dyn Fn(u32) -> (u32, bool),
+) -> Vec<usize> {
+    let requests = requests::group(graph, spans);
     let mut firsts = HashMap::<_, _, ahash::RandomState>::default();
     let first = |(position, at): (usize, &u32)| {
-        let span = graph.span(*at);
-        // The text of a failure is shortened, and omits the exception if the status has a message.
-        let failure = failures.has_failed(*at).then(|| {
+        let (span, (path, has_failed)) = (graph.span(*at), context(*at));
+        // The text of a failure is shortened, and has only one of these reasons.
+        let failure = has_failed.then(|| {
+            let known = Known::of(span);
+            let reasons = [Key::ErrorType, Key::ErrorMessage].into_iter();
+            let reasons = reasons.chain(conventions::CODES);
             (
-                conventions::failure(span),
                 span.status_message(),
                 conventions::exception(span),
+                Vec::from_iter(reasons.map(|key| known.text_or_number(key))),
             )
         });
-        // The address in a server's span is its own, and retries often reach different instances.
+        // A report names the address that has failed. The one in a server's span is its own.
         let callee = (span.kind == SpanKind::Client).then(|| conventions::callee(span));
-        let key = (paths[*at as usize], failure, callee, request(span));
+        let key = (path, requests[position], failure, callee);
         *firsts.entry(key).or_insert(position)
     };
     spans.iter().enumerate().map(first).collect()

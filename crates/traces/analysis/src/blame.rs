@@ -7,10 +7,11 @@ use std::cell::OnceCell;
 
 use quorate_trace::wire::SpanKind;
 
-use crate::failures::{Failures, was_interrupted, was_rejected};
+use crate::failures::{Failures, was_rejected};
 use crate::faults::{Evidence, Fault};
 use crate::graph::NONE;
 use crate::graph_report::named;
+use crate::interruptions::{claims_interruption, were_interrupted_together};
 use crate::report::{Nanos, counted, quoted};
 use crate::root_cause::TraceFaults;
 use crate::self_time::{Spent, callee, wrapped_call};
@@ -93,10 +94,11 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
             Evidence::Latency { .. } | Evidence::UnusualLatency { .. } => {
                 self.origin_of_latency(self.unwrapped(fault.span))
             }
-            Evidence::RetryStorm { first, .. } => {
-                let call = self.failed_call(fault.span, first);
-                self.origin_of_error(call)
-            }
+            Evidence::RetryStorm { first, .. } => match self.failures().carries_error(first) {
+                true => self.origin_of_error(first),
+                // The span has counted its retries, and the last one has succeeded.
+                false => first,
+            },
             Evidence::Custom { .. } => fault.span,
         }
     }
@@ -111,18 +113,6 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         place
             .and_then(|place| wrapped_call(graph, &siblings[place..]))
             .unwrap_or(at)
-    }
-
-    /// Of the calls of a storm the first that failed.
-    fn failed_call(&self, caller: u32, first: u32) -> u32 {
-        let graph = self.trace.graph;
-        let (name, service) = (graph.span(first).name, graph.span(first).service);
-        let calls = graph.children(caller).iter().copied().filter(|call| {
-            let span = graph.span(*call);
-            span.kind == SpanKind::Client && span.name == name && span.service == service
-        });
-        let mut failed = calls.filter(|call| self.failures().carries_error(*call));
-        failed.next().unwrap_or(first)
     }
 
     /// The span that the error of a span comes from. After a timeout, that span need not have failed.
@@ -153,7 +143,7 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         let (span, child) = (self.trace.graph.span(at), self.trace.graph.span(child));
         let is_short =
             (times::duration(child) as f64) < EXPLAINING_SHARE * times::duration(span) as f64;
-        is_short && span.kind != SpanKind::Client && was_interrupted(child) && was_interrupted(span)
+        is_short && span.kind != SpanKind::Client && were_interrupted_together(span, child)
     }
 
     /// The span that a caller was waiting for when it gave up, if its callee was still busy.
@@ -164,7 +154,7 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         // A proxy may record only a server span for a call that it forwards.
         let is_call = span.kind == SpanKind::Client || graph.span(child).service != span.service;
         let is_most = time as f64 >= GAVE_UP_SHARE * spent.duration as f64;
-        let gave_up = is_most && (is_call && !was_rejected(span) || was_interrupted(span));
+        let gave_up = is_most && (is_call && !was_rejected(span) || claims_interruption(span));
         gave_up.then(|| self.origin_of_latency(child))
     }
 

@@ -6,9 +6,10 @@
 //!
 //! The sources are the schema files and the registry of deprecated attributes of the conventions, up to version 1.45.
 
+mod callee;
+
 use std::borrow::Cow;
 use std::fmt;
-use std::net::Ipv6Addr;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
@@ -16,30 +17,53 @@ use quorate_trace::wire::{Span, Value};
 
 use crate::report::quoted;
 
+pub(crate) use callee::after_scheme;
+pub use callee::{Address, Callee, CalleeKind, without_credentials};
+
 /// The meaning of an attribute of a span.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Key {
     PeerService,
     ServerAddress,
     ServerPort,
+    /// The address of the connection, which may be that of a proxy or of one instance.
+    SocketAddress,
+    SocketPort,
     Url,
+    /// Under its earlier names, the path may include the query.
+    UrlPath,
+    UrlQuery,
+    Route,
     /// The name that Envoy's configuration gives to the callee.
     ProxyCluster,
+    HttpMethod,
     HttpStatus,
+    Retries,
     RpcSystem,
+    RpcService,
+    RpcMethod,
     RpcStatus,
     Database,
     DatabaseSystem,
+    DatabaseCollection,
+    DatabaseOperation,
+    DatabaseProcedure,
     DatabaseQuery,
     DatabaseStatus,
     MessagingSystem,
     MessagingOperation,
     Destination,
     DestinationTemplate,
+    DestinationIsTemporary,
+    DestinationIsAnonymous,
+    RoutingKey,
     ErrorType,
     ErrorMessage,
 }
+
+/// The attributes with a result code, the most specific first.
+pub(crate) const CODES: [Key; 3] = [Key::RpcStatus, Key::HttpStatus, Key::DatabaseStatus];
 
 const KEYS: usize = Key::ErrorMessage as usize + 1;
 /// The rank of the names of [`Key::RpcStatus`] that always have a code of gRPC.
@@ -54,15 +78,31 @@ fn meaning(name: &[u8]) -> Option<(Key, u8)> {
         b"peer.service" => (Key::PeerService, 1),
         b"server.address" => (Key::ServerAddress, 0),
         b"net.peer.name" => (Key::ServerAddress, 1),
+        b"http.host" => (Key::ServerAddress, 2),
         b"server.port" => (Key::ServerPort, 0),
         b"net.peer.port" => (Key::ServerPort, 1),
+        b"network.peer.address" => (Key::SocketAddress, 0),
+        b"net.sock.peer.addr" | b"net.peer.ip" => (Key::SocketAddress, 1),
+        b"network.peer.port" => (Key::SocketPort, 0),
+        b"net.sock.peer.port" => (Key::SocketPort, 1),
         b"url.full" => (Key::Url, 0),
         b"http.url" => (Key::Url, 1),
+        b"url.path" => (Key::UrlPath, 0),
+        b"http.target" | b"http.path" => (Key::UrlPath, 1),
+        b"url.query" => (Key::UrlQuery, 0),
+        b"url.template" => (Key::Route, 0),
+        b"http.route" => (Key::Route, 1),
         b"upstream_cluster" => (Key::ProxyCluster, 0),
+        b"http.request.method" => (Key::HttpMethod, 0),
+        b"http.method" => (Key::HttpMethod, 1),
         b"http.response.status_code" => (Key::HttpStatus, 0),
         b"http.status_code" => (Key::HttpStatus, 1),
+        b"http.request.resend_count" => (Key::Retries, 0),
+        b"http.resend_count" | b"http.retry_count" | b"retry.count" => (Key::Retries, 1),
         b"rpc.system.name" => (Key::RpcSystem, 0),
         b"rpc.system" => (Key::RpcSystem, 1),
+        b"rpc.service" => (Key::RpcService, 0),
+        b"rpc.method" => (Key::RpcMethod, 0),
         b"rpc.status_code" => (Key::RpcStatus, 0),
         b"rpc.response.status_code" => (Key::RpcStatus, 1),
         b"rpc.grpc.status_code" | b"grpc.status_code" => (Key::RpcStatus, GRPC_RANK),
@@ -74,6 +114,12 @@ fn meaning(name: &[u8]) -> Option<(Key, u8)> {
         b"db.cassandra.keyspace" | b"db.hbase.namespace" => (Key::Database, 2),
         b"db.system.name" => (Key::DatabaseSystem, 0),
         b"db.system" => (Key::DatabaseSystem, 1),
+        b"db.collection.name" => (Key::DatabaseCollection, 0),
+        b"db.sql.table" | b"db.mongodb.collection" => (Key::DatabaseCollection, 1),
+        b"db.cassandra.table" | b"db.cosmosdb.container" => (Key::DatabaseCollection, 1),
+        b"db.operation.name" => (Key::DatabaseOperation, 0),
+        b"db.operation" => (Key::DatabaseOperation, 1),
+        b"db.stored_procedure.name" => (Key::DatabaseProcedure, 0),
         b"db.query.text" => (Key::DatabaseQuery, 0),
         b"db.statement" => (Key::DatabaseQuery, 1),
         b"db.response.status_code" => (Key::DatabaseStatus, 0),
@@ -84,6 +130,11 @@ fn meaning(name: &[u8]) -> Option<(Key, u8)> {
         b"messaging.destination.name" => (Key::Destination, 0),
         b"messaging.destination" | b"messaging.source.name" => (Key::Destination, 1),
         b"messaging.destination.template" => (Key::DestinationTemplate, 0),
+        b"messaging.destination.temporary" => (Key::DestinationIsTemporary, 0),
+        b"messaging.temp_destination" => (Key::DestinationIsTemporary, 1),
+        b"messaging.destination.anonymous" => (Key::DestinationIsAnonymous, 0),
+        b"messaging.rabbitmq.destination.routing_key" => (Key::RoutingKey, 0),
+        b"messaging.rabbitmq.routing_key" => (Key::RoutingKey, 1),
         b"error.type" => (Key::ErrorType, 0),
         b"error.message" => (Key::ErrorMessage, 0),
         b"grpc.error_message" | b"rpc.jsonrpc.error_message" => (Key::ErrorMessage, 1),
@@ -159,6 +210,10 @@ impl<'a> Known<'a> {
         }
     }
 
+    fn is_true(&self, key: Key) -> bool {
+        self.value(key).is_some_and(is_true)
+    }
+
     pub(crate) fn rpc_status(&self) -> Option<RpcStatus<'a>> {
         let text = self.text_or_number(Key::RpcStatus)?;
         // The numbers of other systems, such as JSON-RPC, have other meanings.
@@ -217,6 +272,11 @@ impl RpcStatus<'_> {
     pub(crate) const CANCELLED: Self = RpcStatus::Grpc(1);
     pub(crate) const DEADLINE_EXCEEDED: Self = RpcStatus::Grpc(4);
 
+    /// Whether the status is one that gRPC never generates by itself, or that refuses the caller. HTTP has 4xx for these.
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(self, RpcStatus::Grpc(3 | 5..=7 | 9..=11 | 16))
+    }
+
     /// Whether the status reports an error of the server, and not of the request.
     pub(crate) fn is_server_error(&self) -> bool {
         match self {
@@ -245,16 +305,28 @@ static ERROR_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\x0
 
 /// Whether the span has OpenTracing's attribute `error = true`.
 pub(crate) fn has_error_flag(span: &Span<'_>) -> bool {
-    ERROR_KEY.find(span.bytes()).is_some()
-        && matches!(
-            span.attribute("error"),
-            Some(Value::Bool(true) | Value::String("true" | "True"))
-        )
+    ERROR_KEY.find(span.bytes()).is_some() && span.attribute("error").as_ref().is_some_and(is_true)
 }
 
-/// The type and the message of the span's first exception.
+fn is_true(value: &Value<'_>) -> bool {
+    matches!(value, Value::Bool(true) | Value::String("true" | "True"))
+}
+
+/// Every name of [`Key::Retries`] contains one of these. Every sealed span is searched for them, as for [`ERROR_KEY`].
+static RETRIES_KEYS: LazyLock<[Finder<'static>; 2]> =
+    LazyLock::new(|| [Finder::new(b"retry"), Finder::new(b"resend_count")]);
+
+/// The number of retries that the span has counted itself.
+pub(crate) fn retries(span: &Span<'_>) -> Option<u32> {
+    (RETRIES_KEYS.iter()).find_map(|key| key.find(span.bytes()))?;
+    let count = Known::of(span).number(Key::Retries)?;
+    Some(count.clamp(0, u32::MAX.into()) as u32)
+}
+
+/// The type and the message of the span's last exception. The span may have handled the earlier ones.
 pub(crate) fn exception<'a>(span: &Span<'a>) -> Option<(Option<&'a str>, Option<&'a str>)> {
-    let event = span.events().find(|event| event.name == "exception")?;
+    let exceptions = span.events().filter(|event| event.name == "exception");
+    let event = exceptions.last()?;
     let text = |wanted: &str| {
         let mut attributes = event.attributes.clone();
         attributes.find(|(key, _)| *key == wanted)?.1.as_str()
@@ -282,55 +354,29 @@ pub fn failure(span: &Span<'_>) -> Option<String> {
         Key::HttpStatus => Some(format!("HTTP status {}", quoted(&text(key)?))),
         _ => Some(format!("database status {}", quoted(&text(key)?))),
     };
-    let mut codes = [Key::RpcStatus, Key::HttpStatus, Key::DatabaseStatus].into_iter();
-    match text(Key::ErrorMessage).or_else(|| text(Key::ErrorType)) {
-        // The stable conventions repeat the code in `error.type`.
-        Some(reason) => match codes.find(|key| text(*key).as_ref() == Some(&reason)) {
-            Some(key) => code(key),
-            None => Some(quoted(&reason).into_owned()),
-        },
-        None => codes.find_map(code),
+    let is_failure = |key: &Key| match key {
+        Key::RpcStatus => known.rpc_status() != Some(RpcStatus::OK),
+        Key::HttpStatus => known.number(*key).is_none_or(|code| code >= 400),
+        _ => true,
+    };
+    // `_OTHER` stands for a type that the instrumentation does not know.
+    let kind = || text(Key::ErrorType).filter(|kind| kind != "_OTHER");
+    let Some(reason) = text(Key::ErrorMessage).or_else(kind) else {
+        return CODES.into_iter().find_map(code);
+    };
+    // The stable conventions repeat the code in `error.type`.
+    if let Some(key) = (CODES.into_iter()).find(|key| text(*key).as_ref() == Some(&reason)) {
+        return code(key);
     }
+    Some(match CODES.into_iter().filter(is_failure).find_map(code) {
+        Some(code) => format!("{} ({code})", quoted(&reason)),
+        None => quoted(&reason).into_owned(),
+    })
 }
 
-/// The callee that a span's attributes name, such as "payments", "redis at carts:6379" or "10.0.0.7:8080".
+/// The span's [`Callee`] with its address, such as "payments", "redis at carts:6379" or "10.0.0.7:8080".
 pub fn callee(span: &Span<'_>) -> Option<String> {
-    let known = Known::of(span);
-    // The number of a Redis database is no name.
-    let database = (known.text(Key::Database)).filter(|_| known.number(Key::Database).is_none());
-    let name = (known.text(Key::PeerService).or(database))
-        .or(known.text(Key::DatabaseSystem))
-        .map(quoted);
-    let server = known.text(Key::ServerAddress).map(|host| {
-        let host = quoted(host);
-        match known.number(Key::ServerPort) {
-            Some(port) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
-            Some(port) => format!("{host}:{port}"),
-            None => host.into_owned(),
-        }
-    });
-    let server =
-        server.or_else(|| Some(quoted(host_and_port(known.text(Key::Url)?)?).into_owned()));
-    match (name, server) {
-        (Some(name), Some(server)) => Some(format!("{name} at {server}")),
-        (name, server) => name.map(Cow::into_owned).or(server),
-    }
-}
-
-/// The host and the port, if any, in a URL or an address. Credentials are omitted.
-pub(crate) fn host_and_port(text: &str) -> Option<&str> {
-    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
-    let authority = rest.split(['/', '?', '#']).next()?;
-    authority
-        .rsplit('@')
-        .next()
-        .filter(|address| !address.is_empty())
-}
-
-/// The URL and the query of a call. HTTP clients name their spans after the method only.
-pub fn request<'s>(span: &Span<'s>) -> [Option<&'s str>; 2] {
-    let known = Known::of(span);
-    [Key::Url, Key::DatabaseQuery].map(|key| known.text(key))
+    Some(Callee::of(&Known::of(span))?.to_string())
 }
 
 /// The place where a span was recorded, from the attributes of its resource.

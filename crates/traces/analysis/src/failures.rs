@@ -8,20 +8,20 @@
 //! - An error passes through a span that records no outcome, if the failed call was the last one it made.
 //!
 //! The *source* of a failure is the child that failed last. A child is not considered if a retry of it succeeded,
-//! or if the parent did not wait for it. A cancelled child is considered only if no other child failed.
+//! or if the parent did not wait for it. A child that was cancelled by the failure of a sibling is considered last.
+
+use std::cell::OnceCell;
 
 use quorate_trace::wire::{Span, SpanKind, StatusCode};
 
 use crate::causality::is_detached;
-use crate::conventions::{self, Key, Known, RpcStatus, request};
+use crate::conventions::{self, Key, Known, RpcStatus};
 use crate::graph::NONE;
-use crate::{Graph, times};
+use crate::interruptions::{HTTP_CLIENT_CLOSED, cancelled_by_siblings, has_cancellation_code};
+use crate::{Graph, requests, times};
 
 /// Failed children of one span that are checked for retries. The limit keeps the analysis linear.
 const CANDIDATES_MAX: usize = 8;
-
-/// The code that nginx and others record when the client closed the connection.
-const HTTP_CLIENT_CLOSED: i64 = 499;
 
 /// Whether a span reports an error: by its status, or without one by the attribute `error`.
 pub(crate) fn reports_error(span: &Span<'_>) -> bool {
@@ -66,30 +66,9 @@ impl<'s> Codes<'s> {
 
 /// Whether the caller received a complete response that rejects its request, so that it did not time out.
 pub(crate) fn was_rejected(span: &Span<'_>) -> bool {
-    let code = Codes::of(span).http;
-    code.is_some_and(|code| (400..HTTP_CLIENT_CLOSED).contains(&code) && code != 408)
-}
-
-/// Whether the span failed because its caller no longer needed the result.
-pub(crate) fn was_cancelled(span: &Span<'_>) -> bool {
-    let codes = Codes::of(span);
-    codes.rpc == Some(RpcStatus::CANCELLED)
-        || codes.http == Some(HTTP_CLIENT_CLOSED)
-        || mentions(span, &["canceled", "cancelled", "cancellation"])
-}
-
-/// Whether the span was cancelled or ran out of time.
-pub(crate) fn was_interrupted(span: &Span<'_>) -> bool {
-    was_cancelled(span)
-        || Codes::of(span).rpc == Some(RpcStatus::DEADLINE_EXCEEDED)
-        || mentions(span, &["deadline"])
-}
-
-fn mentions(span: &Span<'_>, words: &[&str]) -> bool {
-    conventions::failure(span).is_some_and(|reason| {
-        let reason = reason.to_ascii_lowercase();
-        words.iter().any(|word| reason.contains(word))
-    })
+    let Codes { http, rpc, .. } = Codes::of(span);
+    http.is_some_and(|code| (400..HTTP_CLIENT_CLOSED).contains(&code) && code != 408)
+        || rpc.as_ref().is_some_and(RpcStatus::is_rejection)
 }
 
 /// The failed spans of a trace, and the source of each failure.
@@ -97,6 +76,8 @@ pub(crate) struct Failures {
     failed: Vec<bool>,
     /// Per span: the child from which it received an error. Spans that only pass an error on have one too.
     source: Vec<u32>,
+    /// Per span: whether it was cancelled because a sibling had failed.
+    cancelled: Vec<bool>,
 }
 
 impl Failures {
@@ -114,6 +95,7 @@ impl Failures {
         let mut failures = Failures {
             failed: vec![false; graph.spans().len()],
             source: vec![NONE; graph.spans().len()],
+            cancelled: vec![false; graph.spans().len()],
         };
         for at in graph.topological_order() {
             let (span, parent) = (graph.span(*at), graph.parent(*at));
@@ -161,16 +143,18 @@ impl Failures {
             reaches[at as usize] = match graph.parent(at) {
                 None => self.has_failed(at),
                 Some(parent) => {
+                    let is_cancelled =
+                        || self.cancelled[at as usize] || has_cancellation_code(graph.span(at));
                     reaches[parent as usize]
                         && (self.source(parent) == Some(at)
-                            || self.has_failed(at) && !was_cancelled(graph.span(at)))
+                            || self.has_failed(at) && !is_cancelled())
                 }
             };
         }
         reaches
     }
 
-    fn find_source(&self, graph: &Graph<'_, '_>, at: u32) -> Option<u32> {
+    fn find_source(&mut self, graph: &Graph<'_, '_>, at: u32) -> Option<u32> {
         let span = graph.span(at);
         let children = graph.children(at).iter().copied();
         let mut candidates: Vec<u32> = children
@@ -181,22 +165,34 @@ impl Failures {
             return None;
         }
         if candidates.len() > 1 {
-            candidates.sort_by_cached_key(|child| {
-                let span = graph.span(*child);
-                (!was_cancelled(span), span.end, *child)
+            for child in cancelled_by_siblings(graph, &candidates) {
+                self.cancelled[child as usize] = true;
+            }
+            candidates.sort_by_key(|child| {
+                let is_cancelled = self.cancelled[*child as usize];
+                (!is_cancelled, graph.span(*child).end, *child)
             });
         }
+        let siblings = graph.children(at);
+        let requests = OnceCell::new();
+        let request =
+            |place: usize| requests.get_or_init(|| requests::group(graph, siblings))[place];
         let mut best = candidates.into_iter().rev().take(CANDIDATES_MAX);
         best.find(|child| {
-            let end = times::end(graph.span(*child));
-            let siblings = graph.children(at).iter().copied();
-            let mut successes = siblings.filter(|sibling| {
-                !self.carries_error(*sibling) && !times::starts_before(graph.span(*sibling), end)
+            let failed = graph.span(*child);
+            let own = siblings.iter().position(|sibling| sibling == child);
+            let mut successes = siblings.iter().copied().enumerate().filter(|(_, sibling)| {
+                !self.carries_error(*sibling)
+                    && !times::starts_before(graph.span(*sibling), times::end(failed))
             });
             // A recorded failure may be followed by other work, such as a rollback. An assumed one may not.
             match self.has_failed(at) && self.has_failed(*child) {
-                true => !successes.any(|later| is_retry(graph.span(*child), graph.span(later))),
-                false => !successes.any(|later| {
+                // Comparing the names first saves most traces the decoding of attributes.
+                true => !successes.any(|(place, later)| {
+                    graph.span(later).name == failed.name
+                        && own.map(request) == Some(request(place))
+                }),
+                false => !successes.any(|(_, later)| {
                     graph.span(later).kind == SpanKind::Client || !graph.children(later).is_empty()
                 }),
             }
@@ -217,9 +213,4 @@ fn could_fail(parent: &Span<'_>, child: &Span<'_>) -> bool {
         && child.end > parent.end.saturating_add(times::slack(parent, child))
         && child.start > parent.start + times::duration(parent) / 2;
     !is_background
-}
-
-fn is_retry(failed: &Span<'_>, later: &Span<'_>) -> bool {
-    (failed.name, failed.kind, failed.service) == (later.name, later.kind, later.service)
-        && request(failed) == request(later)
 }

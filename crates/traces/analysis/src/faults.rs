@@ -7,13 +7,13 @@
 use std::cmp::Reverse;
 
 use quorate_trace::SpanId;
-use quorate_trace::wire::{Span, SpanKind};
+use quorate_trace::wire::Span;
 use serde::{Serialize, Serializer};
 
 use crate::failures::{Failures, reports_error};
 use crate::graph_report::named;
 use crate::report::{Nanos, Severity, quoted};
-use crate::{Graph, History, Patterns, conventions, latency, times};
+use crate::{Graph, History, Patterns, conventions, latency, storms, times};
 
 /// Maximum number of faults reported per trace; the worst are kept.
 pub const FAULTS_MAX: usize = 256;
@@ -78,14 +78,14 @@ pub enum Evidence {
     },
     /// A span retried a failing call many times.
     RetryStorm {
-        /// Position of the first call.
+        /// Position of the first call that failed, or of the span that has counted its own retries.
         #[serde(skip)]
         first: u32,
         /// Number of calls.
         calls: u32,
         /// Number of failed calls.
         failed: u32,
-        /// Nanoseconds from the start of the first call to the start of the last.
+        /// Nanoseconds from the start of the first call to the start of the last, or the duration of a span that has counted.
         within_ns: u64,
     },
     /// A custom pattern matched.
@@ -145,10 +145,8 @@ impl Suspicions {
         for (at, span) in spans.iter().enumerate() {
             suspicions.look_at(at as u32, span, patterns, history);
         }
-        let storm = &patterns.retry_storm;
-        // Half of the calls of a storm failed.
-        let failed = storm.calls.max(2).div_ceil(2) as usize;
-        suspicions.is_storm_possible = storm.enabled && suspicions.errors >= failed;
+        suspicions.is_storm_possible |=
+            storms::is_possible(&patterns.retry_storm, suspicions.errors);
         suspicions
     }
 
@@ -206,6 +204,7 @@ impl Suspicions {
             }
             self.errors += 1;
         }
+        self.is_storm_possible |= storms::counted_calls(&patterns.retry_storm, span).is_some();
     }
 
     /// With the structure of the trace at hand.
@@ -216,7 +215,7 @@ impl Suspicions {
         self.found.retain(|found| graph.contains(found.span));
         self.examine_latencies(graph);
         self.count_custom(patterns);
-        if self.errors > 0 {
+        if self.errors > 0 || self.is_storm_possible {
             let failures = Failures::new(graph);
             self.examine_errors(graph, &failures, patterns);
             if self.is_storm_possible {
@@ -285,67 +284,13 @@ impl Suspicions {
 
     fn find_storms(&mut self, graph: &Graph<'_, '_>, failures: &Failures, patterns: &Patterns) {
         let rule = &patterns.retry_storm;
-        let wanted = rule.calls.max(2) as usize;
-        let mut calls: Vec<u32> = Vec::new();
-        for parent in graph.topological_order() {
-            let children = graph.children(*parent);
-            if children.len() < wanted {
-                continue;
-            }
-            calls.clear();
-            let is_call = |child: &&u32| graph.span(**child).kind == SpanKind::Client;
-            calls.extend(children.iter().filter(is_call));
-            let key = |call: &u32| {
-                let span = graph.span(*call);
-                (span.name, span.service)
-            };
-            // Stable: those of a group stay in the order of their begin.
-            calls.sort_by_key(key);
-            for group in calls.chunk_by(|one, other| key(one) == key(other)) {
-                if group.len() >= wanted
-                    && let Some(evidence) = storm(graph, failures, group, wanted, rule.within.nanos)
-                {
-                    self.found.push(Suspicion {
-                        severity: rule.severity,
-                        span: *parent,
-                        evidence,
-                    });
-                }
-            }
-        }
+        let storms = storms::find(graph, failures, rule).into_iter();
+        self.found.extend(storms.map(|(span, evidence)| Suspicion {
+            severity: rule.severity,
+            span,
+            evidence,
+        }));
     }
-}
-
-/// The largest window of a group of calls in which at least half of them failed.
-fn storm(
-    graph: &Graph<'_, '_>,
-    failures: &Failures,
-    group: &[u32],
-    wanted: usize,
-    within: u64,
-) -> Option<Evidence> {
-    let start = |at: usize| times::begin(graph.span(group[at]));
-    let failed = |call: &u32| failures.carries_error(*call);
-    let failures: Vec<bool> = group.iter().map(failed).collect();
-    let (mut from, mut failed) = (0, 0);
-    let mut largest: Option<(usize, usize, usize, u64)> = None;
-    for to in 0..group.len() {
-        failed += usize::from(failures[to]);
-        while start(to).saturating_sub(start(from)) > within {
-            failed -= usize::from(failures[from]);
-            from += 1;
-        }
-        let calls = to + 1 - from;
-        if calls >= wanted && 2 * failed >= calls && largest.is_none_or(|(most, ..)| calls > most) {
-            largest = Some((calls, failed, from, start(to) - start(from)));
-        }
-    }
-    largest.map(|(calls, failed, first, within_ns)| Evidence::RetryStorm {
-        first: group[first],
-        calls: calls as u32,
-        failed: failed as u32,
-        within_ns,
-    })
 }
 
 /// The sort key of a fault: the worst come first.
@@ -392,6 +337,10 @@ fn describe(graph: &Graph<'_, '_>, patterns: &Patterns, found: &Suspicion) -> Fa
         Evidence::UnusualLatency { p99_ns, .. } => {
             (FaultKind::UnusualLatency, latency::message(span, p99_ns))
         }
+        Evidence::RetryStorm { first, calls, .. } if first == found.span => (
+            FaultKind::RetryStorm,
+            format!("{} counts {} retries.", named(span), calls - 1),
+        ),
         Evidence::RetryStorm {
             first,
             calls,

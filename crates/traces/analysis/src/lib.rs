@@ -48,6 +48,7 @@ mod histogram;
 pub mod history;
 pub mod incident;
 mod index;
+mod interruptions;
 mod last_use;
 mod latency;
 pub mod matching;
@@ -55,12 +56,16 @@ pub mod patterns;
 pub mod quota;
 mod reach;
 mod report;
+mod requests;
 mod root_cause;
 mod self_time;
+mod storms;
 mod timeline;
 pub mod times;
 mod vector_clock;
 
+#[doc(hidden)]
+pub use attempts::attempt_groups;
 pub use causality::{
     Causality, CausalityBuilder, Causes, Edge, EdgeKind, Relation, SpanRef, edges,
     is_follows_from_parent, link_kind, linked_traces,

@@ -125,7 +125,8 @@ impl Default for Unusual {
     }
 }
 
-/// The rule for retry storms: calls from one span to the same operation, at least half of which failed.
+/// The rule for retry storms: calls from one span that ask for the same, at least half of which failed, or a span that
+/// counts as many calls itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RetryStorm {

@@ -21,7 +21,7 @@
 //!
 //! | what is recorded | rule |
 //! |---|---|
-//! | a timeout | The cause is the span that used up the time, not the one that was running at the deadline. A response with HTTP 4xx is no timeout. |
+//! | a timeout | The cause is the span that used up the time, not the one that was running at the deadline. A response that rejects the request, such as HTTP 404, is no timeout. |
 //! | missing spans between two failures | The error is followed to the orphaned span, if that ran during the failed call. |
 //! | a link to a slow span | A slow span does not explain an error. |
 //! | a call more than twice as long as its callee's span | The link and the callee are named. If calls to several services were delayed, the caller is named. |

@@ -3,7 +3,8 @@
 
 use quorate_analysis::{
     Causality, Edge, Fault, Graph, GraphReport, Problem, ProblemKind, RootCause, Segment, Severity,
-    Timeline, TraceFaults, critical_path, detect, edges, keep_verdict, linked_traces, root_causes,
+    Timeline, TraceFaults, attempt_groups, critical_path, detect, edges, keep_verdict,
+    linked_traces, root_causes,
 };
 use quorate_trace::Verdict;
 use quorate_trace::wire::Span;
@@ -24,6 +25,8 @@ pub(crate) struct Examined {
     pub(crate) edges: Vec<Edge>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) root_causes: Vec<RootCause>,
+    /// Per span: the number that its equal attempts share, if it has failed.
+    pub(crate) attempt_groups: Vec<Option<u32>>,
     /// Contradictory links, and linked traces that were not analysed.
     of_links: Vec<Problem>,
     /// The reasons why root causes in linked traces may be missing.
@@ -118,6 +121,7 @@ pub(crate) fn examine(
         edges,
         faults,
         root_causes,
+        attempt_groups: attempt_groups(graph),
         of_links,
         gaps,
     }

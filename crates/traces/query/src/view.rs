@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_analysis::conventions;
+use quorate_analysis::conventions::{self, Key, Known};
 use quorate_trace::wire::{Attributes, Event, Link, Span, SpanKind, StatusCode, Value};
 use quorate_trace::{SpanId, TraceId};
 use serde::ser::SerializeMap;
@@ -95,9 +95,12 @@ pub(crate) struct SpanView<'a> {
     /// The callee that a failed call names.
     #[serde(skip_serializing_if = "Option::is_none")]
     callee: Option<String>,
-    /// The URL and the query of a failed span that has either. The page folds only attempts of one request.
+    /// The URL and the query of a failed span that has either.
     #[serde(skip_serializing_if = "Option::is_none")]
     request: Option<[Option<&'a str>; 2]>,
+    /// A number that failed spans share if they ask for the same and fail alike. The page folds such siblings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempt_group: Option<u32>,
     #[serde(serialize_with = "as_text")]
     start_ns: u64,
     #[serde(serialize_with = "as_text")]
@@ -141,10 +144,16 @@ struct LinkView<'a> {
 
 impl<'a> SpanView<'a> {
     /// Of a span with its corrected begin and end, and whether it is on the critical path.
-    pub(crate) fn new(span: &Span<'a>, adjusted: (u64, u64), critical: bool) -> Self {
+    pub(crate) fn new(
+        span: &Span<'a>,
+        adjusted: (u64, u64),
+        critical: bool,
+        attempt_group: Option<u32>,
+    ) -> Self {
         let (name, version) = span.scope();
         let failed = Some(span).filter(|span| span.status == StatusCode::Error);
         let failed_call = failed.filter(|span| span.kind == SpanKind::Client);
+        let request = |known: Known<'a>| [Key::Url, Key::DatabaseQuery].map(|key| known.text(key));
         SpanView {
             span_id: span.span_id,
             parent_id: span.parent,
@@ -155,7 +164,8 @@ impl<'a> SpanView<'a> {
             status_message: span.status_message(),
             failure: failed.and_then(conventions::failure),
             callee: failed_call.and_then(conventions::callee),
-            request: (failed.map(conventions::request)).filter(|request| *request != [None; 2]),
+            request: (failed.map(Known::of).map(request)).filter(|request| *request != [None; 2]),
+            attempt_group,
             start_ns: span.start,
             end_ns: span.end,
             adjusted_start_ns: adjusted.0,

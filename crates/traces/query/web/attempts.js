@@ -1,7 +1,7 @@
 // Equal attempts: siblings that failed in the same way. The waterfall shows one of them, and folds the others into its row.
 
 /**
- * Groups the failed siblings that have the same operation, callee, request and error, and the same failures below them.
+ * Groups the failed siblings that the server has given the same `attemptGroup`, and that have the same failures below them.
  *
  * `nodes` is in tree order. The attempt that is shown gets `attempts`, the whole group in the order of its starts, and each
  * other attempt gets `foldedInto`. An attempt that contains a root cause is never folded.
@@ -14,7 +14,7 @@ export function groupAttempts(nodes) {
     const failing = node.children.filter((child) => shapes.has(child));
     if (node.causeRank > 0 || node.children.some((child) => withCause.has(child))) withCause.add(node);
     if (!node.error && failing.length === 0) continue;
-    const own = [node.service, node.name, node.error, node.callee, node.span?.request, node.failure, node.span?.statusMessage];
+    const own = node.span?.attemptGroup ?? [node.service, node.name];
     const shape = JSON.stringify([own, failing.map((child) => shapes.get(child))]);
     if (!numbers.has(shape)) numbers.set(shape, numbers.size);
     shapes.set(node, numbers.get(shape));

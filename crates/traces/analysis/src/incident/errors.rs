@@ -33,15 +33,17 @@ fn compare(sides: &Sides<'_>, step: Step, errors: &[Error]) -> Option<Change> {
     }
     let mut examples = Vec::new();
     let mut handled = Vec::new();
+    let mut successes = 0;
     for of_trace in errors.chunk_by(|one, other| one.place.trace == other.place.trace) {
         match of_trace.iter().find(|error| error.reached_top) {
             Some(error) => examples.push(error.place),
             None => handled.push(of_trace[0].place),
         }
+        successes += usize::from(!of_trace[0].has_top_failed);
     }
     let severity =
         (examples.len() as f64 + HANDLED * handled.len() as f64) / f64::from(incident.affected);
-    let handled_sentence = match handled.len() {
+    let handled_sentence = match successes {
         0 => String::new(),
         count => format!(" In {count} of these traces the request still succeeded."),
     };

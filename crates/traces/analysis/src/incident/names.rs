@@ -5,18 +5,10 @@ use std::borrow::Cow;
 use hashbrown::HashMap;
 use quorate_trace::wire::{Span, SpanKind};
 
-use crate::conventions::{Key, Known, host_and_port};
+use crate::conventions::{Callee, CalleeKind, Known};
 use crate::report::quoted;
 use crate::{OPERATIONS_MAX, quota};
 
-/// Attributes that name the target of a call, the most specific first.
-const PEER_KEYS: [Key; 5] = [
-    Key::PeerService,
-    Key::DatabaseSystem,
-    Key::ServerAddress,
-    Key::ProxyCluster,
-    Key::Url,
-];
 /// A word of this many hexadecimal digits is an identifier.
 const IDENTIFIER_DIGITS: usize = 8;
 
@@ -130,17 +122,10 @@ fn peer(span: &Span<'_>) -> Option<String> {
     if span.kind != SpanKind::Client {
         return None;
     }
-    let known = Known::of(span);
-    let host = PEER_KEYS.iter().find_map(|key| host(known.text(*key)?))?;
-    Some(without_identifiers(&quoted(host)).into_owned())
-}
-
-/// The host name in a URL or an address. IP addresses change whenever a container restarts, so they are not used.
-fn host(text: &str) -> Option<&str> {
-    let address = host_and_port(text)?;
-    let is_ipv6 = address.starts_with('[') || address.matches(':').count() > 1;
-    let host = address.split(':').next()?;
-    (!is_ipv6 && host.contains(char::is_alphabetic)).then_some(host)
+    let callee = Callee::of(&Known::of(span))?;
+    // IP addresses change whenever a container restarts.
+    let is_ip = callee.kind == CalleeKind::Host && callee.address.is_some_and(|it| it.is_ip());
+    (!is_ip).then(|| without_identifiers(&quoted(callee.title())).into_owned())
 }
 
 /// Replaces numbers, UUIDs and other hexadecimal identifiers by `*`. Instrumentation that does not know the route
@@ -176,15 +161,6 @@ mod tests {
         ];
         for (name, expected) in table {
             assert_eq!(without_identifiers(name), expected);
-        }
-    }
-
-    #[test]
-    fn hosts_are_names_without_credentials() {
-        assert_eq!(host("https://me:secret@cart:8080/a?b"), Some("cart"));
-        assert_eq!(host("redis"), Some("redis"));
-        for address in ["10.0.0.7:80", "http://[fe80::1]:80/", "fe80::1", ""] {
-            assert_eq!(host(address), None, "{address}");
         }
     }
 }

@@ -41,6 +41,8 @@ pub(super) struct Trace {
 pub(super) struct Error {
     pub(super) place: Place,
     pub(super) reached_top: bool,
+    /// Whether the request has failed, because of this error or of another one.
+    pub(super) has_top_failed: bool,
     /// Whether the span did not fail itself, but was still running when a caller gave up.
     pub(super) is_timeout: bool,
     pub(super) reason: Option<String>,
@@ -218,6 +220,7 @@ impl Profile {
     fn add_errors(&mut self, trace: &Current<'_, '_, '_>, failures: Failures) {
         let graph = trace.graph;
         let reaches_top = failures.reaching_top(graph);
+        let has_top_failed = graph.tops().iter().any(|top| failures.has_failed(*top));
         let found = TraceFaults {
             graph,
             timeline: trace.timeline,
@@ -243,6 +246,7 @@ impl Profile {
             self.errors.entry(step).or_default().push(Error {
                 place: trace.place(origin),
                 reached_top: reaches_top[at as usize],
+                has_top_failed,
                 is_timeout,
                 reason: conventions::failure(graph.span(if is_timeout { at } else { origin })),
             });

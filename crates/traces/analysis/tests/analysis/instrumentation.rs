@@ -139,7 +139,10 @@ fn a_failed_call_names_its_code_and_its_callee() {
             vec![http.clone(), text("error.type", "503")],
             "failed: HTTP status 503.",
         ),
-        (vec![http, text("error.type", "reset")], "failed: reset."),
+        (
+            vec![http, text("error.type", "reset")],
+            "failed: reset (HTTP status 503).",
+        ),
         (
             vec![
                 text("rpc.system", "grpc_web"),
@@ -262,6 +265,8 @@ fn a_rejected_request_is_not_a_timeout() {
     trace.fail(&[1], "");
     assert_eq!(first_cause(&trace), id(3));
     trace.get(1).attributes = vec![int("http.response.status_code", 404)];
+    assert_eq!(first_cause(&trace), id(1));
+    trace.get(1).attributes = vec![text("rpc.status_code", "NOT_FOUND")];
     assert_eq!(first_cause(&trace), id(1));
 }
 

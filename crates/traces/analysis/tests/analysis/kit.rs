@@ -163,6 +163,13 @@ pub fn int(key: &str, value: i64) -> KeyValue {
     attribute(key, Value::IntValue(value))
 }
 
+/// Attributes of the form `key=value`, separated by spaces.
+pub fn attributes(pairs: &str) -> Vec<KeyValue> {
+    let pairs = pairs.split_whitespace();
+    let pairs = pairs.map(|pair| pair.split_once('=').unwrap());
+    pairs.map(|(key, value)| text(key, value)).collect()
+}
+
 fn attribute(key: &str, value: Value) -> KeyValue {
     KeyValue {
         key: key.to_owned(),

@@ -9,4 +9,6 @@ mod instrumentation;
 mod kit;
 mod latency;
 mod properties;
+mod reasons;
+mod requests;
 mod stories;

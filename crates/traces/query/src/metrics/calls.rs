@@ -1,11 +1,12 @@
 //! The calls among the spans of one trace.
 
 use ahash::{AHashMap, AHashSet};
+use quorate_analysis::conventions::{Callee, Key, Known};
 use quorate_analysis::{Parent, SpanIndex, is_same_namespace, times};
 use quorate_trace::wire::{Span, SpanKind, StatusCode};
 use quorate_trace::{SpanId, TraceId};
 
-use super::node::{Node, Peer};
+use super::node::Node;
 
 /// One call from a service to another, to something that makes no spans, or from a queue to a consumer.
 #[derive(Clone, Debug)]
@@ -76,16 +77,16 @@ pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> 
     }
     let clients = counted().filter(|(_, span)| is_client(span));
     for (at, span) in clients.filter(|(at, _)| !has_children[*at as usize]) {
-        let peer = Peer::of(span);
-        match peer.messaging_operation {
+        let known = Known::of(span);
+        match known.text(Key::MessagingOperation).unwrap_or_default() {
             // Current conventions give the kind "client" to these operations of a consumer.
             "receive" if index.parent(spans, at) != Parent::Missing => receivers.push(span),
             "receive" | "settle" => {}
-            _ => calls.extend(peer.node(span).map(|callee| Call {
+            _ => calls.extend(Callee::of(&known).map(|callee| Call {
                 spans: (span.span_id, span.span_id),
                 link: None,
                 caller: Caller::Known(Node::service(span)),
-                callee,
+                callee: Node::callee(callee, span),
                 outcome: Outcome::of(span),
             })),
         }
@@ -111,7 +112,8 @@ fn add_deliveries<'a>(
         .filter(|span| span.links().next().is_some());
     let above_links: AHashSet<SpanId> = linking.filter_map(|span| span.parent).collect();
     for span in receivers {
-        let (callee, queue) = (Node::service(span), Peer::of(span).queue(span));
+        let callee = Node::service(span);
+        let queue = Callee::queue(&Known::of(span)).map(|queue| Node::callee(queue, span));
         let outcome = Outcome::of(span);
         let delivery = |link, caller| Call {
             spans: (span.span_id, span.span_id),

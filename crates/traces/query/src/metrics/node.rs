@@ -16,7 +16,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_analysis::conventions::{Key, Known, Place, stable_database_system};
+use quorate_analysis::conventions::{
+    Address, Callee, CalleeKind, Place, stable_database_system, without_credentials,
+};
 use quorate_trace::wire::Span;
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +90,32 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// The other side of a client, producer or consumer span.
+    pub(super) fn callee(callee: Callee<'a>, span: &Span<'a>) -> Self {
+        let kind = match callee.kind {
+            CalleeKind::Service => Kind::Named,
+            CalleeKind::Database => Kind::Database,
+            CalleeKind::Queue => Kind::Queue,
+            CalleeKind::Host => Kind::Host,
+        };
+        let mut node = Node::new(kind, "");
+        node.name = match callee.name {
+            Cow::Borrowed(name) => bounded(name).into(),
+            number => number,
+        };
+        node.group = bounded(callee.product).into();
+        // The clients of a Kafka topic talk to different brokers.
+        let has_server = kind != Kind::Named && callee.product != "kafka";
+        if let Some(address) = callee.address.filter(|_| has_server) {
+            node.address = bounded(address.host).into();
+            node.port = unusual_port(address);
+            if address.is_loopback() {
+                node.origin = origin(span).into();
+            }
+        }
+        node
+    }
+
     pub(super) fn is_service(&self) -> bool {
         matches!(self.kind, Kind::Service | Kind::Named)
     }
@@ -115,6 +143,23 @@ impl<'a> Node<'a> {
             self.group = product.into();
         }
         self
+    }
+
+    /// Removes the credentials, and separates the port from the host. Releases up to 0.8 saved the attributes unchanged.
+    pub(super) fn with_parsed_address(mut self) -> Node<'static> {
+        let address = Address::parse(&self.address);
+        let host = address.map_or("", |address| address.host).to_owned();
+        if let Some(address) = address.filter(|address| address.port.is_some()) {
+            self.port = unusual_port(address);
+        }
+        let name = match self.kind {
+            Kind::Service => Some(&*self.name),
+            Kind::Host => Address::parse(&self.name).map(|address| address.host),
+            _ => without_credentials(&self.name),
+        };
+        self.name = name.unwrap_or(OTHER).to_owned().into();
+        self.address = host.into();
+        self.to_static()
     }
 
     /// Whether `other` can be the same thing, described with more qualifiers.
@@ -173,90 +218,10 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The attributes of a client, producer or consumer span that describe the other side.
-pub(super) struct Peer<'a> {
-    service: &'a str,
-    database: &'a str,
-    database_number: Option<i64>,
-    database_system: &'a str,
-    destination: &'a str,
-    template: &'a str,
-    messaging_system: &'a str,
-    /// `send`, `receive`, `process`, `settle` and so on.
-    pub(super) messaging_operation: &'a str,
-    address: &'a str,
-    port: u16,
-}
-
-impl<'a> Peer<'a> {
-    pub(super) fn of(span: &Span<'a>) -> Self {
-        let known = Known::of(span);
-        let text = |key| bounded(known.text(key).unwrap_or_default());
-        let port = known
-            .number(Key::ServerPort)
-            .and_then(|port| port.try_into().ok());
-        Peer {
-            service: text(Key::PeerService),
-            database: text(Key::Database),
-            database_number: known.number(Key::Database),
-            database_system: text(Key::DatabaseSystem),
-            destination: text(Key::Destination),
-            template: text(Key::DestinationTemplate),
-            messaging_system: text(Key::MessagingSystem),
-            messaging_operation: text(Key::MessagingOperation),
-            address: text(Key::ServerAddress),
-            port: port
-                .filter(|port| !DEFAULT_PORTS.contains(port))
-                .unwrap_or(0),
-        }
-    }
-
-    /// The thing that `span` calls, if the attributes name one. The order of the attributes is Tempo's.
-    pub(super) fn node(&self, span: &Span<'a>) -> Option<Node<'a>> {
-        let number = self
-            .database_number
-            .filter(|_| self.service.is_empty() && self.database.is_empty());
-        if let Some(database) = first([self.database, self.database_system]) {
-            let mut node = Node::new(Kind::Database, first([self.service, database])?);
-            if let Some(number) = number {
-                node.name = number.to_string().into();
-            }
-            node.group = self.database_system.into();
-            return Some(self.at_server(node, span));
-        }
-        if !self.service.is_empty() && self.messaging_system.is_empty() {
-            return Some(Node::new(Kind::Named, self.service));
-        }
-        let host = || Some(self.at_server(Node::new(Kind::Host, first([self.address])?), span));
-        self.queue(span).or_else(host)
-    }
-
-    /// The queue or topic that `span` sends to or receives from.
-    pub(super) fn queue(&self, span: &Span<'a>) -> Option<Node<'a>> {
-        let names = [self.template, self.destination, self.messaging_system];
-        let mut node = Node::new(Kind::Queue, first(names)?);
-        node.group = self.messaging_system.into();
-        // The clients of a Kafka topic talk to different brokers.
-        Some(match self.messaging_system {
-            "kafka" => node,
-            _ => self.at_server(node, span),
-        })
-    }
-
-    fn at_server(&self, node: Node<'a>, span: &Span<'a>) -> Node<'a> {
-        let is_loopback = matches!(self.address, "localhost" | "::1" | "[::1]")
-            || self.address.starts_with("127.");
-        Node {
-            address: self.address.into(),
-            port: if self.address.is_empty() {
-                0
-            } else {
-                self.port
-            },
-            origin: if is_loopback { origin(span) } else { "" }.into(),
-            ..node
-        }
-    }
+/// The port, or zero if it is unknown or a default.
+fn unusual_port(address: Address<'_>) -> u16 {
+    let port = address.port.filter(|port| !DEFAULT_PORTS.contains(port));
+    port.unwrap_or(0)
 }
 
 /// The owner of the span's loopback interface. Containers change their host names, so their service stands for them.
@@ -264,10 +229,6 @@ fn origin<'a>(span: &Span<'a>) -> &'a str {
     let place = Place::of(span);
     let host = place.host_name.filter(|_| !place.is_container);
     bounded(host.unwrap_or(span.service))
-}
-
-fn first<const N: usize>(texts: [&str; N]) -> Option<&str> {
-    texts.into_iter().find(|text| !text.is_empty())
 }
 
 /// A node as reports show it.

@@ -86,8 +86,8 @@ impl From<Record> for SavedEdge {
             )
         });
         SavedEdge {
-            caller,
-            callee: callee.with_stable_product(),
+            caller: caller.with_parsed_address(),
+            callee: callee.with_stable_product().with_parsed_address(),
             counts: record.counts,
             used: record.used,
         }

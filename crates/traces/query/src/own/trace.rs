@@ -103,7 +103,8 @@ fn span_views<'a>(spans: &[Span<'a>], found: &Examined) -> Vec<SpanView<'a>> {
     let times = found.structure.timeline.adjusted.iter();
     let spans = (0u32..).zip(spans).zip(times);
     let view = |((at, span), adjusted): ((u32, &Span<'a>), &(u64, u64))| {
-        SpanView::new(span, *adjusted, critical.contains(&at))
+        let group = found.attempt_groups[at as usize];
+        SpanView::new(span, *adjusted, critical.contains(&at), group)
     };
     spans.map(view).collect()
 }

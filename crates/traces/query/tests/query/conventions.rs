@@ -24,7 +24,13 @@ const CALLS: &str = "\
     db.system.name=redis db.namespace=3 server.address=carts server.port=7000
     service.peer.name=payments error.message=declined | upstream_cluster=stock error.type=reset
     messaging.system=rabbitmq messaging.destination.name=jobs messaging.operation.type=receive
-    messaging.destination.template=jobs.{id} | messaging.system=kafka | messaging.destination.name=mail";
+    messaging.destination.template=jobs.{id} | messaging.system=kafka | messaging.destination.name=mail
+    http.request.method=PUT | url.path=/a | url.query=a | url.template=/a | rpc.service=a | rpc.method=a | a=b
+    db.operation.name=a | db.collection.name=a | db.stored_procedure.name=a | a=b
+    messaging.rabbitmq.destination.routing_key=a | a=b | http.request.resend_count=4
+    network.peer.address=10.0.0.7 network.peer.port=7000
+    messaging.destination.name=a messaging.destination.temporary=true
+    messaging.destination.name=a messaging.destination.anonymous=true";
 
 /// Each row of the manual's first table: the current name, and then the earlier ones.
 fn names() -> Vec<Vec<&'static str>> {
@@ -159,6 +165,80 @@ async fn the_page_gets_the_request_of_a_failed_call() {
         json!(requests),
         json!([null, ["http://stock/a", null], [null, "b"]])
     );
+}
+
+#[tokio::test]
+async fn the_page_gets_one_number_for_equal_attempts() {
+    let calls = "http.path=/a?sig=1 | http.path=/a?sig=2 | http.path=/b | http.path=/b http.status_code=401";
+    let upload = Request::post(format!("/api/quorate/files?trace={TRACE_ID}"));
+    let upload = upload.body(Body::from(trace_of_calls(calls).to_string()));
+    let page = ask(Double::new(), upload.unwrap()).await.json();
+    let groups = [0, 1, 2, 3, 4].map(|at| &page["spans"][at]["attemptGroup"]);
+    assert_eq!(json!(groups), json!([0, 1, 1, 3, 4]));
+}
+
+#[tokio::test]
+async fn the_graph_the_report_and_the_incident_name_the_same_callee() {
+    // The attributes, the name in the graph, and the name with the address. `-` stands for none.
+    let table = "\
+        http.url=https://pay.example/charge | pay.example | pay.example
+        http.url=https://pay.example/users/ada@secret.example | pay.example | pay.example
+        http.url=https://app:secret@pay.example:8443/ | pay.example | pay.example:8443
+        http.url=https://app:secret/x@pay.example/ | - | -
+        http.url=/login?next=https://secret.example/ | - | -
+        server.address=redis://app:secret@cache:6379 | cache | cache:6379
+        server.address=api:8080 server.port=8080 | api | api:8080
+        http.host=api:8080 | api | api:8080
+        net.sock.peer.addr=api net.sock.peer.port=8080 | api | api:8080
+        peer.service=https://app:secret@pay.example | pay.example | pay.example
+        db.system=mysql db.name=mysql://app:secret@db/orders | db | db
+        db.system=mysql db.name=orders server.address=app:secret@db | orders | orders at db
+        messaging.system=jms messaging.destination.name=secret messaging.destination.temporary=true | jms | jms
+        messaging.system=jms messaging.destination.name=secret messaging.destination.anonymous=true | jms | jms
+        messaging.system=jms messaging.destination.name=jobs messaging.destination.anonymous=false | jobs | jobs";
+    for line in table.lines() {
+        let [call, name, full] = Vec::from_iter(line.split(" | "))[..] else {
+            panic!("{line}");
+        };
+        let answers = answers(&trace_of_calls(call)).await;
+        assert!(!answers.to_string().contains("secret"), "{line}");
+        let in_graph = answers["graph"]["edges"][0]["callee"].as_str();
+        let in_report = answers["rows"][1][1].as_str();
+        let found = [in_graph, in_report].map(|name| name.unwrap_or("-"));
+        assert_eq!(found, [name, full], "{line}");
+        let incident = answers["incident"].to_string();
+        let is_named = incident.contains(&format!(" to {name} failed"));
+        assert_eq!(is_named, name != "-", "{line}: {incident}");
+    }
+}
+
+#[test]
+fn an_address_with_a_port_is_the_same_node_as_its_host_and_port() {
+    let calls = "server.address=api:8080 | server.address=api server.port=8080 | http.url=http://api:8080/a";
+    let file = TraceFile::parse(trace_of_calls(calls).to_string().into()).unwrap();
+    let graph = ServiceGraph::default();
+    graph.observe(&Vec::from_iter(file.batch.spans()), 0);
+    let calls = Vec::from_iter(graph.report().edges.iter().map(|edge| edge.calls));
+    assert_eq!(calls, [3]);
+}
+
+#[test]
+fn a_saved_graph_loses_its_credentials() {
+    for call in [
+        "server.address=cache",
+        "peer.service=cache",
+        "db.system=redis db.name=0 server.address=cache",
+    ] {
+        let file = TraceFile::parse(trace_of_calls(call).to_string().into()).unwrap();
+        let graph = ServiceGraph::default();
+        graph.observe(&Vec::from_iter(file.batch.spans()), 0);
+        let saved = serde_json::to_string(&graph.saved()).unwrap();
+        let earlier = saved.replace("cache", "redis://app:secret@cache:6379");
+        graph.restore(serde_json::from_str(&earlier).unwrap());
+        assert!(!graph.prometheus().contains("secret"), "{call}");
+        let calls = Vec::from_iter(graph.report().edges.iter().map(|edge| edge.calls));
+        assert_eq!(calls, [2], "{call}");
+    }
 }
 
 #[test]

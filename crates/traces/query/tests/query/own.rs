@@ -102,7 +102,7 @@ async fn a_trace_is_told_with_its_causes() {
             "vc.shop": 1},
         "resource": {"service.name": "shop", "host.name": "shop-1"},
         "scope": {"name": "lib", "version": "1.2"},
-        "events": [], "links": [], "clock": {"shop": 1}, "critical": true,
+        "events": [], "links": [], "clock": {"shop": 1}, "critical": true, "attemptGroup": 0,
     });
     assert_eq!(*root, expected);
     let payment = &trace["spans"][2];
