@@ -218,10 +218,11 @@ async fn each_service_shows_its_stages_below_the_span_of_its_client() {
 
     for id in [writes.0, writes.1] {
         let trace = Trace::complete(&collector, &id).await;
-        let call = "test > call > quorate.kv.v1.Kv/Write";
+        let client = "test > quorate.kv.v1.Kv/Write";
+        let call = &*format!("{client} > quorate.kv.v1.Kv/Write");
         trace.assert_stages_of_write(call);
-        // The client may also have opened a session.
-        for path in ["test > call", call] {
+        // The client may also have been redirected.
+        for path in [client, call] {
             for (attribute, value) in [
                 ("rpc.system.name", "grpc"),
                 ("rpc.method", "quorate.kv.v1.Kv/Write"),

@@ -65,8 +65,7 @@ impl<'a> CallSpan<'a> {
 impl Drop for CallSpan<'_> {
     fn drop(&mut self) {
         if !self.span.is_disabled() {
-            let method = self.method.as_deref().unwrap_or("_OTHER");
-            self.span.record("rpc.method", method);
+            spans::name_call(&self.span, self.method.as_deref());
             self.span
                 .record("rpc.status_code", grpc_status_name(self.code as usize));
         }

@@ -3,7 +3,6 @@
 use crate::exporter::{Exporter, Loss};
 use crate::variables::variable;
 use opentelemetry::Context;
-use opentelemetry::trace::SpanKind;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{
@@ -60,11 +59,10 @@ impl Counted {
 impl SpanProcessor for Counted {
     fn on_start(&self, _: &mut Span, _: &Context) {}
 
-    fn on_end(&self, mut span: SpanData) {
+    fn on_end(&self, span: SpanData) {
         if !span.span_context.is_sampled() {
             return;
         }
-        rename_unknown_call(&mut span);
         let with_room = |queued| (queued < self.queued_max).then_some(queued + 1);
         match self.queued.fetch_update(Relaxed, Relaxed, with_room) {
             Ok(_) => self.batches.on_end(span),
@@ -82,18 +80,6 @@ impl SpanProcessor for Counted {
 
     fn set_resource(&mut self, resource: &Resource) {
         self.batches.set_resource(resource);
-    }
-}
-
-/// Names the call of an unknown method after its RPC system, as the conventions require. A server learns that only from its own
-/// answer, and `tracing-opentelemetry` cannot rename a span that has started.
-fn rename_unknown_call(span: &mut SpanData) {
-    let value = |key| span.attributes.iter().find(|it| it.key.as_str() == key);
-    if span.span_kind == SpanKind::Server
-        && value("rpc.method").is_some_and(|it| it.value.as_str() == "_OTHER")
-        && let Some(system) = value("rpc.system.name")
-    {
-        span.name = system.value.to_string().into();
     }
 }
 

@@ -80,6 +80,10 @@ impl Propagator for OpenTelemetry {
         // This gives the span its ids, while it is still on the thread that knows the chosen one.
         span.context();
     }
+
+    fn rename(&self, span: &Span, name: &str) {
+        span.context().span().update_name(name.to_owned());
+    }
 }
 
 /// A sampler that does not decide a second time, which would square the share of the samples, and that keeps elections.

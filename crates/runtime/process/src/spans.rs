@@ -88,6 +88,10 @@ pub trait Propagator: Send + Sync {
 
     /// Gives a new `span`, for which [`Propagator::is_sampled`] has returned true, its remote parent.
     fn set_parent(&self, span: &Span, parent: Option<&TraceContext>);
+
+    /// Renames a span that has started, which `tracing` cannot do. The span of a call learns its method only then.
+    /// By default, the span keeps its name.
+    fn rename(&self, _span: &Span, _name: &str) {}
 }
 
 /// Sets the propagator of this process. Returns false, and changes nothing, if it has one.
@@ -128,6 +132,15 @@ pub fn begin(parent: Option<&TraceContext>, create: &dyn Fn() -> Span) -> Span {
             span
         }
         Some(_) => Span::none(),
+    }
+}
+
+/// Names the span of a call after its method, or after its RPC system if that is unknown, as the conventions require.
+#[doc(hidden)]
+pub fn name_call(span: &Span, method: Option<&str>) {
+    span.record("rpc.method", method.unwrap_or("_OTHER"));
+    if let Some(propagator) = PROPAGATOR.get() {
+        propagator.rename(span, method.unwrap_or("grpc"));
     }
 }
 

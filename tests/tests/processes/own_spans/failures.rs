@@ -399,11 +399,12 @@ async fn a_call_fails_at_the_member_when_its_client_stops_waiting() {
     for (id, method) in [(proposal, "Propose"), (read, "Read")] {
         let trace = Trace::complete(&collector, &id).await;
         let call = format!("quorate.register.v1.Registers/{method}");
-        for path in ["call", &call, "paxos"] {
+        let (client, server) = (format!("test > {call}"), format!("{call} > {call}"));
+        for path in [&client, &server, "paxos"] {
             assert_eq!(trace.values(path, "error.type"), ["cancelled"], "{path}");
         }
-        assert_eq!(trace.values(&call, "rpc.grpc.status_code"), ["1"]);
-        for path in ["call", &call] {
+        assert_eq!(trace.values(&server, "rpc.grpc.status_code"), ["1"]);
+        for path in [&client, &server] {
             assert_eq!(trace.values(path, "rpc.method"), [call.as_str()], "{path}");
             assert_eq!(
                 trace.values(path, "rpc.status_code"),

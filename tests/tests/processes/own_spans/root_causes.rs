@@ -1,12 +1,14 @@
-//! `quorate trace root-cause` names the stage that has slowed a write.
+//! `quorate trace root-cause` names the stage that has slowed a write, and the call that has failed a request.
 
-use super::{Trace, collector, export_to, traced};
+use super::{Trace, collector, export_to, exporting_members, traced, variables};
+use quorate::spans::TARGET;
 use quorate::testing;
 use quorate::{GroupId, Index, Replica, StateMachine, Tuning};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::simulated;
 use serde_json::Value;
 use std::time::Duration;
+use tracing::Instrument;
 
 const DELAY_MS: u64 = 60;
 
@@ -103,4 +105,32 @@ async fn a_write_is_slowed_by_the_disks_the_links_and_apply() {
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(report["rootCauses"][0]["operation"], stage, "{report:#}");
     }
+}
+
+#[simulated]
+async fn a_later_call_of_another_method_is_no_retry_of_a_failed_one() {
+    let collector = collector().await;
+    let cluster = exporting_members(&variables(&collector.grpc, "grpc"));
+    let leader = cluster.leader().await;
+    let store = cluster.retrying_client();
+    store.put("reserved", "secret").await.unwrap();
+
+    let export = export_to(&collector);
+    let id = traced(async {
+        let order = async {
+            store.hand_over(leader.id, Some(9)).await.unwrap_err();
+            store.delete("reserved").await.unwrap();
+        };
+        let span = tracing::debug_span!(target: TARGET, "order", otel.status_code = "error");
+        order.instrument(span).await;
+    });
+    let id = id.await;
+    drop(export);
+
+    let report = collector.sealed(&id).await;
+    let causes = report["rootCauses"].as_array().unwrap();
+    let operation = causes[0]["operation"].as_str().unwrap();
+    assert!(operation.ends_with("/HandOver"), "{causes:#?}");
+    let reason = causes[0]["reasons"][0].as_str().unwrap();
+    assert!(reason.contains("INVALID_ARGUMENT"), "{causes:#?}");
 }

@@ -1,7 +1,7 @@
 //! A server's span for a gRPC call, by OpenTelemetry's stable conventions for RPC (version 1.45).
 
 use super::{CANCELLED, TraceContext, begin, fail, is_enabled, root_span};
-use quorate_process::spans::{KnownMethod, grpc_status_name};
+use quorate_process::spans::{KnownMethod, grpc_status_name, name_call};
 use std::convert::Infallible;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, Response, header};
@@ -122,9 +122,9 @@ impl OpenCall {
         match (&self.unchecked, code) {
             (None, _) => {}
             // A call may be refused before it reaches the service, so its method may not exist either. The number of
-            // values must be bounded. A span cannot be renamed through `tracing`, so `quorate-otlp` does that.
+            // values must be bounded.
             (Some(path), Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied) => {
-                span.record("rpc.method", "_OTHER");
+                name_call(span, None);
                 span.record("rpc.method_original", path.trim_start_matches('/'));
             }
             (Some(path), _) => record_method(span, path),
