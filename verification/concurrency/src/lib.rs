@@ -14,6 +14,7 @@
 //! | file | source | concurrent parties |
 //! |---|---|---|
 //! | `assembly.rs` | `crates/traces/assembly`, its shards | threads that insert, seal, evict and read |
+//! | `pairs.rs` | the same, with two shards and timers that expire | every two of its operations |
 //! | `batch.rs` | `crates/runtime/handoff`, `Batch` | callers that submit commands, the driver's task, its stop |
 //! | `inbox.rs` | `crates/runtime/handoff`, `Budget` | connections that bring messages, the driver's task |
 //! | `stepping.rs` | `crates/runtime/handoff`, `Syncs`, `Signals`, `Bell`; `crates/machine`, `Gate` | the driver's task, the thread that syncs, a shutdown |

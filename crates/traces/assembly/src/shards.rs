@@ -12,14 +12,14 @@ use quorate_trace::{Completeness, TraceId};
 use crate::judge::{Decision, decide, decide_late, lacks_only_quiet};
 use crate::lifecycle::{Phase, Shared};
 use crate::shard::{Shard, Taken};
-use crate::sync::{AtomicU64, Mutex, Ordering};
+use crate::sync::{AtomicU64, Mutex, Ordering, ShardHasher};
 use crate::{Arrival, Base, Cause, Config, Millis, OpenSpan, Outline};
 
 /// The open traces of a node. See the [crate's introduction](crate).
 pub struct Assembly<S> {
     config: Config,
     shards: Box<[Mutex<Shard<S>>]>,
-    hasher: ahash::RandomState,
+    hasher: ShardHasher,
     /// Memory of all spans, those with the sealer included.
     held_bytes: AtomicU64,
     /// Counts calls of [`Assembly::take_due`]: each begins with another shard.
@@ -152,7 +152,7 @@ impl<S> Assembly<S> {
         Assembly {
             shards: (0..count).map(shard).collect(),
             config,
-            hasher: ahash::RandomState::new(),
+            hasher: ShardHasher::new(),
             held_bytes: AtomicU64::new(0),
             turn: AtomicU64::new(0),
         }
@@ -171,7 +171,7 @@ impl<S> Assembly<S> {
             *head = at as u32;
         }
         let mut arrivals: Vec<Option<Arrival<S>>> = arrivals.into_iter().map(Some).collect();
-        let (mut fresh, mut bytes) = (0, 0);
+        let mut fresh = 0;
         for (shard, head) in self.shards.iter().zip(heads) {
             if head == NONE {
                 continue;
@@ -182,11 +182,12 @@ impl<S> Assembly<S> {
                 at = next[at as usize];
                 arrival
             });
-            let added = shard.lock().insert(&self.config, now, chain);
+            let mut shard = shard.lock();
+            let added = shard.insert(&self.config, now, chain);
+            // Once the lock is released, a sealer may take these spans and subtract their memory.
+            self.held_bytes.fetch_add(added.bytes, Ordering::Relaxed);
             fresh += added.fresh;
-            bytes += added.bytes;
         }
-        self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
         Inserted {
             fresh,
             duplicates: all - fresh,

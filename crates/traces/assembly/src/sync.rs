@@ -27,3 +27,21 @@ impl<T> Mutex<T> {
             .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
+
+#[cfg(not(loom))]
+pub(crate) use ahash::RandomState as ShardHasher;
+
+/// loom must repeat an execution exactly, and its tests must know which traces share a shard.
+#[cfg(loom)]
+pub(crate) struct ShardHasher;
+
+#[cfg(loom)]
+impl ShardHasher {
+    pub(crate) fn new() -> Self {
+        ShardHasher
+    }
+
+    pub(crate) fn hash_one(&self, trace: &quorate_trace::TraceId) -> u64 {
+        trace.bytes()[0].into()
+    }
+}

@@ -4,4 +4,5 @@ mod assembly;
 mod batch;
 mod inbox;
 mod outbox;
+mod pairs;
 mod stepping;
