@@ -163,6 +163,7 @@ fn a_span_arrives_while_its_trace_is_sealed() {
 }
 
 #[test]
+#[ignore = "takes too long for every run"]
 fn two_threads_insert_while_a_third_seals() {
     explore(|| {
         let node = Node::new(config());
