@@ -57,14 +57,17 @@ pub(crate) fn find(
                 continue;
             }
             let counts = calls.iter().filter_map(|at| Some((count(*at)?, *at)));
-            if let Some((calls, at)) = counts.max().filter(|(_, at)| !callers.contains(at)) {
+            // A job may copy its count to all its spans, so only the outermost one is reported.
+            let is_new = |(calls, at): &(u32, u32)| {
+                !callers.contains(at) && parent.and_then(count) != Some(*calls)
+            };
+            if let Some((calls, at)) = counts.max().filter(is_new) {
                 let evidence = Evidence::RetryStorm {
                     first: at,
                     calls,
                     failed: calls - u32::from(!failures.has_failed(at)),
                     within_ns: times::duration(graph.span(at)),
                 };
-                callers.extend(parent.filter(|parent| count(*parent) == Some(calls)));
                 storms.push((at, evidence));
             }
         }

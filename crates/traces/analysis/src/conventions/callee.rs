@@ -124,8 +124,9 @@ fn server<'a>(known: &Known<'a>) -> Option<Address<'a>> {
 
 /// The name itself, unless it is a URL or a connection string with room for credentials. Only its host is used then.
 pub fn without_credentials(name: &str) -> Option<&str> {
-    let is_url = name.contains(':') && name.contains(['@', '?']);
-    match is_url || name.contains(';') && name.contains('=') {
+    // Oracle has `user/password@host`, and libpq has `password=secret`.
+    let has_login = name.contains('@') && name.contains([':', '/']);
+    match has_login || name.contains('=') {
         true => Some(Address::parse(name)?.host),
         false => Some(name),
     }
@@ -262,6 +263,16 @@ mod tests {
         ] {
             let found = Address::parse(text).map(|address| address.to_string());
             assert_eq!(found.unwrap_or_default(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_connection_string_is_no_name() {
+        for name in ["scott/tiger@db", "host=db password=a", "Password=a"] {
+            assert_eq!(without_credentials(name), None, "{name}");
+        }
+        for name in ["cart@v2", "persistent://shop/orders", "arn:aws:sns:a"] {
+            assert_eq!(without_credentials(name), Some(name));
         }
     }
 

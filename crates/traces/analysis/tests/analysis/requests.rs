@@ -179,3 +179,10 @@ fn a_storm_is_reported_once_although_its_spans_count_their_retries() {
         "`POST /orders` of shop made the call `call` 7 times within 60 ms; 6 of them failed.";
     assert_eq!(storms(&trace), [expected]);
 }
+
+#[test]
+fn a_count_that_a_job_copies_to_its_spans_is_one_storm() {
+    let mut trace = calling(&["retry.count=4 url.path=/a", "retry.count=4 url.path=/b"]);
+    trace.get(1).attributes = vec![int("retry.count", 4)];
+    assert_eq!(storms(&trace), ["`POST /orders` of shop counts 4 retries."]);
+}
