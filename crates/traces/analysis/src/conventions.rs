@@ -130,9 +130,13 @@ fn meaning(name: &[u8]) -> Option<(Key, u8)> {
         b"messaging.destination.name" => (Key::Destination, 0),
         b"messaging.destination" | b"messaging.source.name" => (Key::Destination, 1),
         b"messaging.destination.template" => (Key::DestinationTemplate, 0),
+        b"messaging.source.template" => (Key::DestinationTemplate, 1),
         b"messaging.destination.temporary" => (Key::DestinationIsTemporary, 0),
-        b"messaging.temp_destination" => (Key::DestinationIsTemporary, 1),
+        b"messaging.temp_destination" | b"messaging.source.temporary" => {
+            (Key::DestinationIsTemporary, 1)
+        }
         b"messaging.destination.anonymous" => (Key::DestinationIsAnonymous, 0),
+        b"messaging.source.anonymous" => (Key::DestinationIsAnonymous, 1),
         b"messaging.rabbitmq.destination.routing_key" => (Key::RoutingKey, 0),
         b"messaging.rabbitmq.routing_key" => (Key::RoutingKey, 1),
         b"error.type" => (Key::ErrorType, 0),

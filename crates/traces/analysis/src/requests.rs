@@ -4,7 +4,7 @@
 //!
 //! | protocol | compared |
 //! |---|---|
-//! | HTTP | the method, the route, the path, and the query without its signature |
+//! | HTTP | the method, the route, the path, and the query without its signature; of a server with a route, only the first two |
 //! | RPC | the service and the method |
 //! | database | the product, the database, the collection, the operation, the procedure, the query and its parameters |
 //! | messaging | the product, the destination, the routing key and the operation |
@@ -78,8 +78,9 @@ pub(crate) fn group(graph: &Graph<'_, '_>, spans: &[u32]) -> Vec<usize> {
     let mut groups = vec![None; spans.len()];
     for (position, (request, name, server)) in calls.iter().enumerate() {
         let Some(server) = server else { continue };
-        let named = by_name.get(&(request, name)).filter(|_| name.is_some());
-        let named = named.copied();
+        // One callee serves many requests, so its name joins two calls only if their spans say what they ask for.
+        let is_named = name.is_some() && server.2.is_none();
+        let named = by_name.get(&(request, name)).copied().filter(|_| is_named);
         let served = by_server.entry((request, server));
         let served = *served.or_insert(named.unwrap_or(position));
         by_name.entry((request, name)).or_insert(served);
@@ -111,6 +112,13 @@ impl<'s> Request<'s> {
         let (path, query) = match target.and_then(|target| target.split_once('?')) {
             Some((path, query)) => (Some(path), Some(query)),
             None => (target, known.text(Key::UrlQuery)),
+        };
+        // A server that fails for every item of a route has one fault, and not one for each item.
+        let is_routed = span.kind == SpanKind::Server && known.text(Key::Route).is_some();
+        let (path, query) = if is_routed {
+            (None, None)
+        } else {
+            (path, query)
         };
         let all = span.attributes().unread();
         let parameters = all.filter(|(key, _)| key.starts_with(QUERY_PARAMETER_PREFIX));

@@ -153,6 +153,10 @@ impl<'a> Address<'a> {
             let is_path = path.chars().all(|c| c == '/' || is_of_host(c));
             return is_path.then_some(Address { host, port });
         }
+        // gRPC also has `dns:stock:443`, but `dns:53` is a host and a port.
+        let mut targets = ["dns:", "ipv4:", "ipv6:"].into_iter();
+        let target = targets.find_map(|scheme| text.strip_prefix(scheme));
+        let text = (target.filter(|rest| rest.parse::<u16>().is_err())).unwrap_or(text);
         let url = after_scheme(text);
         // The targets of gRPC have an empty authority, as in `dns:///stock:443`.
         let rest = url.map_or(text, |rest| rest.strip_prefix('/').unwrap_or(rest));
@@ -247,6 +251,9 @@ mod tests {
             ("http://[::1]:80/a", "[::1]:80"),
             ("//api/a", "api"),
             ("dns:///stock:443", "stock:443"),
+            ("dns:stock:443", "stock:443"),
+            ("ipv4:10.0.0.1:443", "10.0.0.1:443"),
+            ("dns:53", "dns:53"),
             ("/run/redis.sock", "/run/redis.sock"),
             ("unix:///run/redis.sock", "/run/redis.sock"),
             ("mongodb://app:a,b@one:1,two:2/db", "one:1"),

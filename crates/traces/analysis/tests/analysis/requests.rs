@@ -78,6 +78,7 @@ fn different_requests_are_no_retry_no_storm_and_no_equal_attempts() {
         messaging.operation.type=receive | messaging.operation.type=settle
         messaging.rabbitmq.destination.routing_key=paid | messaging.rabbitmq.destination.routing_key=failed
         a=b -> payments POST | a=b -> stock POST
+        peer.service=api -> payments /charge | peer.service=api -> payments /refund
         a=b -> payments /charge | a=b -> payments /refund
         url.full=http://localhost:1/api -> payments POST | url.full=http://localhost:2/api -> stock POST";
     for (one, other) in pairs(table) {
@@ -185,4 +186,14 @@ fn a_count_that_a_job_copies_to_its_spans_is_one_storm() {
     let mut trace = calling(&["retry.count=4 url.path=/a", "retry.count=4 url.path=/b"]);
     trace.get(1).attributes = vec![int("retry.count", 4)];
     assert_eq!(storms(&trace), ["`POST /orders` of shop counts 4 retries."]);
+}
+
+#[test]
+fn a_server_that_fails_for_every_item_of_a_route_is_one_cause() {
+    let mut trace = calling(&["url.path=/1 -> stock GET", "url.path=/2 -> stock GET"]);
+    for (number, path) in [(11, "/1"), (21, "/2")] {
+        trace.get(number).attributes = attributes(&format!("http.route=/:id url.path={path}"));
+    }
+    trace.fail(&[10, 11, 20, 21], "disk full");
+    assert_eq!(analysed(&trace).root_causes.len(), 1);
 }
