@@ -196,11 +196,6 @@ pub(crate) fn remedy(error: &FoundingError) -> &'static str {
             "To rehearse a recovery: list all members in each configuration, with only the addresses of the copies, and write the word \
              `rehearsal` into the file accept-older-copy in each copy"
         }
-        FoundingError::SecondCluster { .. } => {
-            "If this cluster is meant to replace the earlier one, create the file accept-older-copy in its directory, and start \
-             it again. Otherwise move this directory away, and start the member with the one that it had. If that is lost: add \
-             another member to its configuration, then quorate member restore"
-        }
         FoundingError::NotAdded { .. } => {
             "To let it join: start it with --join, and then quorate member add"
         }

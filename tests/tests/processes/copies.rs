@@ -1,6 +1,6 @@
 //! Copies and former members that run beside a cluster do not end it.
 
-use crate::moves::{succeeds, works};
+use crate::moves::{run, succeeds, works};
 use crate::reverts::NOTICED_AFTER;
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::simulated;
@@ -11,6 +11,7 @@ const NO_PART: Ended = Ended { code: Some(4) };
 
 /// The contents of the file `accept-older-copy`.
 const RECOVERY: Option<&str> = Some("");
+const DRILL: Option<&str> = Some("drill\n");
 const REHEARSAL: Option<&str> = Some("rehearsal\n");
 
 /// Three members that have a key, and have raised their starts for it.
@@ -104,21 +105,78 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
 }
 
 #[simulated]
-async fn accepted_copies_with_addresses_of_originals_are_refused_even_while_one_is_down() {
+async fn accepted_copies_and_originals_refuse_each_other_whoever_dials_and_whatever_the_word() {
     let mut original = original().await;
-    let mut copy = copy_of(&original, REHEARSAL);
-    put(&original, "late").await;
-    original.kill(1);
-    list_originals(&copy, 1, &original, &[3]);
-    list_originals(&copy, 3, &original, &[1, 2]);
-    (1..=3).for_each(|id| copy.start_member(id));
-    put(&copy, "rehearsed").await;
-    for id in [2, 3] {
-        original.says(id, "different copies of their cluster").await;
+    for content in [REHEARSAL, DRILL] {
+        let mut copy = copy_of(&original, content);
+        put(&original, "late").await;
+        original.kill(1);
+        list_originals(&copy, 1, &original, &[3]);
+        list_originals(&copy, 3, &original, &[1, 2]);
+        (1..=3).for_each(|id| copy.start_member(id));
+        put(&copy, "rehearsed").await;
+        // The copy of member 2 runs on a former machine of its original.
+        list_originals(&original, 1, &copy, &[2]);
+        original.start_member(1);
+        sleep(NOTICED_AFTER).await;
+        copy.says(2, "different copies of their cluster").await;
+        works(&original.endpoints()).await;
+
+        copy.kill(1);
+        fs::remove_dir_all(copy.data(1)).unwrap();
+        let refusal = String::from_utf8(copy.restore(1).stderr).unwrap();
+        assert!(refusal.contains("different clusters"), "{refusal}");
+        copy.finish().await;
     }
-    original.start_member(1);
-    sleep(NOTICED_AFTER).await;
     assert_unharmed(original, "late").await;
+}
+
+/// Replaces the directory of the stopped member `id` by that of `source`.
+fn put_back(cluster: &Cluster, id: u32, source: &Cluster) {
+    fs::remove_dir_all(cluster.data(id)).unwrap();
+    (source.host(id)).copy_files(&source.data(id), &cluster.data(id), false);
+}
+
+#[simulated]
+async fn a_recovery_at_new_addresses_grows_and_ends_a_majority_of_reverted_volumes() {
+    let mut original = original().await;
+    (1..=3).for_each(|id| original.kill(id));
+    let mut recovered = copy_of(&original, RECOVERY);
+    fs::write(recovered.data(2).join("accept-older-copy"), "warehouse 7").unwrap();
+    (1..=3).for_each(|id| recovered.start_member(id));
+    works(&recovered.endpoints()).await;
+    recovered.join_member(&[1, 2, 3]);
+    succeeds(&recovered.endpoints(), "member add 4").await;
+    works(&recovered.endpoints()).await;
+    for id in [1, 2] {
+        recovered.kill(id);
+        put_back(&recovered, id, &original);
+    }
+    [1, 2].into_iter().for_each(|id| recovered.start_member(id));
+    for id in [1, 2] {
+        assert_eq!(recovered.ended(id).await, NO_PART);
+    }
+    assert!(recovered.runs(3) && recovered.runs(4));
+    recovered.finish().await;
+    original.finish().await;
+}
+
+#[simulated]
+async fn a_recovery_in_which_only_one_member_moves_works_with_any_text() {
+    let mut stayed = original().await;
+    (1..=3).for_each(|id| stayed.kill(id));
+    let mut moved = copy_of(&stayed, DRILL);
+    list_originals(&moved, 3, &stayed, &[1, 2]);
+    for (id, text) in [(1, &b"warehouse 7"[..]), (2, b"\xff")] {
+        fs::write(stayed.data(id).join("accept-older-copy"), text).unwrap();
+        list_originals(&stayed, id, &moved, &[3]);
+        stayed.start_member(id);
+    }
+    put(&stayed, "recovered").await;
+    moved.start_member(3);
+    works(&moved.endpoints()[2..]).await;
+    moved.finish().await;
+    stayed.finish().await;
 }
 
 /// The original is idle, so the copies lack nothing.
@@ -167,7 +225,7 @@ async fn an_original_that_returns_after_a_recovery_does_not_remove_a_member() {
 
     list_originals(&original, 2, &recovered, &[1, 3]);
     original.start_member(2);
-    assert_eq!(original.ended(2).await, NO_PART);
+    original.says(2, "different copies of their cluster").await;
     sleep(NOTICED_AFTER).await;
     assert_unharmed(recovered, "early").await;
 }
@@ -193,48 +251,62 @@ async fn rebuild_alone(cluster: &mut Cluster) {
     works(&cluster.endpoints()[..1]).await;
 }
 
-#[simulated]
-async fn a_cluster_of_one_that_was_restored_or_restarted_only_logs_a_former_member() {
-    let mut cluster = original().await;
-    let file = cluster.dir().join("backup").display().to_string();
-    succeeds(&cluster.endpoints(), &format!("backup save {file}")).await;
-    for is_restored in [true, false] {
-        rebuild_alone(&mut cluster).await;
-        if is_restored {
-            succeeds(&cluster.endpoints()[..1], &format!("backup restore {file}")).await;
-        } else {
-            cluster.kill(1);
-            cluster.start_member(1);
-        }
-        put(&cluster, "new").await;
-        let before = cluster.log(1).len();
-        cluster.start_member(2);
-        sleep(NOTICED_AFTER).await;
-        assert!(cluster.runs(1));
-        let warnings = cluster.log(1)[before..]
-            .matches("of another cluster")
-            .count();
-        assert_eq!(warnings, 1);
+/// Member 1 has the finding, and refuses writes and reads.
+pub(super) async fn assert_refuses_as_second_cluster(cluster: &Cluster) {
+    let first = &cluster.endpoints()[..1];
+    for command in ["kv put key lost", "kv get key", "kv get key --any-member"] {
+        let (_, said) = run(first, &format!("{command} --timeout 1")).await;
+        assert!(said.contains("earlier cluster"), "{command}: {said}");
     }
-    cluster.finish().await;
+    let (_, status) = run(first, "cluster status --json").await;
+    assert!(status.contains("second_cluster"), "{status}");
 }
 
 #[simulated]
-async fn a_new_cluster_of_one_that_a_former_member_has_stopped_is_kept_as_advised() {
+async fn a_restarted_cluster_of_one_refuses_clients_until_the_earlier_one_stops_or_it_is_accepted() {
     let mut cluster = original().await;
     rebuild_alone(&mut cluster).await;
     put(&cluster, "new").await;
+    cluster.kill(1);
+    cluster.start_member(1);
+    for is_accepted in [false, true] {
+        cluster.start_member(2);
+        sleep(NOTICED_AFTER).await;
+        assert_refuses_as_second_cluster(&cluster).await;
+        if is_accepted {
+            fs::write(cluster.data(1).join("accept-older-copy"), "").unwrap();
+        } else {
+            // No call reaches the restarted member, so it must remember the last one.
+            [2, 1].into_iter().for_each(|id| cluster.kill(id));
+            cluster.start_member(1);
+            sleep(NOTICED_AFTER / 4).await;
+            assert_refuses_as_second_cluster(&cluster).await;
+        }
+        works(&cluster.endpoints()[..1]).await;
+    }
+    assert!(!cluster.data(1).join("accept-older-copy").exists());
+    assert_keeps_serving_after_restart(cluster, "new").await;
+}
+
+#[simulated]
+async fn a_cluster_of_one_that_has_received_a_backup_ignores_the_earlier_one() {
+    let mut cluster = original().await;
+    let file = cluster.dir().join("backup").display().to_string();
+    succeeds(&cluster.endpoints(), &format!("backup save {file}")).await;
+    rebuild_alone(&mut cluster).await;
+    succeeds(&cluster.endpoints()[..1], &format!("backup restore {file}")).await;
     cluster.start_member(2);
-    cluster.ended(1).await;
+    assert_keeps_serving_after_restart(cluster, "early").await;
+}
+
+/// Member 1 is alone, and member 2 of the earlier cluster calls it.
+async fn assert_keeps_serving_after_restart(mut cluster: Cluster, value: &str) {
+    sleep(NOTICED_AFTER / 4).await;
+    cluster.kill(1);
     cluster.start_member(1);
-    cluster.ended(1).await;
-    let advice = "create the file accept-older-copy";
-    assert_eq!(cluster.log(1).matches(advice).count(), 2);
-    fs::write(cluster.data(1).join("accept-older-copy"), "").unwrap();
-    cluster.start_member(1);
-    cluster.says(1, "of another cluster").await;
-    cluster.kill(2);
-    assert_has(&cluster, "new").await;
+    sleep(NOTICED_AFTER).await;
+    let (_, said) = run(&cluster.endpoints()[..1], "kv get key").await;
+    assert_eq!(said.trim(), value);
     cluster.finish().await;
 }
 
@@ -244,7 +316,7 @@ async fn a_founder_that_lists_only_itself_is_a_finding_once_its_cluster_has_grow
     let has_finding = async |cluster: &Cluster| {
         let first = &cluster.endpoints()[..1];
         works(first).await;
-        let (_, status) = crate::moves::run(first, "cluster status --json").await;
+        let (_, status) = run(first, "cluster status --json").await;
         status.matches("lists_only_itself").count()
     };
     list_only_first(&cluster);

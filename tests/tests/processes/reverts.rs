@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const NO_PART: Ended = Ended { code: Some(4) };
-const REFUSED: Ended = Ended { code: Some(2) };
 
 /// The simulated time after a write within which the peers know a later start.
 pub(super) const NOTICED_AFTER: Duration = Duration::from_secs(8);
@@ -105,7 +104,7 @@ async fn an_idle_member_keeps_its_start_and_a_full_disk_does_not_stop_a_busy_one
 }
 
 #[simulated]
-async fn the_founder_of_a_grown_cluster_stops_if_it_starts_without_its_volume() {
+async fn the_founder_of_a_grown_cluster_refuses_clients_if_it_starts_without_its_volume() {
     let mut cluster = Cluster::create(Setup::default());
     for id in 1..=3 {
         let others = [2, 3].into_iter().filter(|other| *other != id);
@@ -132,12 +131,11 @@ async fn the_founder_of_a_grown_cluster_stops_if_it_starts_without_its_volume() 
     assert!(restore.contains("lists no other member"), "{restore}");
 
     cluster.start_member(1);
-    assert_eq!(cluster.ended(1).await, NO_PART);
-    assert!(cluster.log(1).contains("has founded a second cluster"));
-    // A supervisor's restart must not serve clients until the others call again.
-    cluster.start_member(1);
-    assert_eq!(cluster.ended(1).await, REFUSED);
+    cluster.says(1, "has founded a second cluster").await;
+    crate::copies::assert_refuses_as_second_cluster(&cluster).await;
+    assert!(cluster.retrying_client().get("key").await.unwrap().is_some());
 
+    cluster.kill(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();
     move_data(&volume, &cluster.data(1));
     cluster.start_member(1);

@@ -405,10 +405,6 @@ fn advice_for_copy(status: &MembershipStatus) -> Option<&'static str> {
              and `etcdctl member add`, and start it with an empty directory. If the directories of all members are refused or \
              were put back, keep them, and create the file log/accept-older-copy in each"
         }
-        FoundingError::SecondCluster { .. } => {
-            "If this cluster is meant to replace the earlier one, create the file log/accept-older-copy in its directory, and \
-             start it again. Otherwise start the member with the directory that it had"
-        }
         _ => return None,
     })
 }

@@ -34,6 +34,7 @@ mod removal;
 mod reserved;
 mod restart;
 mod running;
+mod second_cluster;
 mod space;
 mod stopped;
 mod upkeep;
@@ -284,8 +285,6 @@ impl Node {
             path: dir.clone(),
             source,
         };
-        // An unclear file must stop the start before a repair changes the directory.
-        identity::acceptance(&dir)?;
         let files = copies::repair(&dir).map_err(failed)?;
         identity::open(&options)?;
         data_loss::check(&dir)?;
@@ -355,6 +354,7 @@ impl Node {
         let memory = recall::Remembering(Arc::downgrade(&node.0));
         node.0.transport.remember(memory);
         node.compare_members();
+        node.recall_earlier_cluster();
         Ok(node)
     }
 
@@ -516,6 +516,7 @@ impl Node {
         );
         let following = identity::follow_writes(Arc::downgrade(&self.0));
         self.tasks().spawn("start number", following);
+        self.follow_earlier_cluster();
         self.0.transport.dial();
     }
 

@@ -1,23 +1,62 @@
-//! Applies the rules of `copies.rs` to a running member, which calls a restarted peer back before it believes that peer.
+//! Applies the rules of `copies.rs` to a running member, which asks who is at a peer's address before it trusts that peer.
 
 use crate::config::Place;
-use crate::copies::{Restart, Verdict};
+use crate::copies::{MOVE_LEAP, Restart, Verdict};
 use crate::discovery::introduced;
 use crate::founding::{Introduced, Met};
 use crate::frame::{Hello, Refusal};
+use crate::identity::{Identity, Stage};
 use crate::members::Members;
 use crate::net::Way;
 use crate::proto;
 use crate::proto::peer_client::PeerClient;
+use crate::starts::Start;
 use crate::transport::Shared;
 use quorate_machine::NodeId;
 use quorate_process::task::SpawnBoxed;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tonic::Status;
+use tonic::transport::Channel;
 
 /// An original that does not answer within this time counts as stopped. The caller waits three seconds.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// `introduction` without its roster, so that the receiver only answers. Releases up to 0.7 ignore `only_asks`.
+fn question(own: &Identity, introduction: proto::Introduction) -> proto::Introduction {
+    let mut sender = own.clone();
+    sender.stage = Stage::Fresh;
+    proto::Introduction {
+        sender: Some(sender.into()),
+        only_asks: true,
+        ..introduction
+    }
+}
+
+/// Fails if `own` belongs to a copied cluster, and `client` leads to an original. Call it before any request with a roster or a start.
+pub(crate) async fn check_callee(
+    client: &mut PeerClient<Channel>,
+    own: &Identity,
+    introduction: &proto::Introduction,
+) -> Result<(), Status> {
+    if (own.stage.roster()).is_none_or(|it| it.highest_start() < MOVE_LEAP) {
+        return Ok(());
+    }
+    let answer = client.meet(question(own, introduction.clone())).await?;
+    let theirs = Introduced::try_from(answer.into_inner());
+    let theirs = theirs.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    check_side(own, &theirs.identity).map_err(crate::serve::refused)
+}
+
+/// Fails if `theirs` is separate from `own`. Answers need this too, because a rehearsal of release 0.8 answers its originals.
+pub(crate) fn check_side(own: &Identity, theirs: &Identity) -> Result<(), Refusal> {
+    let (peer, me) = (theirs.member, own.member);
+    match own.is_separate_from(theirs) {
+        true => Err(Refusal::Separate { peer, me }),
+        false => Ok(()),
+    }
+}
 
 /// Returns whether the introduction of a caller may be acted on.
 pub(crate) async fn check_caller(
@@ -26,7 +65,8 @@ pub(crate) async fn check_caller(
     theirs: &Introduced,
 ) -> Result<bool, Refusal> {
     let (own, theirs) = (members.identity(), &theirs.identity);
-    let verdict = match (own.judge_caller(theirs), own.restart_of(theirs)) {
+    let is_listed = shared.config.peers.contains_key(&theirs.member);
+    let verdict = match (own.judge_caller(theirs, is_listed), own.restart_of(theirs)) {
         (Verdict::Believe, Some(restart)) => call_back(shared, members, restart).await.0,
         (verdict, _) => verdict,
     };
@@ -46,9 +86,11 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
         return Ok(());
     };
     let (peer, me) = (theirs.from, shared.config.me);
-    // A copy without the mark becomes part of a rehearsal when it meets a marked one, and its own start does not show that.
-    if roster.lacks_rehearsal(theirs.highest_start.max(theirs.start.number)) {
-        return Err(Refusal::Separate { peer, me });
+    // A hello has no roster, so it cannot show whether it comes from an original.
+    let is_behind = |known: Start| known.number.saturating_sub(theirs.start.number) >= MOVE_LEAP;
+    if (roster.seats.get(&peer)).is_some_and(|it| it.has_forgotten_address() || is_behind(it.start))
+    {
+        return Err(Refusal::NotIntroduced { peer, me });
     }
     let Some(restart) = roster.restart(peer, theirs.incarnation, theirs.start) else {
         return Ok(());
@@ -64,7 +106,11 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
 
 /// Checks the answer of a peer that this member has dialled.
 pub(crate) async fn check_answer(shared: &Shared, members: &Members, theirs: Introduced) -> Met {
-    let restart = members.identity().restart_of(&theirs.identity);
+    let own = members.identity();
+    if let Err(refusal) = check_side(&own, &theirs.identity) {
+        return Met::Unreachable(refusal.to_string());
+    }
+    let restart = own.restart_of(&theirs.identity);
     let Some(restart) = restart.filter(Restart::is_doubtful_in_answer) else {
         return Met::Member(theirs);
     };
@@ -85,6 +131,7 @@ async fn call_back(
     let mut calls = ask(shared, members, restart.member);
     while let Some(answer) = next_answer(shared, &mut calls).await {
         match restart.verdict(&answer.identity) {
+            _ if members.identity().is_separate_from(&answer.identity) => {}
             Some(Verdict::Ignore) => {
                 // The later start in the roster refuses the older one from now on.
                 members.learn(restart.member, Met::Member(answer.clone()));
@@ -101,10 +148,7 @@ type Calls = JoinSet<Option<proto::Introduction>>;
 
 /// Asks at all addresses of `peer` at once, because a former address may never answer.
 fn ask(shared: &Shared, members: &Members, peer: NodeId) -> Calls {
-    let question = proto::Introduction {
-        only_asks: true,
-        ..members.introduction(peer)
-    };
+    let question = question(&members.identity(), members.introduction(peer));
     let mut calls = JoinSet::new();
     let way = |place: &Place| Way::new(place, shared.tls.as_ref()).ok();
     for way in shared.places(peer).iter().filter_map(way) {

@@ -4,27 +4,29 @@
 //! would be refused. Three rules prevent that:
 //!
 //! 1. A copy that the operator accepts forgets the addresses of its peers. It dials only those in its configuration.
-//! 2. Accepting a copy raises its start by a leap, and by a much larger one if the operator marks it as a rehearsal. A member
-//!    refuses every caller whose roster has the leap of a rehearsal that its own lacks. It ignores callers from before any leap.
-//! 3. Before a member believes that a peer has restarted or leapt, it calls the peer's known addresses. If the earlier start
-//!    still answers there, the caller is a copy, because one process never takes its start back.
-//!
-//! The mark is needed because a volume that was reverted to before a recovery sees the same calls as the original of a copied
-//! cluster. The first must stop, and the second must not. So a copy without the mark ends an original that it calls, unless the
-//! caller's own original answers. A member that the copied cluster has added has no original.
+//! 2. Accepting a copy raises its start by a leap, whose size shows the purpose: a recovery in place, a recovery at another address,
+//!    or a rehearsal. After the last two, the copy and the earlier directories are [separate](Identity::is_separate_from). Either
+//!    side refuses the other, and the copy asks who is at an address before it sends its roster there. So an original is safe
+//!    whoever dials, and whichever release it runs.
+//! 3. Before a member believes that a peer has restarted, it calls the peer's known addresses. If the earlier start still answers
+//!    there, the caller is a copy, because one process never takes its start back.
 //!
 //! A copy without a leap takes the place of its original if it lacks no start, and a peer cannot reach the original. That peer
 //! cannot distinguish it from a member that has moved.
 
 use crate::config::Place;
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
-use crate::starts::{ACCEPTED_STEP, REHEARSAL_STEP, Start};
+use crate::starts::{ACCEPTED_STEP, MOVED_STEP, REHEARSAL_STEP, Start};
 use quorate_machine::NodeId;
 
 /// Starts that are this far apart have an accepted copy between them. The original needs four months of writes to halve the gap.
 const LEAP: u32 = ACCEPTED_STEP / 2;
 
-/// Rosters whose highest starts are this far apart have a rehearsal between them, or 32 recoveries, or twenty years of writes.
+/// Rosters whose highest starts are this far apart have a recovery at another address between them, or four in place, or 32 months
+/// of writes.
+pub(crate) const MOVE_LEAP: u32 = MOVED_STEP / 2;
+
+/// Rosters whose highest starts are this far apart have a rehearsal between them, or four recoveries at other addresses.
 const REHEARSAL_LEAP: u32 = REHEARSAL_STEP / 2;
 
 /// The decision whether a member trusts the identity and roster that a peer has sent.
@@ -39,7 +41,7 @@ pub(crate) enum Verdict {
     Duplicate,
 }
 
-/// A restart or a leap that is new to this member, and that may be the start of a copy.
+/// A restart that is new to this member, and that may be the start of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Restart {
     pub(crate) member: NodeId,
@@ -120,6 +122,19 @@ impl Roster {
         number.saturating_sub(self.highest_start()) >= REHEARSAL_LEAP
     }
 
+    /// Whether this is the roster of an accepted copy that has yet to meet all members whose moves `later` has.
+    fn awaits(&self, later: &Roster) -> bool {
+        let highest = self.highest_start();
+        let has_moved = |it: &RosterEntry| it.start.number.saturating_sub(highest) >= MOVE_LEAP;
+        let is_unmet = |id| (self.seats.get(id)).is_none_or(RosterEntry::has_forgotten_address);
+        self.seats.values().any(RosterEntry::has_forgotten_address)
+            && (later.seats.iter()).all(|(id, it)| !has_moved(it) || is_unmet(id))
+    }
+
+    fn peer_address(&self, member: NodeId) -> Option<&str> {
+        Some(&self.seats.get(&member)?.address.as_ref()?.peer)
+    }
+
     /// The restart that rule 3 must check before `start` is believed, if there is one.
     pub(crate) fn restart(
         &self,
@@ -127,14 +142,8 @@ impl Roster {
         incarnation: Option<Incarnation>,
         start: Start,
     ) -> Option<Restart> {
-        let entry = self.entry_of(member, incarnation)?;
-        let known = entry.start;
-        let is_doubtful = match is_leap(known, start) {
-            // A member that was accepted too expects the leaps of its peers.
-            true => !entry.has_forgotten_address(),
-            false => start.number > known.number && start.is_provisional(),
-        };
-        is_doubtful.then_some(Restart {
+        let known = self.entry_of(member, incarnation)?.start;
+        (start.number > known.number && start.is_provisional()).then_some(Restart {
             member,
             incarnation: incarnation?,
             start,
@@ -145,35 +154,62 @@ impl Roster {
 }
 
 impl Identity {
-    /// Rule 2 for a caller that has introduced itself.
-    pub(crate) fn judge_caller(&self, caller: &Identity) -> Verdict {
+    /// Whether this directory has recorded `peer` as its own address.
+    #[doc(hidden)]
+    pub fn is_at(&self, peer: &str) -> bool {
+        let roster = self.stage.roster();
+        roster.is_some_and(|it| it.peer_address(self.member) == Some(peer))
+    }
+
+    /// Rule 2: whether one of the two directories belongs to a copied cluster, and the other one to its original.
+    ///
+    /// A recovery at other addresses has two exceptions. A member that was accepted in place joins those that have moved. And an
+    /// earlier directory at its member's present address is a reverted volume, which must learn that it is outdated. Only a member's
+    /// own address is compared, so the configurations may spell the addresses of peers differently.
+    #[doc(hidden)]
+    pub fn is_separate_from(&self, peer: &Identity) -> bool {
+        let Some((own, theirs)) = self.rosters_with(peer) else {
+            return false;
+        };
+        let (member, earlier, later) = match own.highest_start() < theirs.highest_start() {
+            true => (self.member, own, theirs),
+            false => (peer.member, theirs, own),
+        };
+        let is_in_place = later.peer_address(member) == earlier.peer_address(member);
+        match later.highest_start() - earlier.highest_start() {
+            ..MOVE_LEAP => false,
+            REHEARSAL_LEAP.. => true,
+            _ => !earlier.awaits(later) && !is_in_place,
+        }
+    }
+
+    /// Rule 2 for a caller that has introduced itself. `is_listed` says whether the configuration has an address for it.
+    pub(crate) fn judge_caller(&self, caller: &Identity, is_listed: bool) -> Verdict {
         let Some((own, theirs)) = self.rosters_with(caller) else {
             return Verdict::Believe;
         };
-        if own.lacks_rehearsal(theirs.highest_start()) {
-            return Verdict::Separate;
-        }
-        if let Some(known) = own.entry_of(caller.member, Some(caller.incarnation)) {
-            return match is_leap(caller.start(), known.start) {
-                true => Verdict::Ignore,
-                false => Verdict::Believe,
-            };
-        }
-        // The caller was added or restored after the copies were taken. An answer would hide that from its next call.
-        let is_later = own.merged(theirs).incarnation(caller.member) == Some(caller.incarnation);
+        let known = own.entry_of(caller.member, Some(caller.incarnation));
+        let is_unmet = match known {
+            // A copy in place may stand beside running originals. It meets a peer that was not accepted only by dialling it.
+            Some(known) => known.has_forgotten_address() && is_listed,
+            // The caller was added or restored after the copies were taken.
+            None => own.merged(theirs).incarnation(caller.member) == Some(caller.incarnation),
+        };
         let of_me = theirs.entry_of(self.member, Some(self.incarnation));
-        match is_later && of_me.is_some_and(|it| is_leap(it.start, self.start())) {
-            true => Verdict::Separate,
-            false => Verdict::Believe,
+        let is_original =
+            of_me.is_some_and(|it| !it.has_forgotten_address() && is_leap(it.start, self.start()));
+        match known {
+            _ if self.is_separate_from(caller) || (is_unmet && is_original) => Verdict::Separate,
+            Some(known) if is_leap(caller.start(), known.start) => Verdict::Ignore,
+            _ => Verdict::Believe,
         }
     }
 
     /// The restart that rule 3 must check before `peer` is believed, if there is one.
     pub(crate) fn restart_of(&self, peer: &Identity) -> Option<Restart> {
         let (own, theirs) = self.rosters_with(peer)?;
-        let address = |roster: &Roster| Some(roster.seats.get(&peer.member)?.address.clone()?.peer);
         Some(Restart {
-            has_moved: address(own) != address(theirs),
+            has_moved: own.peer_address(peer.member) != theirs.peer_address(peer.member),
             ..own.restart(peer.member, Some(peer.incarnation), peer.start())?
         })
     }

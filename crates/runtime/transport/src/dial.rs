@@ -1,5 +1,6 @@
 //! The connecting side of a connection.
 
+use crate::call_back::check_callee;
 use crate::config::Place;
 use crate::frame::Refusal;
 use crate::link::Link;
@@ -98,6 +99,16 @@ async fn connection(
 ) -> Result<std::convert::Infallible, Ended> {
     let way = Way::new(place, shared.tls.as_ref())?;
     let channel = way.connect().await?;
+    if let Some(members) = &shared.members {
+        let (own, introduction) = (members.identity(), members.introduction(link.peer));
+        let mut client = PeerClient::new(channel.clone());
+        let checked = timeout(
+            HELLO_TIMEOUT,
+            check_callee(&mut client, &own, &introduction),
+        )
+        .await;
+        (checked.map_err(|_| Ended::Silent)?).map_err(Ended::RefusedByPeer)?;
+    }
     let longest = shared.config.limits.longest_frame();
     let mut client = PeerClient::new(ObservedChannel(channel))
         .max_decoding_message_size(longest)

@@ -1,6 +1,6 @@
 //! Discovery: members exchange their identities before they exchange packets.
 
-use crate::call_back::check_answer;
+use crate::call_back::{check_answer, check_callee};
 use crate::config::Place;
 use crate::founding::{Introduced, Met};
 use crate::frame::Hello;
@@ -209,14 +209,24 @@ impl Caller {
     }
 }
 
+/// Sends this member's identity to `peer`, and returns the answer.
+pub(crate) async fn introduce(
+    members: &Members,
+    client: &mut PeerClient<Channel>,
+    peer: NodeId,
+) -> Result<proto::Introduction, Status> {
+    check_callee(client, &members.identity(), &members.introduction(peer)).await?;
+    Ok(client.meet(members.introduction(peer)).await?.into_inner())
+}
+
 async fn exchange_identities(
     shared: &Shared,
     members: &Members,
     client: &mut PeerClient<Channel>,
     peer: NodeId,
 ) -> Met {
-    let answer = match timeout(ANSWER_TIMEOUT, client.meet(members.introduction(peer))).await {
-        Ok(Ok(answer)) => answer.into_inner(),
+    let answer = match timeout(ANSWER_TIMEOUT, introduce(members, client, peer)).await {
+        Ok(Ok(answer)) => answer,
         Ok(Err(status)) => {
             return match status.code() {
                 _ if let Some(reason) = quorate_tls::reason(&status) => Met::Unreachable(reason),

@@ -15,7 +15,7 @@
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
 //! or waits for it. The exception is a founder whose configuration lists only itself: it waits for nobody. If its cluster had
-//! grown, it stops when one of the later members introduces itself, unless it has been restarted or restored by then.
+//! grown, it refuses clients while the later members call it, unless the operator has accepted the new cluster.
 
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
 use quorate_machine::NodeId;
@@ -75,6 +75,7 @@ pub enum FoundingError {
         reason: String,
     },
     /// The member has founded a cluster alone with a new data directory, but an earlier cluster has its id and its address.
+    /// Only releases up to 0.8 return this. Such a member is now [waiting](crate::MembershipStatus::Waiting).
     #[error(
         "member {} has founded a second cluster with a new data directory: member {} knows it with another one, whose volume may not be mounted",
         member.0, peer.0
@@ -215,9 +216,6 @@ impl View<'_> {
             let forgotten = fresh && theirs.stage == Stage::Existing;
             return forgotten.then(|| Next::Refuse(no_memory(None)));
         };
-        if self.own.is_alone_in_place_of(theirs) {
-            return Some(Next::Refuse(FoundingError::SecondCluster { member, peer }));
-        }
         let recorded = roster.incarnation(member);
         if let Stage::Founded(own) = &self.own.stage {
             return match &theirs.stage {

@@ -180,6 +180,8 @@ pub(crate) enum Refusal {
          The configurations of a copied cluster must have only the addresses of the copies"
     )]
     Separate { peer: NodeId, me: NodeId },
+    #[error("{me} is an accepted copy, and has not exchanged rosters with {peer} yet")]
+    NotIntroduced { peer: NodeId, me: NodeId },
     #[error(
         "{peer} belongs to the cluster with id {theirs:016x}, {me} to another one of that name, {ours:016x}"
     )]

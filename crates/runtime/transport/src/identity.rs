@@ -1,6 +1,6 @@
 //! Member identity: the data directory distinguishes a member from another one with the same id.
 
-use crate::starts::Start;
+use crate::starts::{ACCEPTED_STEP, Start};
 use crate::{Bytes, Malformed, proto};
 use prost::Message;
 use quorate_machine::NodeId;
@@ -315,12 +315,18 @@ impl Identity {
         })
     }
 
-    /// Whether this member has founded a cluster alone, although `theirs` belongs to one that counts on a member with this id.
+    /// Whether this member has founded a cluster alone, and no operator has accepted that cluster or restored a backup into it.
+    pub(crate) fn may_be_second_cluster(&self) -> bool {
+        matches!(&self.stage, Stage::Founded(own) if own.seats.len() == 1)
+            && self.start().number < ACCEPTED_STEP
+    }
+
+    /// Whether this member may be a second cluster, and `theirs` belongs to one that counts on a member with this id.
     pub(crate) fn is_alone_in_place_of(&self, theirs: &Identity) -> bool {
         let (Stage::Founded(own), Stage::Founded(other)) = (&self.stage, &theirs.stage) else {
             return false;
         };
-        own.seats.len() == 1
+        self.may_be_second_cluster()
             && own.cluster_id != other.cluster_id
             && other.has(self.member)
             && other.has(theirs.member)

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// How often a member that waits for others introduces itself: a first start takes no noticeable time.
 const DISCOVER_EVERY: Duration = Duration::from_millis(75);
@@ -32,7 +32,13 @@ const JOINER_AGE_MAX: Duration = Duration::from_secs(10);
 /// How many such nodes are remembered.
 const JOINERS_MAX: usize = 16;
 
-/// A copy or a stranger calls every second, and is logged only at this interval.
+/// An earlier cluster counts as stopped after this silence. Its members call every second, but may first wait for a former address.
+const EARLIER_CLUSTER_TIMEOUT: Duration = Duration::from_secs(15);
+
+const EARLIER_CLUSTER: &str =
+    "it belongs to an earlier cluster that expects this member with another data directory";
+
+/// A copy calls every second, and is logged only at this interval.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Writes an identity to the disk, and returns once it is durable. It may block.
@@ -54,7 +60,8 @@ pub struct Membership {
 /// Whether a member takes part in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipStatus {
-    /// The cluster is not founded, because of these members. Until then the member takes no part.
+    /// The cluster is not founded, because of these members. Until then the member takes no part. A cluster of one returns
+    /// to this status while a member of an earlier cluster calls it.
     Waiting(Vec<Missing>),
     /// A cluster of release 0.1 is being upgraded and waits for these members. It keeps working, and its members are
     /// bound to their data directories once all of them run this release.
@@ -109,8 +116,10 @@ pub(crate) struct Members {
     address: Address,
     /// Until it has.
     joins: AtomicBool,
-    /// Whether the data directory was new when this process opened it, and has not received a backup since.
-    pub(crate) is_new: AtomicBool,
+    /// The member of an earlier cluster that has called this cluster of one last, and when.
+    earlier_call: Mutex<Option<(NodeId, Instant)>>,
+    /// Whether the operator wants this cluster in place of any earlier one. The start number stores that.
+    is_wanted: AtomicBool,
     /// The time of the latest warning about a caller.
     warned: Mutex<Option<Instant>>,
     /// Whether the member has written records since it last raised its start.
@@ -146,7 +155,8 @@ impl Members {
             keep: membership.keep,
             address: membership.address,
             joins: membership.joins.into(),
-            is_new: (membership.identity.stage == Stage::Fresh).into(),
+            earlier_call: Mutex::default(),
+            is_wanted: AtomicBool::new(false),
             warned: Mutex::default(),
             has_written: AtomicBool::new(false),
             links,
@@ -396,6 +406,22 @@ impl Members {
         self.news.notify_one();
     }
 
+    /// See [`Transport::earlier_cluster`](crate::Transport::earlier_cluster).
+    pub(crate) fn earlier_cluster(&self) -> Option<NodeId> {
+        self.earlier_call.lock().map(|(caller, _)| caller)
+    }
+
+    pub(crate) fn note_earlier_cluster(&self, caller: NodeId) {
+        *self.earlier_call.lock() = Some((caller, Instant::now()));
+        self.news.notify_one();
+    }
+
+    /// See [`Transport::note_restore`](crate::Transport::note_restore).
+    pub(crate) fn note_restore(&self) {
+        self.is_wanted.store(true, Ordering::SeqCst);
+        self.news.notify_one();
+    }
+
     pub(crate) fn found_without(&self, members: BTreeSet<NodeId>) {
         *self.without.lock() = members;
         self.news.notify_one();
@@ -404,7 +430,10 @@ impl Members {
     /// Acts on what is learned, for as long as the transport runs.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            self.news.notified().await;
+            match self.earlier_cluster() {
+                Some(_) => drop(timeout(self.pause(), self.news.notified()).await),
+                None => self.news.notified().await,
+            }
             if self.waits_for_space.swap(false, Ordering::Relaxed) {
                 tokio::time::sleep(FULL_DISK_RETRY).await;
             }
@@ -418,7 +447,7 @@ impl Members {
     }
 
     /// Takes all steps that what is known allows. Each is durable before it is visible.
-    fn advance(&self) {
+    pub(crate) fn advance(&self) {
         let closed = self.closed.lock();
         while !*closed && !matches!(*self.status.borrow(), MembershipStatus::Refused(_)) {
             let own = self.identity();
@@ -441,6 +470,10 @@ impl Members {
                 let has_written = self.has_written.load(Ordering::SeqCst);
                 (view.next(), view.raise(has_written, rand::random()))
             };
+            let next = match next {
+                Next::Done => self.next_if_alone(&own),
+                next => next,
+            };
             match next {
                 Next::Become(stage) => {
                     if let Err(error) = self.change(Identity { stage, ..own }) {
@@ -457,7 +490,7 @@ impl Members {
                         });
                     }
                 }
-                Next::Wait(missing) if own.stage.exchanges() => {
+                Next::Wait(missing) if own.stage.exchanges() && !own.may_be_second_cluster() => {
                     return self.set_status(MembershipStatus::Upgrading(missing));
                 }
                 Next::Wait(missing) => return self.set_status(MembershipStatus::Waiting(missing)),
@@ -472,18 +505,30 @@ impl Members {
                     return;
                 }
                 Next::Refuse(error) => {
-                    if let FoundingError::Outdated { peer, .. }
-                    | FoundingError::SecondCluster { peer, .. } = error
-                    {
+                    if let FoundingError::Outdated { peer, .. } = error {
                         let retired = own.retired(self.met.lock().get(&peer));
-                        // If the mark cannot be written, the peers refuse an older copy again. A second cluster counts as
-                        // restarted at its next start, and then only logs its callers.
+                        // If the mark cannot be written, the peers refuse an older copy again.
                         let _ = (self.keep)(&retired);
                     }
                     self.refuse(error);
                 }
             }
         }
+    }
+
+    /// The next step of a founded member, which may have founded a second cluster because it lacked its volume.
+    fn next_if_alone(&self, own: &Identity) -> Next {
+        if own.may_be_second_cluster() && self.is_wanted.load(Ordering::SeqCst) {
+            return Next::Become(own.clone().accepted_as_latest().stage);
+        }
+        let mut call = self.earlier_call.lock();
+        call.take_if(|(_, at)| {
+            !own.may_be_second_cluster() || at.elapsed() > EARLIER_CLUSTER_TIMEOUT
+        });
+        call.map_or(Next::Done, |(member, _)| {
+            let reason = EARLIER_CLUSTER.to_owned();
+            Next::Wait(vec![Missing { member, reason }])
+        })
     }
 
     fn retry_later(&self) {
@@ -611,6 +656,10 @@ impl Members {
         let Some(roster) = own.stage.roster() else {
             return Ok(());
         };
+        // A rehearsal of release 0.8 dials and answers without asking who is there.
+        if roster.lacks_rehearsal(theirs.highest_start.max(theirs.start.number)) {
+            return Err(Refusal::Separate { peer, me });
+        }
         let recorded = roster.incarnation(peer);
         match (theirs.incarnation, recorded) {
             (None, _) => return Err(Refusal::NoIdentity { peer, me }),

@@ -6,6 +6,7 @@
 //! could count an acknowledgement of the previous incarnation together with one of a member that has already sent its
 //! records, and crash.
 
+use crate::call_back::{check_callee, check_side};
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::identity::{Address, Identity, Incarnation};
 use crate::net::Way;
@@ -192,6 +193,7 @@ impl From<Status> for FetchError {
 /// A client for one peer, used by a member that has lost its data directory.
 pub struct Witness {
     client: PeerClient<Channel>,
+    own: Identity,
     introduction: proto::Introduction,
     protocols: Protocols,
 }
@@ -223,6 +225,7 @@ impl Witness {
         let longest = longest_part(config.limits);
         Ok(Witness {
             client: PeerClient::new(channel).max_decoding_message_size(longest),
+            own: own.clone(),
             introduction: proto::Introduction {
                 sender: Some(own.clone().into()),
                 to: peer.0,
@@ -244,12 +247,16 @@ impl Witness {
     ///
     /// See [`FetchError`].
     pub async fn fetch_identity(&mut self) -> Result<Identity, FetchError> {
+        let checked = check_callee(&mut self.client, &self.own, &self.introduction);
+        timeout(PART_TIMEOUT, checked).await.map_err(silent)??;
         let answer = self.client.meet(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await.map_err(silent)??;
         let answer = answer.into_inner();
         self.protocols = answer.protocols.into();
         let sender = answer.sender.unwrap_or_default();
-        Identity::try_from(sender).map_err(|error| refused(error.to_string()))
+        let theirs = Identity::try_from(sender).map_err(|error| refused(error.to_string()))?;
+        check_side(&self.own, &theirs).map_err(|refusal| refused(refusal.to_string()))?;
+        Ok(theirs)
     }
 
     /// The consensus protocol by which the peer runs `group`, as of [`Witness::fetch_identity`].

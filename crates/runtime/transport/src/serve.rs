@@ -32,9 +32,6 @@ const FOUNDING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Parts of an answer that may wait for a returning member.
 const PARTS_MAX: usize = 4;
 
-const STRANGER: &str = "of another cluster with this name expects this member at its address. If this cluster has replaced that \
-    one, stop that member. Otherwise this member has started without its volume: stop it, and start it with the directory that it had";
-
 pub(crate) fn service(shared: Arc<Shared>) -> ObservedServer<PeerServer<Acceptor>> {
     let limits = shared.config.limits;
     let server = PeerServer::new(Acceptor(shared))
@@ -180,25 +177,22 @@ impl Peer for Acceptor {
         let only_asks = request.get_ref().only_asks;
         let theirs = self.caller(request)?;
         let peer = theirs.identity.member;
-        // The start of a refused directory would pass for that of a running original, and keep another older copy from ending.
-        if only_asks && members.is_refused() {
-            return Err(Status::unavailable("the member has been refused"));
-        }
         let is_believed = match only_asks {
-            true => Ok(false),
-            false => check_caller(shared, members, &theirs).await,
+            // The start of a refused directory would pass for that of a running original, and keep another older copy from ending.
+            true if members.is_refused() => {
+                return Err(Status::unavailable("the member has been refused"));
+            }
+            // An original of release 0.8 sends its roster with the question, and would believe the answer.
+            true if !members.identity().is_separate_from(&theirs.identity) => Ok(false),
+            _ => check_caller(shared, members, &theirs).await,
         };
         let is_believed = is_believed.inspect_err(|refusal| members.warn_of(&theirs, refusal));
         if !is_believed.map_err(refused)? {
             return Ok(Response::new(members.introduction(peer)));
         }
         match shared.check_known(peer) {
-            // A stranger can stop only a cluster that has just been founded. One that was restarted or restored is in use.
             _ if members.identity().is_alone_in_place_of(&theirs.identity) => {
-                match members.is_new.load(Ordering::SeqCst) {
-                    true => members.learn(peer, Met::Member(theirs)),
-                    false => members.warn_of(&theirs, format_args!("member {} {STRANGER}", peer.0)),
-                }
+                members.note_earlier_cluster(peer);
             }
             Ok(()) => members.learn(peer, Met::Member(theirs)),
             // This member has missed the caller's addition, and may be unable to reach any other member that knows of it.
@@ -283,7 +277,7 @@ impl Peer for Acceptor {
     }
 }
 
-fn refused(refusal: Refusal) -> Status {
+pub(crate) fn refused(refusal: Refusal) -> Status {
     match refusal {
         // The caller stops at this code.
         Refusal::Duplicate { .. } => Status::already_exists(refusal.to_string()),

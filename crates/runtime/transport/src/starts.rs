@@ -18,6 +18,7 @@
 //! Releases up to 0.6 record and compare starts in the same way, so they confirm and refuse too. They raise their own number
 //! only at a restart.
 
+use crate::copies::MOVE_LEAP;
 use crate::founding::{Met, View};
 use crate::identity::{Address, Identity, Roster, RosterEntry, Stage};
 
@@ -25,8 +26,11 @@ use crate::identity::{Address, Identity, Roster, RosterEntry, Stage};
 /// keeps its number.
 const MARK_BITS: u32 = 16;
 
-/// The raise for a copy that the operator accepts. A member that is never idle needs eight months to get that far.
+/// The raise for a copy that the operator accepts in place. A member that is never idle needs eight months to get that far.
 pub(crate) const ACCEPTED_STEP: u32 = 1 << 22;
+
+/// The raise for a copy that the operator accepts at another address.
+pub(crate) const MOVED_STEP: u32 = 1 << 25;
 
 /// The raise for a copy that the operator marks as a rehearsal. The numbers have room for 15 rehearsals of rehearsals.
 pub(crate) const REHEARSAL_STEP: u32 = 1 << 28;
@@ -84,9 +88,7 @@ impl Identity {
 
     /// The identity of an older copy that the operator declares to be the member's latest directory, even if it was refused.
     /// The other members' addresses are removed, so that a copied cluster does not dial the original members.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn accepted_as_latest(mut self) -> Self {
+    pub(crate) fn accepted_as_latest(mut self) -> Self {
         if let Stage::Founded(roster) = &mut self.stage {
             roster.forget_addresses(self.member);
         }
@@ -97,14 +99,18 @@ impl Identity {
         })
     }
 
-    /// As [`Identity::accepted_as_latest`], for a copy whose calls the original members must refuse. `None` if the start
-    /// numbers have no room for another rehearsal.
+    /// The identity of a copy that the operator accepts, and that runs at the address `peer`. `None` if the start numbers have
+    /// no room for its leap.
     #[doc(hidden)]
     #[must_use]
-    pub fn accepted_for_rehearsal(self) -> Option<Self> {
-        // A member that has joined an earlier rehearsal has a low start of its own.
+    pub fn accepted(self, peer: &str, is_rehearsal: bool) -> Option<Self> {
+        let step = match is_rehearsal {
+            true => REHEARSAL_STEP,
+            false if self.is_at(peer) => return Some(self.accepted_as_latest()),
+            false => MOVED_STEP,
+        };
         let highest = self.stage.roster().map_or(0, Roster::highest_start);
-        let number = highest.checked_add(REHEARSAL_STEP)?;
+        let number = highest.checked_add(step)?;
         let nonce = rand::random::<u64>() << MARK_BITS;
         let accepted = self.accepted_as_latest();
         Some(accepted.with_own_entry(|entry| entry.start = Start { number, nonce }))
@@ -179,12 +185,18 @@ impl View<'_> {
         let (own, entry) = (self.own, self.own.own_entry()?);
         // Peers adopt an address only with a higher start, and a full disk may have kept the restart from recording it.
         let has_moved = entry.address.as_ref() != Some(self.address);
-        let is_due = has_written || has_moved || entry.start.is_provisional();
+        // Each member of a copied cluster takes over its leap, which thus outlasts the replacement of all copied members.
+        let highest = own.stage.roster()?.highest_start();
+        let lacks_leap = highest - entry.start.number >= MOVE_LEAP;
+        let is_due = has_written || has_moved || lacks_leap || entry.start.is_provisional();
         let mut members = own.stage.roster()?.present();
         let has_asked_all = members.all(|(id, _)| id == own.member || self.met.contains_key(&id));
         let is_confirmed = self.met.values().any(|met| own.is_confirmed_by(met));
         (is_due && has_asked_all && is_confirmed).then(|| {
             own.clone().with_own_entry(|entry| {
+                if lacks_leap {
+                    entry.start.number = highest;
+                }
                 entry.start = entry.start.raised(random);
                 entry.address = Some(self.address.clone());
             })

@@ -10,6 +10,7 @@ use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
 use crate::observe::ObserverService;
 use crate::pieces::Pieces;
 use crate::places::Directions;
+use crate::proto::peer_client::PeerClient;
 use crate::protocols::Protocols;
 use crate::restore::RestoreSource;
 use crate::versions::{Announced, PROTOCOL_VERSIONS};
@@ -29,6 +30,7 @@ use tokio::task::AbortHandle;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 /// The receiver of one group's messages.
@@ -452,13 +454,41 @@ impl Transport {
         link.dial_error.lock().clone()
     }
 
-    /// Reports that the cluster receives a backup. A new cluster of one is then meant to replace an earlier one, and no longer
-    /// stops if a member of that one calls it.
+    /// Stores that the operator wants this cluster, for example because it receives a backup. A cluster of one then ignores the
+    /// calls of an earlier one.
     #[doc(hidden)]
     pub fn note_restore(&self) {
         if let Some(members) = &self.0.members {
-            members.is_new.store(false, Ordering::SeqCst);
+            members.note_restore();
         }
+    }
+
+    /// The member of an earlier cluster that has recently called this cluster of one, which must then refuse its clients. Cheap.
+    #[doc(hidden)]
+    pub fn earlier_cluster(&self) -> Option<NodeId> {
+        self.0.members.as_ref()?.earlier_cluster()
+    }
+
+    /// Reports that `caller` was the [earlier cluster](Transport::earlier_cluster) when this member stopped. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn note_earlier_cluster(&self, caller: NodeId) {
+        if let Some(members) = &self.0.members {
+            members.note_earlier_cluster(caller);
+            members.advance();
+        }
+    }
+
+    /// Sends this member's roster to `peer` at the other end of `channel`, which then connects to the addresses in it.
+    ///
+    /// # Errors
+    ///
+    /// If the peer cannot be reached, or refuses this member.
+    #[doc(hidden)]
+    pub async fn introduce(&self, peer: NodeId, channel: Channel) -> Result<(), Status> {
+        if let Some(members) = &self.0.members {
+            discovery::introduce(members, &mut PeerClient::new(channel), peer).await?;
+        }
+        Ok(())
     }
 
     /// Reports that the member has written records. It then raises its [`Start`](crate::Start), so that its peers refuse a

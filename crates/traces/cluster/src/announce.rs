@@ -15,7 +15,6 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
-use tonic::codegen::http::uri::PathAndQuery;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while all members are connected, at which a second cluster among the seeds is found.
@@ -24,19 +23,6 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interval at which a node checks whether its start has missed a change of addresses.
 const MOVE_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The transport's call in which members exchange their rosters.
-const MEET: &str = "/quorate.peer.v1.Peer/Meet";
-
-/// The fields of `quorate.peer.v1.Introduction` that a founded cluster reads.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Meeting {
-    /// The sender's identity, with its roster.
-    #[prost(bytes = "vec", tag = "1")]
-    sender: Vec<u8>,
-    #[prost(uint32, tag = "2")]
-    to: u32,
-}
 
 /// Asks the seeds now and then, and often while this node and some member do not reach each other.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -178,20 +164,10 @@ async fn announce(
     address: &str,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     // A node that has not been added yet introduces itself through the transport.
-    let identity = node.transport().identity();
-    let Some(identity) = identity.filter(|_| node.check_founded().is_ok()) else {
-        return Ok(());
-    };
-    let meeting = tonic::Request::new(Meeting {
-        sender: identity.encode(),
-        to: member.0,
-    });
-    let tls = peer_tls(options.tls.as_ref());
-    let channel = quorate::transport::channel_to_peer(address, tls.as_ref())?;
-    let mut client = tonic::client::Grpc::new(channel);
-    client.ready().await?;
-    let codec = tonic_prost::ProstCodec::<Meeting, ()>::default();
-    let call = client.unary(meeting, PathAndQuery::from_static(MEET), codec);
-    timeout(TIMEOUT, call).await??;
+    if node.check_founded().is_ok() {
+        let tls = peer_tls(options.tls.as_ref());
+        let channel = quorate::transport::channel_to_peer(address, tls.as_ref())?;
+        timeout(TIMEOUT, node.transport().introduce(member, channel)).await??;
+    }
     Ok(())
 }

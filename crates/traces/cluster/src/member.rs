@@ -141,7 +141,7 @@ async fn open(
         forgotten.map_err(StartError::io("forgetting the addresses of the nodes"))?;
     }
     if identity.is_restoring {
-        check_not_rehearsal(options)?;
+        check_not_rehearsal(options, identity)?;
         drop(listener);
         Identity::delete_member(dir)?;
         return restore(options, identity, collector).await;
@@ -175,7 +175,7 @@ async fn replace(
     collector: &dyn Collector,
     problem: &str,
 ) -> Result<Node, StartError> {
-    check_not_rehearsal(options)?;
+    check_not_rehearsal(options, identity)?;
     identity.set_restoring(&options.dir, true)?;
     let moved = aside::set_aside(&options.dir, MEMBER, problem);
     moved.map_err(StartError::io(format!(
@@ -184,13 +184,9 @@ async fn replace(
     restore(options, identity, collector).await
 }
 
-/// A restore discards the mark of a rehearsal with the folder, and can then take the place of the original node. A misspelled or
-/// unreadable mark counts too.
-fn check_not_rehearsal(options: &Options) -> Result<(), StartError> {
-    let file = options.dir.join(MEMBER).join("accept-older-copy");
-    let is_other_text = |text: String| !text.to_ascii_lowercase().contains("reh");
-    let has_content = file.metadata().is_ok_and(|it| it.len() > 0);
-    if !has_content || std::fs::read_to_string(&file).is_ok_and(is_other_text) {
+/// A restore discards the mark of a rehearsal with the folder, and can then take the place of the original node.
+fn check_not_rehearsal(options: &Options, identity: &Identity) -> Result<(), StartError> {
+    if !settings(options, identity).0.may_be_rehearsal() {
         return Ok(());
     }
     Err(StartError::directory(format!(

@@ -43,6 +43,20 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
     assert_unharmed(&original).await;
 }
 
+/// The copies list the originals as their seeds, and the original of node 0 is down.
+#[simulated]
+async fn a_copy_with_any_text_and_the_seeds_of_the_original_disturbs_no_node() {
+    let [mut original, mut copy] = original_and_copy().await;
+    original.stop(0).await;
+    let seeds = format!("join = {:?}", original.peers);
+    copy.configure(0, |config| config.replace("join = []", &seeds));
+    fs::write(copy.nodes[0].data().join("member/accept-older-copy"), "drill").unwrap();
+    copy.launch(0);
+    sleep(NOTICED_AFTER).await;
+    original.launch(0);
+    assert_unharmed(&original).await;
+}
+
 #[simulated]
 async fn a_copy_of_a_running_node_exits_even_if_it_is_damaged() {
     let [original, mut copy] = original_and_copy().await;

@@ -116,3 +116,40 @@ fn a_copy_of_a_running_member_exits_and_the_cluster_continues() {
         members.iter_mut().for_each(kill);
     });
 }
+
+#[uses_simulation]
+#[test]
+fn a_restarted_founder_without_its_volume_refuses_clients_until_it_is_accepted() {
+    simulate(1, async || {
+        let (mut first, client) = (start(1, 1, &[]), Client(1, ""));
+        client.put("key", "old").await;
+        let added = json!({ "peerURLs": [url(2, 2380)] });
+        client.call("cluster/member/add", added).await;
+        let start_second = || start(2, 2, &["--initial-cluster-state=existing"]);
+        let mut second = start_second();
+        Client(2, "").assert_has("key", "old").await;
+        [&mut first, &mut second].into_iter().for_each(kill);
+        fs::remove_dir_all("m1").unwrap();
+        first = start(1, 1, &[]);
+        client.put("key", "new").await;
+        kill(&mut first);
+        first = start(1, 1, &[]);
+        client.assert_has("key", "new").await;
+
+        second = start_second();
+        let is_called = async || log(1).contains("has founded a second cluster");
+        eventually("the earlier cluster calls", is_called).await;
+        assert!(client.get("/health").await.contains("false"));
+        for (path, request) in [
+            ("kv/put", json!({ "key": "YQ==" })),
+            ("kv/range", json!({ "key": "YQ==", "serializable": true })),
+        ] {
+            assert_eq!(client.ask(path, request).await["code"], 14, "{path}");
+        }
+        fs::write("m1/log/accept-older-copy", "").unwrap();
+        let is_healthy = async || client.get("/health").await.contains("true");
+        eventually("the new cluster serves", is_healthy).await;
+        client.assert_has("key", "new").await;
+        [first, second].iter_mut().for_each(kill);
+    });
+}

@@ -119,8 +119,8 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
         path: dir.join(FILE),
         source,
     };
-    if let Some(acceptance) = acceptance(dir)? {
-        let accepted = accept(dir, identity, acceptance)?.started(address);
+    if options.accepts_older_copy() {
+        let accepted = accept(dir, identity, &address.peer)?.started(address);
         write(dir, &accepted).map_err(failed)?;
         disk::remove(&dir.join(ACCEPT_FILE)).map_err(failed)?;
         return Ok(accepted);
@@ -141,67 +141,39 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
     }
 }
 
-/// The purpose for which an operator has created [`ACCEPT_FILE`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Acceptance {
-    Recovery,
-    Rehearsal,
+/// Whether [`ACCEPT_FILE`] in `dir` has the word [`REHEARSAL`]. Release 0.7 did not read the file, so no content is an error.
+pub(super) fn is_rehearsal(dir: &Path) -> bool {
+    let text = fs::read_to_string(dir.join(ACCEPT_FILE));
+    text.is_ok_and(|text| text.trim().eq_ignore_ascii_case(REHEARSAL))
 }
 
-/// Reads [`ACCEPT_FILE`] in `dir`; `None` if there is no such file.
-///
-/// Release 0.7 did not read the file, so any text means a real recovery, unless it resembles [`REHEARSAL`]. A file that may be
-/// meant for a rehearsal is an error, because a real recovery can end the original members.
-pub(super) fn acceptance(dir: &Path) -> Result<Option<Acceptance>, OpenError> {
-    let file = dir.join(ACCEPT_FILE);
-    // Not `OpenError::Io`, which a collector may take for damage that it should repair.
-    let unclear = |problem: &str| OpenError::Identity {
-        dir: dir.to_owned(),
-        problem: format!(
-            "has a file `{ACCEPT_FILE}` that {problem}. For a rehearsal, write only the word `{REHEARSAL}` into it. For a real \
-             recovery, leave it empty"
-        ),
-    };
-    let text = match fs::metadata(&file) {
-        Err(_) => return Ok(None),
-        // An empty file needs no read permission, so root can create it for a member that runs as another user.
-        Ok(metadata) if metadata.len() == 0 => return Ok(Some(Acceptance::Recovery)),
-        Ok(_) => fs::read_to_string(&file),
-    };
-    let text = text.map_err(|error| unclear(&format!("cannot be read: {error}")))?;
-    match text.trim().to_ascii_lowercase().as_str() {
-        REHEARSAL => Ok(Some(Acceptance::Rehearsal)),
-        other if other.contains("reh") => {
-            Err(unclear("looks like a misspelled mark of a rehearsal"))
-        }
-        _ => Ok(Some(Acceptance::Recovery)),
-    }
-}
-
-/// The identity of the copy in `dir` once it is accepted.
-fn accept(dir: &Path, identity: Identity, acceptance: Acceptance) -> Result<Identity, OpenError> {
-    if acceptance == Acceptance::Recovery {
-        tracing::warn!(
-            "because of the file `{ACCEPT_FILE}`, this data directory now counts as the member's latest. This is a REAL RECOVERY, \
-             and acknowledged writes may be lost"
-        );
-        return Ok(identity.accepted_as_latest());
-    }
+/// The identity of the copy in `dir` once it is accepted at the address `peer`.
+fn accept(dir: &Path, identity: Identity, peer: &str) -> Result<Identity, OpenError> {
     let refused = |problem: &str| OpenError::Identity {
         dir: dir.to_owned(),
-        problem: format!("{problem}: take a new copy of the original"),
+        problem: problem.to_owned(),
     };
-    // The mark is a start number, and only the members of a founded cluster have one.
-    if !matches!(identity.stage, Stage::Founded(_)) {
-        return Err(refused(
-            "cannot be part of a rehearsal, because it does not belong to a founded cluster",
-        ));
-    }
-    let accepted = identity.accepted_for_rehearsal();
-    let accepted = accepted.ok_or_else(|| refused("has been through too many rehearsals"))?;
-    tracing::warn!(
-        "because of the file `{ACCEPT_FILE}`, this data directory is now part of a REHEARSAL. Delete it afterwards"
-    );
+    let is_rehearsal = is_rehearsal(dir);
+    let effect = match is_rehearsal {
+        // The mark is a start number, and only the members of a founded cluster have one.
+        true if !matches!(identity.stage, Stage::Founded(_)) => {
+            return Err(refused(
+                "cannot be part of a rehearsal, because it does not belong to a founded cluster: take a new copy of the original",
+            ));
+        }
+        true => "is now part of a REHEARSAL. Delete it afterwards",
+        false if identity.is_at(peer) => {
+            "now counts as the member's latest. This is a REAL RECOVERY, and acknowledged writes may be lost"
+        }
+        false => {
+            "now counts as the member's latest, and works only with other accepted copies. This is a REAL RECOVERY AT ANOTHER \
+             ADDRESS, and acknowledged writes may be lost"
+        }
+    };
+    let accepted = identity.accepted(peer, is_rehearsal).ok_or_else(|| {
+        refused("has been through too many rehearsals or recoveries: restore a backup into a new cluster")
+    })?;
+    tracing::warn!("because of the file `{ACCEPT_FILE}`, this data directory {effect}");
     Ok(accepted)
 }
 
@@ -438,57 +410,41 @@ mod tests {
     }
 
     #[test]
-    fn only_the_word_in_the_file_marks_a_rehearsal() {
-        let dir = tempfile::tempdir().unwrap();
-        assert_eq!(acceptance(dir.path()).unwrap(), None);
-        let read = |content: &[u8]| {
-            fs::write(dir.path().join(ACCEPT_FILE), content).unwrap();
-            acceptance(dir.path())
-        };
-        for content in [&b""[..], b"\n", b"ticket 4711"] {
-            assert_eq!(read(content).unwrap(), Some(Acceptance::Recovery));
-        }
-        for content in [&b"rehearsal"[..], b" Rehearsal\r\n"] {
-            assert_eq!(read(content).unwrap(), Some(Acceptance::Rehearsal));
-        }
-        for (content, problem) in [
-            (&b"REHERSAL"[..], "misspelled"),
-            (b"no rehearsal", "misspelled"),
-            (b"\xff\xfer\0e\0h\0", "cannot be read"),
-        ] {
-            let error = read(content).unwrap_err().to_string();
-            assert!(error.contains(problem), "{error}");
-        }
-    }
-
-    #[test]
-    fn a_rehearsal_needs_a_founded_cluster_and_room_for_its_mark() {
+    fn the_word_and_the_address_decide_the_leap_of_an_accepted_copy() {
         let founded = |number| {
             let mut entry = RosterEntry::default();
             entry.start.number = number;
+            entry.address.get_or_insert_default().peer = "here".to_owned();
             Stage::Founded(Roster {
                 cluster_id: 1,
                 seats: [(NodeId(1), entry)].into(),
             })
         };
-        let start = |stage, acceptance| {
+        let dir = tempfile::tempdir().unwrap();
+        let start = |stage, content: &[u8], peer| {
+            fs::write(dir.path().join(ACCEPT_FILE), content).unwrap();
             let identity = Identity {
                 cluster: "a".to_owned(),
                 member: NodeId(1),
                 incarnation: Incarnation::random(),
                 stage,
             };
-            let accepted = accept(Path::new("copy"), identity, acceptance);
+            let accepted = accept(dir.path(), identity, peer);
             accepted.map(|it| it.stage.roster().unwrap().seats[&NodeId(1)].start.number)
         };
-        assert_eq!(start(founded(0), Acceptance::Recovery).unwrap(), 1 << 22);
-        assert_eq!(start(founded(0), Acceptance::Rehearsal).unwrap(), 1 << 28);
+        let leaps = |content| ["here", "there"].map(|it| start(founded(0), content, it).unwrap());
+        for content in [&b""[..], b"drill", b"warehouse 7", b"\xff\xfer\0e\0h\0"] {
+            assert_eq!(leaps(content), [1 << 22, 1 << 25]);
+        }
+        for content in [&b"rehearsal"[..], b" Rehearsal\r\n"] {
+            assert_eq!(leaps(content), [1 << 28; 2]);
+        }
         for (stage, problem) in [
             (founded(15 << 28), "too many rehearsals"),
             (Stage::Fresh, "founded cluster"),
             (Stage::Existing, "founded cluster"),
         ] {
-            let error = start(stage, Acceptance::Rehearsal).unwrap_err().to_string();
+            let error = start(stage, b"rehearsal", "here").unwrap_err().to_string();
             assert!(error.contains(problem), "{error}");
         }
     }

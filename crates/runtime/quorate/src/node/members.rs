@@ -3,7 +3,7 @@
 use super::{Node, identity};
 use crate::{Finding, Member, NodeId, NodeOptions, Severity};
 use quorate_transport::tls::host;
-use quorate_transport::{Address, Joiner, Origin, PeerTls, Stage};
+use quorate_transport::{Address, Identity, Joiner, Origin, PeerTls, Stage};
 use std::collections::BTreeMap;
 
 impl Node {
@@ -75,8 +75,11 @@ impl Node {
         self.0.transport.cluster_id()
     }
 
-    /// The finding that this member would found a second cluster if it started with an empty directory.
+    /// The finding that this member has founded a second cluster, or would if it started with an empty directory.
     pub(super) fn lone_founder_finding(&self) -> Option<Finding> {
+        if let Some(finding) = self.second_cluster() {
+            return Some(finding);
+        }
         let would_found = self.0.options.members.len() == 1 && !self.0.joins;
         (would_found && self.members().len() > 1).then(|| {
             let message = format!(
@@ -121,10 +124,20 @@ impl NodeOptions {
         identity::recorded(self).is_some_and(|own| own.has_joined())
     }
 
-    /// Whether the data directory has a valid file `accept-older-copy`, which the next start deletes.
+    /// Whether the data directory has the file `accept-older-copy`, which the next start deletes.
     #[doc(hidden)]
     pub fn accepts_older_copy(&self) -> bool {
-        matches!(identity::acceptance(&self.data), Ok(Some(_)))
+        self.data.join(identity::ACCEPT_FILE).exists()
+    }
+
+    /// Whether that file may be meant for a rehearsal: it has the word, or any text while the member is not at its recorded address.
+    #[doc(hidden)]
+    pub fn may_be_rehearsal(&self) -> bool {
+        let text = self.data.join(identity::ACCEPT_FILE).metadata();
+        let is_in_place = |own: Identity| own.is_at(&own_address(self, None).peer);
+        text.is_ok_and(|it| it.len() > 0)
+            && (identity::is_rehearsal(&self.data)
+                || !identity::recorded(self).is_some_and(is_in_place))
     }
 }
 

@@ -164,7 +164,9 @@ where
     }
 
     pub(super) fn what_is_missing(&self) -> NotReady {
-        let (member, leader) = (self.id(), self.status().leader);
+        // A second cluster of one has a leader, and still refuses requests.
+        let is_founded = self.node().check_founded().is_ok();
+        let (member, leader) = (self.id(), self.status().leader.filter(|_| is_founded));
         let behind = |leader| NotReady::Behind { member, leader };
         leader.map_or_else(|| self.why_no_leader(), behind)
     }

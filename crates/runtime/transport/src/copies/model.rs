@@ -3,8 +3,9 @@
 //! A call, its call back and its answer are one step. Member 1 may write, and a copy may remove member 3 or add member 4. A
 //! process raises its start as soon as any peer confirms it, which is sooner than production does.
 //!
-//! The model also covers a real recovery, in which the copies replace the cluster. An original then stands for a member that was
-//! started from an old snapshot of its volume, and that must be refused.
+//! The promise is that no original is refused, and that none takes over anything from the roster of a copy. The model also covers a
+//! real recovery, in which the copies replace the cluster. An original then stands for a member that was started from an old
+//! snapshot of its volume, and that must be refused.
 
 use super::tests::{address, founded, identity, next, view};
 use super::*;
@@ -26,16 +27,20 @@ const ORIGINALS: usize = 3;
 const NEWCOMER: usize = 5;
 
 const REFUSED: &str = "an original is refused";
+const DISTURBED: &str = "an original takes over a start or a change from a copy";
 const DIALLED: &str = "a copy dials an original that its configuration does not list";
-const SPARED: &str =
-    "a reverted volume outlasts the call of a witness whose older copy does not run";
+const SPARED: &str = "a reverted volume outlasts the call of a witness with a confirmed start";
 
 #[derive(Clone, Copy, Debug)]
 struct Scope {
     file: AcceptFile,
     /// The members for which the copies' configurations still have the original's address.
     mistakes: &'static [u32],
-    /// Whether the copy of member 1 announces the address of its original.
+    /// Whether the originals also dial the copies, which run on their former machines.
+    is_dialled: bool,
+    /// Whether the originals run release 0.7, which believes every peer.
+    is_credulous: bool,
+    /// Whether the copy of member 1 announces the address of its original, and so is accepted in place.
     announces_original: bool,
     /// Whether the copies add member 4, instead of removing member 3.
     grows: bool,
@@ -57,7 +62,8 @@ impl Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AcceptFile {
     Absent,
-    Empty,
+    /// Empty, or with any text other than the word.
+    Other,
     Rehearsal,
 }
 
@@ -67,10 +73,14 @@ enum Rules {
     /// The rules of release 0.7.
     None,
     KeepsAddresses,
-    /// Rule 2 is missing.
-    BelievesLeaps,
-    /// No leap is believed from a caller, except from a newcomer that knows it at the callee's own address.
-    JudgesLeapsByAddress,
+    /// As in release 0.8, only the original applies rule 2, and only to its callers.
+    JudgesOnlyCallers,
+    /// As in release 0.8, only the word separates a copy from its original.
+    IgnoresMoves,
+    /// A copy sends its roster without asking who is there.
+    SendsAtOnce,
+    /// An earlier directory is separate even at its member's present address.
+    SparesRevertedVolumes,
     BelievesCallers,
     BelievesAnswers,
 }
@@ -94,12 +104,15 @@ impl State {
             let member = PROCESSES[at].1;
             let mut own = identity(member, founded());
             if at >= ORIGINALS {
-                own = match scope.file {
-                    AcceptFile::Absent => own,
-                    AcceptFile::Empty => own.accepted_as_latest(),
-                    AcceptFile::Rehearsal => own.accepted_for_rehearsal().unwrap(),
+                let place = scope.announced(at);
+                own = match (scope.file, scope.rules) {
+                    (AcceptFile::Absent, _) => own,
+                    (AcceptFile::Other, Rules::IgnoresMoves) => own.accepted_as_latest(),
+                    (file, _) => {
+                        (own.accepted(&place.peer, file == AcceptFile::Rehearsal)).unwrap()
+                    }
                 };
-                own = own.started(scope.announced(at));
+                own = own.started(place);
             }
             let mut roster = own.stage.roster().unwrap().clone();
             if matches!(scope.rules, Rules::None | Rules::KeepsAddresses) {
@@ -129,7 +142,10 @@ impl State {
         let listed = format!("{}{}", if lists_original { 'n' } else { 'c' }, member.0);
         let (listed, roster) = (Some(Place::at(&listed)), Some(&self.rosters[at]));
         let places = Directions::default().places(member, listed, roster);
-        let is_there = |to: &usize| places.iter().any(|it| it.address == PROCESSES[*to].0);
+        let is_former =
+            |to: usize| scope.is_dialled && at < ORIGINALS && PROCESSES[to].1 == member.0;
+        let is_there =
+            |to: &usize| is_former(*to) || places.iter().any(|it| it.address == PROCESSES[*to].0);
         let running = (0..PROCESSES.len()).filter(|to| self.phases[*to] == Phase::Running);
         running.filter(is_there).collect()
     }
@@ -139,7 +155,9 @@ impl State {
         let mut verdicts = Vec::new();
         if let Some(restart) = restart {
             let answers = self.dialled(scope, at, restart.member).into_iter();
-            verdicts.extend(answers.filter_map(|to| restart.verdict(&self.identity(to))));
+            let answers = answers.map(|to| self.identity(to));
+            let answers = answers.filter(|it| !self.identity(at).is_separate_from(it));
+            verdicts.extend(answers.filter_map(|it| restart.verdict(&it)));
         }
         if verdicts.is_empty() {
             verdicts.push(Verdict::Believe);
@@ -166,31 +184,43 @@ impl State {
     ) -> Result<(), &'static str> {
         let (caller, callee) = (self.identity(from), self.identity(to));
         let is_off = |rules| [Rules::None, rules].contains(&scope.rules);
-        let verdict = match scope.rules {
-            Rules::None | Rules::BelievesLeaps => Verdict::Believe,
-            Rules::JudgesLeapsByAddress => judge_by_address(&callee, &caller),
-            _ => callee.judge_caller(&caller),
+        let is_credulous =
+            |at| scope.rules == Rules::None || (scope.is_credulous && at < ORIGINALS);
+        let is_lax = |at| is_credulous(at) || (at >= ORIGINALS && is_off(Rules::JudgesOnlyCallers));
+        let is_witness = scope.is_reverted
+            && to < ORIGINALS
+            && !caller.start().is_provisional()
+            && (callee.start()).is_outdated(self.rosters[from].seats[&callee.member].start);
+        let is_separate = match scope.rules {
+            Rules::SparesRevertedVolumes => (from < ORIGINALS) != (to < ORIGINALS),
+            _ => caller.is_separate_from(&callee),
+        };
+        let asks_first = self.rosters[from].highest_start() >= MOVE_LEAP;
+        if asks_first && is_separate && !is_lax(from) && !is_off(Rules::SendsAtOnce) {
+            return if is_witness { Err(SPARED) } else { Ok(()) };
+        }
+        let verdict = match is_lax(to) {
+            true => Verdict::Believe,
+            false => callee.judge_caller(&caller, true),
         };
         let restart = callee.restart_of(&caller);
-        let restart = restart.filter(|_| !is_off(Rules::BelievesCallers));
+        let restart = restart.filter(|_| !is_credulous(to) && !is_off(Rules::BelievesCallers));
         let verdicts = match verdict {
             Verdict::Believe => self.call_back(scope, to, restart),
             _ => vec![verdict],
         };
         let moved = caller.restart_of(&callee);
-        let moved =
-            moved.filter(|it| it.is_doubtful_in_answer() && !is_off(Rules::BelievesAnswers));
-        let known = self.rosters[from].seats[&callee.member].start;
-        let is_witness = scope.is_reverted && to < ORIGINALS && callee.start().is_outdated(known);
-        let has_older_copy = (0..ORIGINALS).any(|at| {
-            at != from && PROCESSES[at].1 == caller.member.0 && self.phases[at] == Phase::Running
+        let moved = moved.filter(|it| {
+            it.is_doubtful_in_answer() && !is_credulous(from) && !is_off(Rules::BelievesAnswers)
         });
+        let refuses_answer =
+            is_separate && !is_credulous(from) && !is_off(Rules::JudgesOnlyCallers);
         for verdict in verdicts {
             let mut called = self.clone();
             if verdict == Verdict::Believe {
                 called.learn(to, caller.member, met(&caller));
             }
-            if is_witness && !has_older_copy && called.phases[to] != Phase::Refused {
+            if is_witness && called.phases[to] != Phase::Refused {
                 return Err(SPARED);
             }
             // The answer may be lost, or may not be believed.
@@ -198,7 +228,7 @@ impl State {
             let is_believed = || (self.call_back(scope, from, moved)).contains(&Verdict::Believe);
             match verdict {
                 Verdict::Duplicate => called.learn(from, callee.member, Met::KnowsOriginal),
-                Verdict::Believe | Verdict::Ignore if is_believed() => {
+                Verdict::Believe | Verdict::Ignore if !refuses_answer && is_believed() => {
                     called.learn(from, callee.member, met(&callee));
                 }
                 _ => continue,
@@ -267,25 +297,6 @@ impl State {
     }
 }
 
-/// See [`Rules::JudgesLeapsByAddress`].
-fn judge_by_address(callee: &Identity, caller: &Identity) -> Verdict {
-    let (own, theirs) = callee.rosters_with(caller).unwrap();
-    let has_leapt = |member: NodeId| {
-        let known = own
-            .seats
-            .get(&member)
-            .filter(|it| !it.has_forgotten_address());
-        known.is_some_and(|it| is_leap(it.start, theirs.seats[&member].start))
-    };
-    let me = callee.member;
-    let is_in_place = has_leapt(me) && own.seats[&me].address == theirs.seats[&me].address;
-    match theirs.present().any(|(member, _)| has_leapt(member)) {
-        true if is_in_place && !own.has(caller.member) => Verdict::Believe,
-        true => Verdict::Separate,
-        false => callee.judge_caller(caller),
-    }
-}
-
 fn met(identity: &Identity) -> Met {
     Met::Member(Introduced::of(identity.clone()))
 }
@@ -302,6 +313,11 @@ fn search(scope: Scope) -> Result<HashSet<State>, &'static str> {
                 false => return Err(REFUSED),
             }
         }
+        let is_changed = |it: &Roster| it.highest_start() >= LEAP || !it.agrees_with(&founded());
+        let is_accepted = scope.file != AcceptFile::Absent && !scope.is_reverted;
+        if is_accepted && state.rosters[..ORIGINALS].iter().any(is_changed) {
+            return Err(DISTURBED);
+        }
         let mut next = Vec::new();
         state.operate(scope, &mut next);
         for from in (0..PROCESSES.len()).filter(|at| state.phases[*at] == Phase::Running) {
@@ -312,7 +328,8 @@ fn search(scope: Scope) -> Result<HashSet<State>, &'static str> {
                 .filter(|id| id.0 != PROCESSES[from].1);
             for to in peers.flat_map(|id| state.dialled(scope, from, *id)) {
                 let is_stray = from >= ORIGINALS && to < ORIGINALS && scope.mistakes.is_empty();
-                if is_stray && scope.file != AcceptFile::Absent && scope.rules != Rules::None {
+                let is_checked = matches!(scope.rules, Rules::Production | Rules::KeepsAddresses);
+                if is_stray && is_accepted && is_checked && !scope.announces_original {
                     return Err(DIALLED);
                 }
                 state.call(scope, from, to, &mut next)?;
@@ -328,6 +345,8 @@ fn search(scope: Scope) -> Result<HashSet<State>, &'static str> {
 const REHEARSAL: Scope = Scope {
     file: AcceptFile::Rehearsal,
     mistakes: &[],
+    is_dialled: false,
+    is_credulous: false,
     announces_original: false,
     grows: false,
     restarts: true,
@@ -342,6 +361,14 @@ const UNACCEPTED: Scope = Scope {
     ..REHEARSAL
 };
 
+/// The copies have no word, and each side dials the other.
+const DRILL: Scope = Scope {
+    file: AcceptFile::Other,
+    mistakes: &[3],
+    is_dialled: true,
+    ..REHEARSAL
+};
+
 /// The newcomer of a rehearsal calls an original, at the address that its copy announces.
 const GROWN_REHEARSAL: Scope = Scope {
     mistakes: &[1],
@@ -351,41 +378,42 @@ const GROWN_REHEARSAL: Scope = Scope {
     ..REHEARSAL
 };
 
-/// Without the mark, only a running original shows that its copy is one.
-const UNMARKED: Scope = Scope {
-    file: AcceptFile::Empty,
-    mistakes: &[1, 3],
-    restarts: false,
-    ..REHEARSAL
-};
-
-/// A member that was added after a recovery elsewhere calls a reverted volume.
-const NEW_WITNESS: Scope = Scope {
-    mistakes: &[1],
-    grows: true,
+/// Member 1 is recovered in place and member 2 moves. They and a member that they add call a reverted volume of member 1.
+const REVERTED: Scope = Scope {
+    file: AcceptFile::Other,
     is_reverted: true,
-    ..UNMARKED
-};
-
-/// Member 2 calls a reverted volume from a new address, while its former address is dead.
-const MOVED_WITNESS: Scope = Scope {
-    grows: false,
-    restarts: true,
-    ..NEW_WITNESS
+    mistakes: &[],
+    ..GROWN_REHEARSAL
 };
 
 const MISTAKES: [&[u32]; 3] = [&[], &[3], &[1, 2, 3]];
 
+fn copies_work(state: &State) -> bool {
+    let roster = &state.rosters[ORIGINALS + 1];
+    !roster.has(NodeId(3)) || roster.has(NodeId(4))
+}
+
 #[test]
-fn rehearsed_copies_find_each_other_and_end_no_original() {
-    for mistakes in MISTAKES {
-        let states = search(Scope {
-            mistakes,
-            ..REHEARSAL
-        });
-        let has_removed = |it: &State| !it.rosters[ORIGINALS + 1].has(NodeId(3));
-        let copies_work = states.unwrap().iter().any(has_removed);
-        assert_eq!(copies_work, !mistakes.contains(&1), "{mistakes:?}");
+fn accepted_copies_find_each_other_and_disturb_no_original_whoever_dials() {
+    for file in [AcceptFile::Other, AcceptFile::Rehearsal] {
+        for (mistakes, is_credulous, grows) in [
+            (MISTAKES[0], false, false),
+            (MISTAKES[1], true, true),
+            (MISTAKES[2], false, false),
+            (MISTAKES[2], true, false),
+        ] {
+            let scope = Scope {
+                file,
+                mistakes,
+                is_credulous,
+                grows,
+                restarts: !grows,
+                ..DRILL
+            };
+            let states = search(scope).unwrap_or_else(|why| panic!("{why}: {scope:?}"));
+            let work = states.iter().any(copies_work);
+            assert_eq!(work, !mistakes.contains(&1), "{scope:?}");
+        }
     }
 }
 
@@ -400,21 +428,10 @@ fn the_newcomer_of_a_rehearsal_ends_no_original() {
 }
 
 #[test]
-fn unmarked_copies_end_no_original_while_their_own_originals_run() {
-    for announces_original in [false, true] {
-        let states = search(Scope {
-            announces_original,
-            ..UNMARKED
-        });
-        let has_removed = |it: &State| !it.rosters[ORIGINALS + 1].has(NodeId(3));
-        assert!(states.unwrap().iter().any(has_removed));
-    }
-}
-
-#[test]
 fn a_witness_of_a_recovery_ends_a_reverted_volume() {
-    for scope in [NEW_WITNESS, MOVED_WITNESS] {
-        let states = search(scope).unwrap();
+    for grows in [false, true] {
+        let states = search(Scope { grows, ..REVERTED }).unwrap();
+        assert!(states.iter().any(copies_work));
         assert!(states.iter().any(|it| it.phases[0] == Phase::Refused));
     }
 }
@@ -433,43 +450,35 @@ fn other_copies_are_refused_and_end_no_running_original() {
 
 #[test]
 fn the_search_finds_each_known_bad_variant() {
-    let mistaken = Scope {
-        mistakes: &[3],
+    let former_machine = Scope {
+        is_dialled: true,
         ..REHEARSAL
+    };
+    let of_0_7 = Scope {
+        is_credulous: true,
+        ..DRILL
     };
     let moved = Scope {
         restarts: true,
         ..UNACCEPTED
     };
+    let in_place = Scope {
+        is_reverted: false,
+        ..REVERTED
+    };
     for (rules, scope, violation) in [
-        (Rules::None, REHEARSAL, REFUSED),
+        (Rules::None, REHEARSAL, DISTURBED),
         (Rules::None, UNACCEPTED, REFUSED),
         (Rules::KeepsAddresses, REHEARSAL, DIALLED),
-        (Rules::BelievesLeaps, mistaken, REFUSED),
+        (Rules::JudgesOnlyCallers, former_machine, DISTURBED),
+        (Rules::IgnoresMoves, DRILL, DISTURBED),
+        (Rules::SendsAtOnce, of_0_7, DISTURBED),
+        (Rules::SparesRevertedVolumes, REVERTED, SPARED),
         (Rules::BelievesCallers, UNACCEPTED, REFUSED),
         (Rules::BelievesAnswers, UNACCEPTED, REFUSED),
-        (Rules::BelievesCallers, UNMARKED, REFUSED),
-        (Rules::JudgesLeapsByAddress, GROWN_REHEARSAL, REFUSED),
-        (Rules::JudgesLeapsByAddress, NEW_WITNESS, SPARED),
-        (Rules::JudgesLeapsByAddress, MOVED_WITNESS, SPARED),
         // These are the admitted limits.
         (Rules::Production, moved, REFUSED),
-        (
-            Rules::Production,
-            Scope {
-                grows: true,
-                ..UNMARKED
-            },
-            REFUSED,
-        ),
-        (
-            Rules::Production,
-            Scope {
-                restarts: true,
-                ..UNMARKED
-            },
-            REFUSED,
-        ),
+        (Rules::Production, in_place, REFUSED),
     ] {
         let scope = Scope { rules, ..scope };
         assert_eq!(search(scope).err(), Some(violation), "{scope:?}");

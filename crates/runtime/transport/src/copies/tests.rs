@@ -107,17 +107,17 @@ fn a_caller_is_believed_about_any_start_that_writes_alone_explain() {
     for number in [2, 1000, LEAP] {
         let witness = knowing(2, 1, confirmed(number));
         let reverted = identity(1, founded());
-        assert_eq!(reverted.judge_caller(&witness), Verdict::Believe);
+        assert_eq!(reverted.judge_caller(&witness, true), Verdict::Believe);
         assert_eq!(reverted.restart_of(&witness), None);
-        assert_eq!(witness.judge_caller(&reverted), Verdict::Believe);
+        assert_eq!(witness.judge_caller(&reverted, true), Verdict::Believe);
     }
 }
 
 #[test]
 fn a_leap_is_separate_only_if_a_start_from_before_it_still_runs() {
     let own = knowing(1, 2, confirmed(2));
-    let caller = knowing(2, 2, confirmed(ACCEPTED_STEP + 5));
-    assert_eq!(own.judge_caller(&caller), Verdict::Believe);
+    let caller = knowing(2, 2, provisional(ACCEPTED_STEP + 5));
+    assert_eq!(own.judge_caller(&caller, true), Verdict::Believe);
     let leap = own.restart_of(&caller).unwrap();
     for (running, verdict) in [
         (confirmed(2), Some(Verdict::Separate)),
@@ -131,14 +131,73 @@ fn a_leap_is_separate_only_if_a_start_from_before_it_still_runs() {
     }
 }
 
+/// The copy of `member`, once it was accepted at `peer` and has started.
+fn accepted_at(member: u32, peer: &str) -> Identity {
+    let accepted = identity(member, founded()).accepted(peer, false);
+    accepted.unwrap().started(address(peer))
+}
+
+fn after_meeting(own: &Identity, peer: &Identity) -> Identity {
+    let (ours, theirs) = own.rosters_with(peer).unwrap();
+    identity(own.member.0, ours.merged(theirs))
+}
+
 #[test]
-fn fewer_than_32_recoveries_are_not_taken_for_a_rehearsal() {
+fn members_that_are_recovered_in_place_join_those_that_move_in_any_order() {
+    let [first, second, third] =
+        [(1, "n1"), (2, "n2"), (3, "c3")].map(|(id, at)| accepted_at(id, at));
+    let (stayed, knows_second) = (
+        after_meeting(&second, &first),
+        after_meeting(&first, &second),
+    );
+    let knows_all = after_meeting(&knows_second, &third);
+    for (one, other) in [(&first, &third), (&stayed, &third), (&stayed, &knows_all)] {
+        assert_eq!(one.judge_caller(other, true), Verdict::Believe);
+        assert_eq!(other.judge_caller(one, true), Verdict::Believe);
+    }
+}
+
+#[test]
+fn a_recovered_cluster_that_still_misses_a_member_does_not_join_its_own_copy() {
+    let recovered = after_meeting(&accepted_at(1, "n1"), &accepted_at(2, "n2"));
+    let copy = after_meeting(&accepted_at(3, "c3"), &accepted_at(2, "c2"));
+    assert!(recovered.is_separate_from(&copy) && copy.is_separate_from(&recovered));
+}
+
+#[test]
+fn a_copy_in_place_answers_an_original_only_if_it_cannot_dial_that_member() {
+    let (copy, original) = (accepted_at(3, "n3"), identity(1, founded()));
+    let verdicts = [true, false].map(|is_listed| copy.judge_caller(&original, is_listed));
+    assert_eq!(verdicts, [Verdict::Separate, Verdict::Believe]);
+    let dialled = after_meeting(&original, &copy);
+    assert_eq!(copy.judge_caller(&dialled, true), Verdict::Believe);
+}
+
+#[test]
+fn a_volume_at_its_members_address_is_reverted_until_the_leaps_look_like_a_rehearsal() {
     let reverted = identity(1, founded());
     let verdict = |count: u32| {
         let witness = knowing(2, 1, confirmed(1 + count * ACCEPTED_STEP));
-        reverted.judge_caller(&witness)
+        reverted.judge_caller(&witness, true)
     };
     assert_eq!([31, 32].map(verdict), [Verdict::Believe, Verdict::Separate]);
+}
+
+#[test]
+fn a_member_that_joins_a_copied_cluster_takes_over_its_leap() {
+    let copy = accepted_at(1, "c1");
+    let mut roster = copy.stage.roster().unwrap().clone();
+    roster.seats.retain(|id, _| *id == copy.member);
+    let place = address("c4");
+    roster.admit(Joiner {
+        member: NodeId(4),
+        incarnation: Incarnation::new(4).unwrap(),
+        address: place.clone(),
+    });
+    let met = Met::Member(Introduced::of(identity(1, roster.clone())));
+    let (newcomer, met) = (identity(4, roster), [(copy.member, met)].into());
+    let raised = view(&newcomer, &place, &met).raise(false, 1).unwrap();
+    assert!(raised.start().number > MOVED_STEP);
 }
 
 #[test]
@@ -146,21 +205,21 @@ fn a_rehearsal_of_a_rehearsal_is_refused_until_the_numbers_run_out() {
     let mut roster = founded();
     // The member that is copied has a low start of its own in every other round.
     for member in [1, 2].into_iter().cycle().take(15) {
-        let copy = identity(member, roster.clone()).accepted_for_rehearsal();
+        let copy = identity(member, roster.clone()).accepted("copy", true);
         let (original, copy) = (identity(3, roster), copy.unwrap());
-        assert_eq!(original.judge_caller(&copy), Verdict::Separate);
+        assert_eq!(original.judge_caller(&copy, true), Verdict::Separate);
         roster = copy.stage.roster().unwrap().clone();
     }
-    assert_eq!(identity(1, roster).accepted_for_rehearsal(), None);
+    assert_eq!(identity(1, roster).accepted("copy", true), None);
 }
 
 #[test]
 fn a_rehearsal_is_refused_after_its_copied_member_has_left() {
-    let copy = identity(1, founded()).accepted_for_rehearsal().unwrap();
+    let copy = identity(1, founded()).accepted("copy", true).unwrap();
     let mut roster = copy.stage.roster().unwrap().clone();
     let removed = roster.seats[&NodeId(1)].marked_as_left();
     roster.seats.insert(NodeId(1), removed);
-    let verdict = identity(1, founded()).judge_caller(&identity(4, roster));
+    let verdict = identity(1, founded()).judge_caller(&identity(4, roster), true);
     assert_eq!(verdict, Verdict::Separate);
 }
 
@@ -168,7 +227,7 @@ fn a_rehearsal_is_refused_after_its_copied_member_has_left() {
 fn an_original_cannot_change_the_members_of_its_recovered_cluster() {
     let accepted = |id| identity(id, founded()).accepted_as_latest();
     let [first, second] = [accepted(1), accepted(2)];
-    assert_eq!(first.judge_caller(&second), Verdict::Believe);
+    assert_eq!(first.judge_caller(&second, true), Verdict::Believe);
     let roster = |it: &Identity| it.stage.roster().unwrap().clone();
     let recovered = identity(1, roster(&first).merged(&roster(&second)));
 
@@ -180,7 +239,7 @@ fn an_original_cannot_change_the_members_of_its_recovered_cluster() {
         incarnation: Incarnation::new(4).unwrap(),
         address: address("n4"),
     });
-    let verdict = |id| recovered.judge_caller(&identity(id, later.clone()));
+    let verdict = |id| recovered.judge_caller(&identity(id, later.clone()), true);
     assert_eq!([2, 4].map(verdict), [Verdict::Ignore, Verdict::Separate]);
 }
 

@@ -345,7 +345,7 @@ fn who_takes_the_number_of_a_founder_is_none() {
 }
 
 #[test]
-fn a_lone_founder_stops_only_for_a_cluster_that_counts_on_its_id() {
+fn a_lone_founder_yields_only_to_a_cluster_that_counts_on_its_id() {
     let grown = settle(State::first(&Stage::Fresh));
     let mut lone = Identity::clone(&identity(NodeId(1), 9, Stage::Fresh));
     let own = RosterEntry {
@@ -357,13 +357,14 @@ fn a_lone_founder_stops_only_for_a_cluster_that_counts_on_its_id() {
         seats: [(NodeId(1), own)].into(),
     });
     let (member, peer) = (NodeId(1), NodeId(2));
-    let refused = Next::Refuse(FoundingError::SecondCluster { member, peer });
-    assert_eq!(alone(&lone, false, &[&grown.disks[1]]), refused);
+    assert!(lone.is_alone_in_place_of(&grown.disks[1]));
+    let accepted = lone.clone().accepted_as_latest();
+    assert!(!accepted.is_alone_in_place_of(&grown.disks[1]));
     for removed in [member, peer] {
         let mut roster = grown.disks[1].stage.roster().unwrap().clone();
         let entry = roster.seats[&removed].marked_as_left();
         roster.seats.insert(removed, entry);
         let caller = identity(peer, 2, Stage::Founded(roster));
-        assert_eq!(alone(&lone, false, &[&caller]), Next::Done);
+        assert!(!lone.is_alone_in_place_of(&caller));
     }
 }

@@ -290,7 +290,7 @@ impl State {
 /// Whether the member believes a call of `peer` at once.
 fn is_heard(own: Entry, peer: Identity) -> bool {
     let own = own.identity(MEMBER);
-    own.judge_caller(&peer) == Verdict::Believe && own.restart_of(&peer).is_none()
+    own.judge_caller(&peer, true) == Verdict::Believe && own.restart_of(&peer).is_none()
 }
 
 /// Returns all reachable states, or the first violated property.

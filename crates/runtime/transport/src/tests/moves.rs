@@ -170,7 +170,11 @@ fn after(accept: fn(Identity) -> Identity, roster: &Roster, member: NodeId, peer
 }
 
 fn rehearse(identity: Identity) -> Identity {
-    identity.accepted_for_rehearsal().unwrap()
+    identity.accepted("", true).unwrap()
+}
+
+fn recover_elsewhere(identity: Identity) -> Identity {
+    identity.accepted("", false).unwrap()
 }
 
 /// Members 1 and 2, whose first starts are confirmed. Their announced addresses are dialled before the configured ones.
@@ -238,13 +242,23 @@ async fn a_volume_from_before_a_recovery_is_refused_by_a_member_that_was_added_l
 
 #[tokio::test]
 async fn a_volume_from_before_a_recovery_is_refused_by_a_member_that_has_moved() {
-    assert!(is_ended_by_moved_peer(Identity::accepted_as_latest, false).await);
+    for accept in [Identity::accepted_as_latest, recover_elsewhere] {
+        assert!(is_ended_by_moved_peer(accept, false).await);
+    }
 }
 
 #[tokio::test]
 async fn the_newcomer_of_a_rehearsal_ends_no_original_at_whichever_address_its_copy_announces() {
     for has_moved in [false, true] {
         assert!(!is_ended_by_newcomer(rehearse, has_moved).await);
+    }
+}
+
+#[tokio::test]
+async fn the_newcomer_of_a_recovery_elsewhere_ends_only_a_volume_at_the_new_address() {
+    for has_moved in [false, true] {
+        let is_ended = is_ended_by_newcomer(recover_elsewhere, has_moved).await;
+        assert_eq!(is_ended, !has_moved);
     }
 }
 

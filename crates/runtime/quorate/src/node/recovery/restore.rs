@@ -441,16 +441,17 @@ async fn find_witnesses(
     own: &Identity,
 ) -> Result<BTreeMap<NodeId, Witness>, RestoreError> {
     let (mut found, mut silent) = (BTreeMap::new(), BTreeMap::new());
-    let mut known: Option<Roster> = None;
+    let (mut known, mut identities) = (None::<Roster>, Vec::new());
     for member in config.peers.keys().copied() {
         if member == own.member {
             continue;
         }
         match connect_witness(config, tls, own, member, None).await {
             Ok((witness, identity)) => {
-                if let Stage::Founded(theirs) = identity.stage {
-                    known = Some(known.map_or(theirs.clone(), |known| known.merged(&theirs)));
+                if let Stage::Founded(theirs) = &identity.stage {
+                    known = Some(known.map_or(theirs.clone(), |known| known.merged(theirs)));
                 }
+                identities.push(identity);
                 found.insert(member, witness);
             }
             Err(reason) => {
@@ -469,7 +470,8 @@ async fn find_witnesses(
                 continue;
             }
             match connect_witness(config, tls, own, member, entry.address.as_ref()).await {
-                Ok((witness, _)) => {
+                Ok((witness, identity)) => {
+                    identities.push(identity);
                     silent.remove(&member);
                     found.insert(member, witness);
                 }
@@ -478,6 +480,12 @@ async fn find_witnesses(
                 }
             }
         }
+    }
+    // A configuration that leads to both a copied cluster and its original must not replace a member of either.
+    if let Some((first, others)) = identities.split_first()
+        && let Some(other) = others.iter().find(|it| it.is_separate_from(first))
+    {
+        return Err(RestoreError::DifferentClusters(first.member, other.member));
     }
     match silent.pop_first() {
         Some((member, reason)) => Err(RestoreError::NoAnswer { member, reason }),

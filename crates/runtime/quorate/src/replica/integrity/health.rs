@@ -48,11 +48,12 @@ impl<S: StateMachine> Replica<S> {
         findings
     }
 
-    /// The finding `disk_stalled` or `lagging`, if this member has one. Its state then does not follow the group, so a service
-    /// ends the streams of changes and refuses new ones, and their clients continue at another member. Cheap.
+    /// The finding `disk_stalled`, `second_cluster` or `lagging`, if this member has one. Its state then does not follow the group,
+    /// so a service ends the streams of changes and refuses new ones, and their clients continue at another member. Cheap.
     #[doc(hidden)]
     pub fn stall(&self) -> Option<Finding> {
-        self.node().disk_stall().or_else(|| self.lag_finding())
+        let (node, lag) = (self.node(), || self.lag_finding());
+        (node.disk_stall().or_else(|| node.second_cluster())).or_else(lag)
     }
 
     fn lag_finding(&self) -> Option<Finding> {
