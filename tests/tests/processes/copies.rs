@@ -263,7 +263,8 @@ pub(super) async fn assert_refuses_as_second_cluster(cluster: &Cluster) {
 }
 
 #[simulated]
-async fn a_restarted_cluster_of_one_refuses_clients_until_the_earlier_one_stops_or_it_is_accepted() {
+async fn a_restarted_cluster_of_one_refuses_clients_until_the_earlier_one_stops_or_it_is_accepted()
+{
     let mut cluster = original().await;
     rebuild_alone(&mut cluster).await;
     put(&cluster, "new").await;

@@ -133,7 +133,14 @@ async fn the_founder_of_a_grown_cluster_refuses_clients_if_it_starts_without_its
     cluster.start_member(1);
     cluster.says(1, "has founded a second cluster").await;
     crate::copies::assert_refuses_as_second_cluster(&cluster).await;
-    assert!(cluster.retrying_client().get("key").await.unwrap().is_some());
+    assert!(
+        cluster
+            .retrying_client()
+            .get("key")
+            .await
+            .unwrap()
+            .is_some()
+    );
 
     cluster.kill(1);
     fs::remove_dir_all(cluster.data(1)).unwrap();

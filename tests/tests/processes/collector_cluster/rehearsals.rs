@@ -50,7 +50,11 @@ async fn a_copy_with_any_text_and_the_seeds_of_the_original_disturbs_no_node() {
     original.stop(0).await;
     let seeds = format!("join = {:?}", original.peers);
     copy.configure(0, |config| config.replace("join = []", &seeds));
-    fs::write(copy.nodes[0].data().join("member/accept-older-copy"), "drill").unwrap();
+    fs::write(
+        copy.nodes[0].data().join("member/accept-older-copy"),
+        "drill",
+    )
+    .unwrap();
     copy.launch(0);
     sleep(NOTICED_AFTER).await;
     original.launch(0);

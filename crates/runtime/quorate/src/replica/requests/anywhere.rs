@@ -330,6 +330,9 @@ where
     /// directly. A query that panics is refused as [`SubmitError::Busy`].
     #[doc(hidden)]
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
+        if self.node().transport().earlier_cluster().is_some() {
+            return Err(NO_LEADER);
+        }
         if self.status().role == RoleName::Leader {
             match timeout(
                 self.request_timeout(),

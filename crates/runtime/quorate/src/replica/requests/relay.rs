@@ -430,6 +430,10 @@ where
         is_new: bool,
         span: &WriteSpan,
     ) -> Result<(), SubmitError> {
+        // A second cluster of one has a leader, but must not serve clients.
+        if self.0.transport.earlier_cluster().is_some() {
+            return Err(SubmitError::NotLeader { leader: None });
+        }
         let shared = &self.0.shared;
         if shared.is_behind() && matches!(command, Command::Write { .. }) {
             match shared.enqueue(command, from, is_new, &|| span.wait_for_backlog()) {
