@@ -142,8 +142,11 @@ impl Roster {
         incarnation: Option<Incarnation>,
         start: Start,
     ) -> Option<Restart> {
-        let known = self.entry_of(member, incarnation)?.start;
-        (start.number > known.number && start.is_provisional()).then_some(Restart {
+        let entry = self.entry_of(member, incarnation)?;
+        let (known, gap) = (entry.start, start.number.saturating_sub(entry.start.number));
+        // A copy that had started elsewhere before it was accepted has only the leap of a recovery in place.
+        let is_small_leap = (LEAP..MOVE_LEAP).contains(&gap) && !entry.has_forgotten_address();
+        (is_small_leap || (gap > 0 && start.is_provisional())).then_some(Restart {
             member,
             incarnation: incarnation?,
             start,

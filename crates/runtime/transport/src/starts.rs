@@ -127,6 +127,10 @@ impl Identity {
         self.with_own_entry(|entry| {
             if let Some(known) = known.filter(|it| it.incarnation == entry.incarnation) {
                 entry.start = entry.start.max(known.start);
+                // The refused start has recorded its own address, at which the copy must not count as accepted in place.
+                if !known.has_forgotten_address() {
+                    entry.address.clone_from(&known.address);
+                }
             }
             entry.incarnation = None;
         })

@@ -463,6 +463,14 @@ impl Transport {
         }
     }
 
+    /// Like [`Transport::note_restore`], and returns whether the calls are ignored from now on. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn accept_cluster(&self) -> bool {
+        self.note_restore();
+        self.0.members.iter().for_each(|members| members.advance());
+        self.earlier_cluster().is_none()
+    }
+
     /// The member of an earlier cluster that has recently called this cluster of one, which must then refuse its clients. Cheap.
     #[doc(hidden)]
     pub fn earlier_cluster(&self) -> Option<NodeId> {

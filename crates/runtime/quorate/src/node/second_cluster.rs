@@ -70,10 +70,7 @@ impl Node {
 fn update_files(dir: &Path, transport: &quorate_transport::Transport) -> io::Result<()> {
     let (file, accept_file) = (dir.join(FILE), dir.join(ACCEPT_FILE));
     match transport.earlier_cluster() {
-        Some(_) if accept_file.exists() => {
-            transport.note_restore();
-            disk::remove(&accept_file)
-        }
+        Some(_) if accept_file.exists() && transport.accept_cluster() => disk::remove(&accept_file),
         Some(caller) if !file.exists() => disk::replace(&file, caller.0.to_string().as_bytes()),
         None if file.exists() => disk::remove(&file),
         _ => Ok(()),

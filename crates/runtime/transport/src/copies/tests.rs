@@ -257,6 +257,22 @@ fn a_refused_directory_overtakes_its_refuser_once_it_is_accepted() {
 }
 
 #[test]
+fn a_copy_that_was_first_started_without_the_file_is_not_believed_by_running_originals() {
+    let (original, started) = (
+        identity(2, founded()),
+        identity(1, founded()).started(address("c1")),
+    );
+    let refuser = Met::Member(Introduced::of(knowing(2, 1, confirmed(9))));
+    let copy = started.retired(Some(&refuser)).accepted("c1", false);
+    assert!(original.is_separate_from(&copy.unwrap()));
+
+    // Without a stored refusal, the copy is accepted in place, and its peers confirm its start.
+    let leap = original.restart_of(&knowing(1, 1, confirmed(ACCEPTED_STEP + 5)));
+    let verdict = leap.unwrap().verdict(&identity(1, founded()));
+    assert_eq!(verdict, Some(Verdict::Separate));
+}
+
+#[test]
 fn an_accepted_copy_keeps_the_names_of_certificates_and_learns_addresses_again() {
     let copy = identity(1, founded()).accepted_as_latest();
     let roster = copy.stage.roster().unwrap();
