@@ -3,6 +3,7 @@
 //! A seed draws the number of nodes and copies, the mode, and how long traces stay open. Clients send spans and read them back.
 
 mod backend;
+mod copies;
 mod exports;
 mod http;
 mod procedures;
@@ -18,6 +19,7 @@ pub(crate) use sdk::install_sdk;
 use crate::deployment::{Check, Deployment, Hit, Reaction};
 use crate::faults::Kind;
 use crate::features::Feature;
+use crate::guards;
 use crate::world::{Exit, Node, World};
 use backend::Backend;
 use fastrand::Rng;
@@ -26,6 +28,8 @@ use parking_lot::Mutex;
 use quorate_tests::programs;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
@@ -199,9 +203,28 @@ impl Collectors {
             false => peer(seed),
         };
         let join = Vec::from_iter(self.world.nodes().into_iter().map(seed));
-        let [grpc, intake, query] = [http::GRPC_PORT, http::INTAKE_PORT, http::QUERY_PORT]
-            .map(|port| http::address(node, port));
-        let (data, peer, deadline) = (self.world.data(node), peer(node), self.deadline);
+        let listen = http::CLIENT_PORTS.map(|port| http::address(node, port));
+        let config = self.common_settings(node, &self.world.data(node), listen, &peer(node), &join)
+            + &self.export_sections(node);
+        let name = format!(
+            "{}-{}",
+            self.world.name(node),
+            mode(self.settings.lock().is_ap)
+        );
+        self.world
+            .set_command(node, self.command_with(&name, &config));
+    }
+
+    /// The settings that a node shares with its copies.
+    fn common_settings(
+        &self,
+        node: Node,
+        data: &Path,
+        [grpc, intake, query]: [String; 3],
+        peer: &str,
+        join: &[String],
+    ) -> String {
+        let (is_simulated, deadline) = (self.world.site().is_none(), self.deadline);
         let settings = self.settings.lock();
         let (copies, mode) = (settings.copies, mode(settings.is_ap));
         let max_bytes = match is_simulated {
@@ -214,20 +237,23 @@ impl Collectors {
             true => String::new(),
             false => MARKED.to_owned() + sdk::RATE_LIMIT,
         };
-        let config = format!(
+        format!(
             "[data]\ndir = {data:?}\n\
              [listen]\ngrpc = {grpc:?}\nhttp = {intake:?}\nquery = {query:?}\n\
              [assembly]\nquiet = \"300ms\"\ndeadline = {deadline:?}\n\
              [store]\nmax_size = \"{max_bytes} B\"\n\
              [cluster]\nname = \"search\"\npeer = {peer:?}\njoin = {join:?}\ncopies = {copies}\nmode = {mode:?}\n\
              compare_interval = \"20s\"\n{sampling}"
-        ) + &self.export_sections(node);
-        let name = format!("{}-{mode}.toml", self.world.name(node));
-        let path = self.world.directory().join(name);
+        )
+    }
+
+    /// Writes a configuration, and returns the command that runs a collector with it.
+    fn command_with(&self, name: &str, config: &str) -> Command {
+        let path = self.world.directory().join(format!("{name}.toml"));
         fs::write(&path, config).expect("the test's host has no faults");
         let mut command = programs::command(self.world.program("quorate"));
         command.args(["-v", "collector", "--config"]).arg(path);
-        self.world.set_command(node, command);
+        command
     }
 
     fn status_at(&self, node: Node) -> Result<Value, String> {
@@ -390,12 +416,18 @@ impl Deployment for Collectors {
 
     fn required_procedures(&self) -> Vec<&'static str> {
         let is_required = self.world.has(Feature::LostMajority);
-        Vec::from_iter(is_required.then_some(procedures::RECOVER))
+        let mut required = guards::required(self.world);
+        // Collectors have no leases, and delete their oldest traces when they lack space.
+        required.retain(|it| *it == guards::copies::NAME);
+        required.extend(is_required.then_some(procedures::RECOVER));
+        required
     }
 
     fn prepare(&self, procedure: &str, rng: &mut Rng) -> bool {
-        if procedure == procedures::OLDER_COPY {
-            self.take_copy(rng);
+        match procedure {
+            procedures::OLDER_COPY => self.take_copy(rng),
+            guards::copies::NAME => self.vacate_address(rng),
+            _ => {}
         }
         false
     }

@@ -73,7 +73,7 @@ pub(crate) trait Deployment: Send + Sync {
     /// The names of the procedures that these settings allow. A name may be repeated to be drawn more often.
     fn procedures(&self) -> Vec<&'static str>;
 
-    /// The procedures of the run's [features](crate::features), three at most. The plan has each of them once.
+    /// The procedures of the run's [features](crate::features). The plan has each of them once.
     fn required_procedures(&self) -> Vec<&'static str> {
         Vec::new()
     }
@@ -181,6 +181,12 @@ pub(crate) enum Check {
     Recovery,
     /// In real time, the memory of a node does not grow without a limit.
     Memory,
+    /// Reads and deletions work on filled volumes, and a write is refused for space only if it would endanger that.
+    Space,
+    /// No timer fires ahead of a command whose caller has waited since before its deadline.
+    Timers,
+    /// The status becomes green while copies of the cluster run at other addresses.
+    Copies,
 }
 
 impl fmt::Display for Check {
@@ -193,6 +199,9 @@ impl fmt::Display for Check {
             Check::Commands => "a command does what it says",
             Check::Recovery => "the cluster recovers in time",
             Check::Memory => "memory is bounded",
+            Check::Space => "a lack of space stops only the writes that it must",
+            Check::Timers => "no timer overtakes a waiting command",
+            Check::Copies => "a copy does not disturb its original",
         })
     }
 }

@@ -5,22 +5,25 @@
 
 mod bulk;
 mod client;
+mod guards;
 mod leases;
 mod rescue;
 mod workload;
 
 use crate::deployment::{Check, Deployment, Reaction};
 use crate::features::Feature;
+use crate::guards::{copies, overload, space};
 use crate::world::{Exit, Node, World};
-use client::{CLIENT_PORT, Client, METRICS_PORT, PEER_PORT, url};
+use client::{CLIENT_PORT, Client, METRICS_PORT, PEER_PORT, address, url};
 use fastrand::Rng;
 use leases::Lessee;
 use parking_lot::Mutex;
 use quorate_etcd_core::pb;
 use quorate_tests::programs;
 use rustix::process::Signal;
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use workload::Record;
@@ -94,17 +97,32 @@ impl Etcd {
         command
     }
 
-    fn configure(&self, node: Node, cluster_state: &str) {
-        let member = |node| format!("{}={}", self.world.name(node), url(node, PEER_PORT));
-        let members = Vec::from_iter(self.world.nodes().into_iter().map(member));
+    fn member_command(
+        &self,
+        node: Node,
+        data: &Path,
+        [client, metrics]: [SocketAddr; 2],
+        peers: &BTreeMap<Node, SocketAddr>,
+        cluster_state: &str,
+    ) -> Command {
+        let member = |(node, peer): (&Node, _)| format!("{}=http://{peer}", self.world.name(*node));
+        let members = Vec::from_iter(peers.iter().map(member));
         let mut command = self.command();
         command.args(["--name", &self.world.name(node)]);
-        command.arg("--data-dir").arg(self.world.data(node));
-        command.args(["--listen-client-urls", &url(node, CLIENT_PORT)]);
-        command.args(["--listen-peer-urls", &url(node, PEER_PORT)]);
-        command.args(["--listen-metrics-urls", &url(node, METRICS_PORT)]);
+        command.arg("--data-dir").arg(data);
+        command.args(["--listen-client-urls", &format!("http://{client}")]);
+        command.args(["--listen-peer-urls", &format!("http://{}", peers[&node])]);
+        command.args(["--listen-metrics-urls", &format!("http://{metrics}")]);
         command.args(["--initial-cluster", &members.join(",")]);
         command.args(["--initial-cluster-state", cluster_state]);
+        command
+    }
+
+    fn configure(&self, node: Node, cluster_state: &str) {
+        let nodes = self.world.nodes().into_iter();
+        let peers = nodes.map(|it| (it, address(it, PEER_PORT))).collect();
+        let own = [CLIENT_PORT, METRICS_PORT].map(|port| address(node, port));
+        let command = self.member_command(node, &self.world.data(node), own, &peers, cluster_state);
         self.world.set_command(node, command);
     }
 
@@ -256,6 +274,15 @@ impl Etcd {
         });
     }
 
+    fn compact_at(&self, node: Node, revision: i64, physical: bool) -> Result<(), String> {
+        let request = pb::CompactionRequest { revision, physical };
+        let result = self.client.call::<_, pb::Done>(node, "KV/Compact", request);
+        match result.map_err(String::from) {
+            Err(error) if !error.contains("has been compacted") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Compacts the revisions that the watcher has received.
     fn compact(&self, rng: &mut Rng) {
         let revision = {
@@ -264,17 +291,8 @@ impl Etcd {
             record.watched - 1
         };
         self.world.wait_for("the history is compacted", || {
-            let request = pb::CompactionRequest {
-                revision,
-                physical: rng.bool(),
-            };
-            let result = self
-                .client
-                .call::<_, pb::Done>(self.any_node(rng), "KV/Compact", request);
-            match result.map_err(String::from) {
-                Err(error) if !error.contains("has been compacted") => Err(error),
-                _ => Ok(()),
-            }
+            let is_physical = rng.bool();
+            self.compact_at(self.any_node(rng), revision, is_physical)
         });
         for node in self.world.nodes() {
             let defragment = || {
@@ -325,7 +343,15 @@ impl Deployment for Etcd {
     fn required_procedures(&self) -> Vec<&'static str> {
         let load = self.world.has(Feature::BulkLoad).then_some(BULK_LOAD);
         let rescue = self.world.has(Feature::LostMajority).then_some(RESCUE);
-        load.into_iter().chain(rescue).collect()
+        let guards = crate::guards::required(self.world);
+        load.into_iter().chain(rescue).chain(guards).collect()
+    }
+
+    fn prepare(&self, procedure: &str, rng: &mut Rng) -> bool {
+        if procedure == space::NAME {
+            self.prepare_volumes(rng);
+        }
+        procedure == space::NAME
     }
 
     fn perform(&self, procedure: &str, rng: &mut Rng) {
@@ -350,6 +376,9 @@ impl Deployment for Etcd {
             REMOVE_NEEDED => self.remove_needed(rng),
             BULK_LOAD => self.load(rng),
             RESCUE => self.rescue(rng),
+            space::NAME => self.fill_volumes(rng),
+            overload::NAME => overload::perform(self.world, self, rng),
+            copies::NAME => copies::perform(self.world, self, rng),
             _ => unreachable!("{procedure} is not a procedure of etcd"),
         }
     }

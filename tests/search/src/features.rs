@@ -4,6 +4,10 @@ use clap::ValueEnum;
 use fastrand::Rng;
 use std::fmt;
 
+/// The number of features that draw from the generator of the settings and the plan. The others have their own, so that a new
+/// feature does not change the runs of `.ci/run`.
+const SHARED_DRAWS: usize = 10;
+
 /// A setting, a workload or a procedure that is rare. The documentation of a variant is its help on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Feature {
@@ -27,6 +31,12 @@ pub(crate) enum Feature {
     Application,
     /// Sampling drops some traces (collectors).
     Sampling,
+    /// One round gives the volumes unequal free space, and fills them (members, groups, etcd).
+    UnequalVolumes,
+    /// One round overloads a service whose leases are renewed meanwhile (members, groups, etcd).
+    Overload,
+    /// One round moves a node, and starts copies of the cluster beside it.
+    Copies,
 }
 
 impl fmt::Display for Feature {
@@ -43,6 +53,7 @@ impl Feature {
             // Each of these doubles the CPU time of a run.
             Feature::BulkLoad | Feature::Secure => 16,
             Feature::Leases => 2,
+            Feature::UnequalVolumes | Feature::Overload | Feature::Copies => 4,
             _ => 8,
         }
     }
@@ -50,6 +61,14 @@ impl Feature {
 
 /// Draws the features of a seed.
 pub(crate) fn draw(rng: &mut Rng) -> Vec<Feature> {
+    let mut side = rng.clone().fork();
+    let is_drawn = |feature: &Feature| {
+        let rng = match *feature as usize >= SHARED_DRAWS {
+            true => &mut side,
+            false => &mut *rng,
+        };
+        rng.u32(0..feature.rarity()) == 0
+    };
     let all = Feature::value_variants().iter().copied();
-    all.filter(|it| rng.u32(0..it.rarity()) == 0).collect()
+    all.filter(is_drawn).collect()
 }

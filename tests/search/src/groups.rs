@@ -4,15 +4,20 @@
 //! the leaders are balanced, whether the faults of stores spare some groups, and whether reads use leases. Some seeds add a
 //! group in memory that gets [slow queries](slow_queries).
 
+mod guards;
 mod history;
 mod in_memory;
 pub(crate) mod member;
 mod protocol;
 mod slow_queries;
+mod state;
 mod store;
 
 use crate::deployment::{BURST_CALLERS, BURST_INTERVAL, Check, Deployment, Reaction};
 use crate::faults::Kind;
+use crate::features::Feature;
+use crate::guards::copies::{self, Original};
+use crate::guards::{overload, space};
 use crate::world::{Exit, Node, World};
 use fastrand::Rng;
 use history::History;
@@ -20,12 +25,13 @@ use member::{MEMBERS, Settings};
 use parking_lot::Mutex;
 use protocol::{Call, FIRST, Failure, GroupStatus, IN_MEMORY, Reply, Request, Response};
 use rustix::process::Signal;
+use state::Append;
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
-use store::{Append, Switches};
+use store::Switches;
 
 /// The argument with which this program runs as a member.
 pub(crate) const MEMBER_PROGRAM: &str = "groups-member";
@@ -53,8 +59,10 @@ struct Groups {
     /// See [`Switches::are_partial`].
     spares_stores: bool,
     lease_reads: bool,
-    /// Whether the group [`IN_MEMORY`] and its clients exist.
+    /// Whether the group [`IN_MEMORY`] gets slow queries.
     slow_queries: bool,
+    /// The group that is overloaded, and at whose leader the faults aim.
+    main_group: &'static str,
     /// The groups that exist, and that nobody has asked to remove.
     histories: Mutex<BTreeMap<String, History>>,
     /// The source of the numbers in the lists, and of the names of groups.
@@ -62,7 +70,7 @@ struct Groups {
 }
 
 pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment> {
-    let groups = Groups {
+    let mut groups = Groups {
         world,
         // With the first group and the catalog, six are enough for idle groups to rest.
         tenants: if rng.bool() { 1 } else { 6 },
@@ -71,10 +79,18 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
         spares_stores: rng.bool(),
         lease_reads: world.setting("lease_reads", rng.bool()),
         slow_queries: world.setting("slow_queries", rng.u32(0..3) == 0),
+        main_group: FIRST,
         histories: Mutex::new([(FIRST.to_owned(), History::default())].into()),
         next: AtomicU64::new(1),
     };
-    if groups.slow_queries {
+    let is_in_memory = match world.has(Feature::Overload) {
+        true => rng.bool(),
+        false => groups.slow_queries,
+    };
+    if world.setting("main_group_in_memory", is_in_memory) {
+        groups.main_group = IN_MEMORY;
+    }
+    if groups.has_group_in_memory() {
         let mut histories = groups.histories.lock();
         histories.insert(IN_MEMORY.to_owned(), History::default());
     }
@@ -82,16 +98,20 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
         "{} groups in the set, log_bytes {}, balanced leaders: {}, some stores spared: {}, lease_reads: {}, slow_queries: {}",
         groups.tenants, groups.log_bytes, groups.balances_leaders, groups.spares_stores, groups.lease_reads, groups.slow_queries
     ));
-    for number in 1..=MEMBERS {
-        let node = world.add_node(&format!("n{number}"));
-        world.set_command(node, groups.command(node, false));
+    let add = |number| world.add_node(&format!("n{number}"));
+    for node in Vec::from_iter((1..=MEMBERS).map(add)) {
+        world.set_command(node, groups.command(&groups.settings(node)));
     }
     Box::new(groups)
 }
 
 impl Groups {
     fn switches(&self, node: Node) -> Switches {
-        let file = self.world.directory().join(self.world.name(node));
+        self.switches_of(&self.world.name(node))
+    }
+
+    fn switches_of(&self, name: &str) -> Switches {
+        let file = self.world.directory().join(name);
         Switches {
             stuck: file.with_extension("stuck"),
             failing: file.with_extension("failing"),
@@ -99,21 +119,34 @@ impl Groups {
         }
     }
 
-    fn command(&self, node: Node, restores: bool) -> Command {
-        let settings = Settings {
+    fn settings(&self, node: Node) -> Settings {
+        Settings {
             node,
             data: self.world.data(node),
+            peers: (0..MEMBERS).map(|it| self.peer_of(it)).collect(),
+            client: protocol::address(node, protocol::CLIENT_PORT),
             switches: self.switches(node),
+            max_wait: match self.world.has(Feature::Overload) {
+                true => member::OVERLOAD_WAIT,
+                false => member::STALL_TIMEOUT,
+            },
             log_bytes: self.log_bytes,
             balances_leaders: self.balances_leaders,
             lease_reads: self.lease_reads,
-            slow_queries: self.slow_queries,
-            restores,
-        };
-        let settings = serde_json::to_string(&settings).expect("the paths are UTF-8");
+            in_memory: self.has_group_in_memory(),
+            restores: false,
+        }
+    }
+
+    fn has_group_in_memory(&self) -> bool {
+        self.main_group == IN_MEMORY || self.slow_queries || self.world.has(Feature::UnequalVolumes)
+    }
+
+    fn command(&self, settings: &Settings) -> Command {
+        let argument = serde_json::to_string(settings).expect("the paths are UTF-8");
         let mut command = self.world.own_program();
-        command.args([MEMBER_PROGRAM, &settings]);
-        if self.slow_queries {
+        command.args([MEMBER_PROGRAM, &argument]);
+        if settings.in_memory {
             // A replica in memory has no option for this.
             command.env(crate::LOG_BYTES, self.log_bytes.to_string());
         }
@@ -194,7 +227,9 @@ impl Groups {
                 Ok(position) => {
                     self.record(node, group, |it| it.appended(length, number, *position))
                 }
-                Err(Failure::Refused(_)) => self.record(node, group, |it| it.refused(number)),
+                Err(Failure::Refused(_) | Failure::NoSpace(_)) => {
+                    self.record(node, group, |it| it.refused(number))
+                }
                 Err(Failure::Unknown(_)) => {}
             }
         }
@@ -220,7 +255,7 @@ impl Groups {
         let [first, second] =
             nodes.map(
                 |node| match ask(node, Call::Write(session, command.clone())) {
-                    Ok(Response::Appended(position)) => {
+                    Ok(Response::Answer(position)) => {
                         self.record(node, group, |it| {
                             it.appended(length, command.number, position)
                         });
@@ -270,8 +305,7 @@ impl Groups {
         match protocol::ask(node, &Request::Status(names.clone())) {
             Ok(Response::Status(statuses)) => {
                 let statuses = BTreeMap::from_iter(names.into_iter().zip(statuses));
-                // The faults that aim at the leader should meet the slow queries.
-                if statuses.get(IN_MEMORY).unwrap_or(&statuses[FIRST]).leads {
+                if statuses[self.main_group].leads {
                     self.world.set_leader(node);
                 }
                 Ok(statuses)
@@ -298,7 +332,11 @@ impl Groups {
 
     fn restore(&self, node: Node) {
         self.world.erase_data(node);
-        let restore = || self.world.run(Some(node), &mut self.command(node, true));
+        let settings = Settings {
+            restores: true,
+            ..self.settings(node)
+        };
+        let restore = || self.world.run(Some(node), &mut self.command(&settings));
         self.world.wait_for("the member is restored", restore);
     }
 
@@ -382,6 +420,19 @@ impl Deployment for Groups {
         vec![RESTART, REPLACE_GROUP, HAND_OVER]
     }
 
+    fn required_procedures(&self) -> Vec<&'static str> {
+        crate::guards::required(self.world)
+    }
+
+    fn prepare(&self, procedure: &str, rng: &mut Rng) -> bool {
+        match procedure {
+            space::NAME => space::prepare(self.world, rng),
+            copies::NAME => self.vacate_address(rng),
+            _ => {}
+        }
+        procedure == space::NAME
+    }
+
     fn perform(&self, procedure: &str, rng: &mut Rng) {
         match procedure {
             RESTART => {
@@ -410,6 +461,9 @@ impl Deployment for Groups {
                     self.complete(&Request::Group(group, Call::HandOver), rng);
                 }
             }
+            space::NAME => space::perform(self.world, self, rng),
+            overload::NAME => overload::perform(self.world, self, rng),
+            copies::NAME => copies::perform(self.world, self, rng),
             _ => unreachable!("{procedure} is not a procedure of groups"),
         }
     }

@@ -14,6 +14,7 @@ mod etcd;
 mod faults;
 mod features;
 mod groups;
+mod guards;
 mod members;
 mod options;
 mod plan;

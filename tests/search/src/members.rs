@@ -2,12 +2,11 @@
 
 pub(crate) mod application;
 mod backups;
-mod copies;
 mod disks;
+mod guards;
 mod procedures;
 mod security;
 mod session;
-mod volumes;
 mod workload;
 
 pub use procedures::MEMBER_COMMANDS;
@@ -15,6 +14,7 @@ pub use procedures::MEMBER_COMMANDS;
 use crate::deployment::{Check, Deployment, Hit, Reaction};
 use crate::faults::Kind;
 use crate::features::Feature;
+use crate::guards::overload;
 use crate::world::{Exit, Node, World};
 use fastrand::Rng;
 use procedures::Backup;
@@ -22,7 +22,7 @@ use quorate_certificates::Authority;
 use quorate_tests::programs;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -183,41 +183,52 @@ impl Members {
         self.configure_with(node, &self.world.nodes(), options);
     }
 
-    fn configure_with(&self, node: Node, listed: &[Node], options: &[&str]) {
+    /// The settings that a member shares with its copies.
+    fn common_settings(&self, node: Node, data: &Path) -> String {
         let Settings {
             threads,
             batch_entries,
-            services,
             secure,
             ..
         } = self.settings;
-        let (own, data, consensus) = (id(node), self.world.data(node), self.operator().consensus);
+        let (own, consensus) = (id(node), self.operator().consensus);
         let lease_reads = self.settings.lease_reads && consensus == "raft";
         let mut text = format!(
             "cluster = 'search'\nid = {own}\ndata = {data:?}\nconsensus = '{consensus}'\nthreads = {threads}\nplain_text = true\n\
              raft = {{ lease_reads = {lease_reads}, batch_entries = {batch_entries} }}\n"
         );
-        if services {
+        if secure {
+            text += &format!(
+                "access.rules = 'access.toml'\n\
+                 tls.peers = {{ ca = 'trusted.crt', cert = 'n{own}.pem', key = 'n{own}.pem' }}\n"
+            );
+        }
+        text
+    }
+
+    fn member_section(&self, id: u32, peer: &str, client: &str) -> String {
+        let mut text = format!("[members.{id}]\npeer = '{peer}'\nclient = '{client}'\n");
+        if self.settings.secure {
+            text += &format!("certificate_name = 'n{id}'\n");
+        }
+        text
+    }
+
+    fn configure_with(&self, node: Node, listed: &[Node], options: &[&str]) {
+        let own = id(node);
+        let mut text = self.common_settings(node, &self.world.data(node));
+        if self.settings.services {
             text += &format!(
                 "sagas.participants = ['http://{}']\nsagas.ttl_seconds = 3\n",
                 workload::participant::ADDRESS
             );
         }
-        if secure {
-            text += "access.rules = 'access.toml'\nsagas.auth_token_file = 'worker.token'\n";
-            text += &format!(
-                "tls.peers = {{ ca = 'trusted.crt', cert = 'n{own}.pem', key = 'n{own}.pem' }}\n"
-            );
+        if self.settings.secure {
+            text += "sagas.auth_token_file = 'worker.token'\n";
         }
         for &member in listed {
             let [peer, client] = [PEER_PORT, CLIENT_PORT].map(|it| self.world.address(member, it));
-            text += &format!(
-                "[members.{}]\npeer = '{peer}'\nclient = '{client}'\n",
-                id(member)
-            );
-            if secure {
-                text += &format!("certificate_name = 'n{}'\n", id(member));
-            }
+            text += &self.member_section(id(member), &peer, &client);
         }
         self.replace_file(&format!("n{own}.toml"), &text);
         let mut command = self.command(&format!("node --config n{own}.toml"));
@@ -424,6 +435,7 @@ impl Deployment for Members {
         let load = self.world.has(Feature::BulkLoad).then_some(BULK_LOAD);
         load.into_iter()
             .chain(self.settings.secure.then_some(RENEW_CREDENTIALS))
+            .chain(crate::guards::required(self.world))
             .collect()
     }
 
@@ -435,6 +447,7 @@ impl Deployment for Members {
         match procedure {
             BULK_LOAD => self.workload.load_stores(rng),
             RENEW_CREDENTIALS => self.renew_credentials(rng),
+            overload::NAME => self.workload.overload(rng),
             _ => procedures::perform(self, procedure, rng),
         }
     }

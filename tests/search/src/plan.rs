@@ -4,12 +4,13 @@
 //! of its own for its details, so removing one fault leaves the others as they were.
 
 use crate::faults::Kind;
+use crate::guards::space;
 use clap::ValueEnum;
 use fastrand::Rng;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The number of rounds after the founding.
+/// The number of rounds after the founding, unless more procedures are required.
 const ROUNDS: usize = 3;
 
 /// The length of a fault in a plan that is written out. It outlasts an election.
@@ -81,15 +82,16 @@ pub(crate) fn draw(
     let required = &procedures.required;
     let bag = draw_rates(rng, kinds);
     let most_faults = rng.usize(2..=6);
-    let first_required = rng.usize(1..=ROUNDS + 1 - required.len().max(1));
+    let last = ROUNDS.max(required.len());
+    let first_required = rng.usize(1..=last + 1 - required.len().max(1));
     let mut rounds = Vec::new();
     let mut numbers = 1..;
-    for index in 0..=ROUNDS {
+    for index in 0..=last {
         let has_audits = bag.iter().any(|kind| kind.suits_audits());
         let position = index.checked_sub(first_required);
         let required = position.and_then(|it| required.get(it));
         let loses_minority =
-            index == ROUNDS && required.is_none() && bag.contains(&Kind::MinorityDown);
+            index == last && required.is_none() && bag.contains(&Kind::MinorityDown);
         let choices = match loses_minority {
             true => &procedures.without_minority,
             false => &procedures.usual,
@@ -113,6 +115,8 @@ pub(crate) fn draw(
             Activity::Founding if kind.is_damage() || kind.reconfigures() => false,
             // A repair may need every node.
             _ if loses_minority && kind.is_damage() => false,
+            // A repair needs free space.
+            Activity::Procedure(space::NAME) if kind.is_damage() => false,
             Activity::Procedure(_) if kind.may_need_restore() => false,
             _ => kind.is_transient(),
         };

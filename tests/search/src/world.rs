@@ -10,6 +10,7 @@ mod verdict;
 
 use crate::deployment::{Check, Deployment};
 use crate::features::Feature;
+use crate::guards::space::Volume;
 use crate::options::Options;
 use crate::real_time::Site;
 use fastrand::Rng;
@@ -89,6 +90,8 @@ pub(crate) struct Machine {
     /// The number of faults that make the disk fail or fill it.
     pub(crate) disk_faults: u32,
     pub(crate) had_disk_error: bool,
+    /// The limit that a procedure has given the volume.
+    pub(crate) volume: Option<Volume>,
     /// The number of faults that make standard error hang.
     pub(crate) stderr_stalls: u32,
     /// Whether the disk was short of space since the deployment has last reset this.
@@ -209,6 +212,7 @@ impl World {
             impaired_at: Duration::ZERO,
             disk_faults: 0,
             had_disk_error: false,
+            volume: None,
             stderr_stalls: 0,
             was_full: false,
             is_damaged: false,
@@ -446,12 +450,17 @@ impl World {
 
     /// Waits until [`Deployment::status`] is green or, while a minority is lost, until every service works.
     pub(crate) fn wait_until_green(&self) {
+        self.wait_until_green_or(Check::Recovery);
+    }
+
+    /// Like [`World::wait_until_green`], for another check.
+    pub(crate) fn wait_until_green_or(&self, check: Check) {
         let lost = self.lost();
         let what = match lost.is_empty() {
             true => "the status is green",
             false => "every service works without the lost nodes",
         };
-        self.wait_for(what, || {
+        self.eventually(check, what, || {
             match lost.is_empty() {
                 true => self.deployment().status()?,
                 false => self.deployment().serves(&lost)?,

@@ -11,6 +11,9 @@ pub(super) const INTAKE_PORT: u16 = 4318;
 pub(super) const PEER_PORT: u16 = 7401;
 pub(super) const QUERY_PORT: u16 = 16686;
 
+/// The ports for gRPC, for HTTP and for queries.
+pub(super) const CLIENT_PORTS: [u16; 3] = [GRPC_PORT, INTAKE_PORT, QUERY_PORT];
+
 /// Longer than the eight seconds for which a request waits for its owners.
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -2,6 +2,7 @@
 
 use super::{Collectors, describe, http, nodes_in};
 use crate::deployment::Check;
+use crate::guards::copies;
 use crate::world::Node;
 use fastrand::Rng;
 use quorate_tests::programs;
@@ -79,6 +80,7 @@ impl Collectors {
             REPLACE_DISK => self.replace_disk(nodes[0]),
             WAIT => {}
             REMOVE_LOST => self.remove_by_force(nodes[0]),
+            copies::NAME => copies::perform(self.world, self, rng),
             RECOVER => self.recover_survivors(&nodes, rng),
             _ => unreachable!("{procedure} is not a procedure of collectors"),
         }

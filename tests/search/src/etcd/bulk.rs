@@ -26,7 +26,9 @@ impl Etcd {
                     Some(absent) => self.other_than(absent, rng),
                     None => self.any_node(rng),
                 };
-                Ok(self.client.call(node, "KV/Txn", failing_swap())?)
+                Ok(self
+                    .client
+                    .call(node, "KV/Txn", failing_swap(VALUE_BYTES))?)
             });
             // Without pauses, the load would be over before most faults begin.
             sleep(Duration::from_millis(rng.u64(0..100)));
@@ -38,11 +40,11 @@ impl Etcd {
 }
 
 /// A swap that fails takes room in the log only. So it costs little, and each revision remains one put of the clients.
-fn failing_swap() -> pb::TxnRequest {
+pub(super) fn failing_swap(value_bytes: usize) -> pb::TxnRequest {
     let key = || b"absent".to_vec().into();
     let put = request_op::Request::Put(pb::PutRequest {
         key: key(),
-        value: vec![b'x'; VALUE_BYTES].into(),
+        value: vec![b'x'; value_bytes].into(),
         ..Default::default()
     });
     pb::TxnRequest {

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quorate_etcd_core::pb;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
@@ -27,8 +28,12 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(6);
 
+pub(super) fn address(node: Node, port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 1, node as u8 + 1], port))
+}
+
 pub(super) fn url(node: Node, port: u16) -> String {
-    format!("http://127.0.1.{}:{port}", node + 1)
+    format!("http://{}", address(node, port))
 }
 
 #[derive(Debug)]

@@ -47,6 +47,11 @@ impl Record {
         }
     }
 
+    /// Leaves out the revisions up to `revision`, which have changed other keys and may be compacted.
+    pub(super) fn skip_to(&mut self, revision: i64) {
+        (self.revision, self.watched, self.compacted) = (revision, revision + 1, revision + 1);
+    }
+
     fn change(&mut self, revision: i64, change: (usize, u64)) -> Result<(), String> {
         self.revision = self.revision.max(revision);
         match *self.changes.entry(revision).or_insert(change) {

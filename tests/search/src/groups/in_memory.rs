@@ -1,10 +1,11 @@
-//! A group whose list is a state machine in memory.
+//! A group that is a state machine in memory.
 //!
 //! Unlike those of a store, its queries run on the driver's task. So a slow one delays the group's messages, timers and other
 //! requests, and a fault that begins meanwhile hits the member in the middle of a turn.
 
+use super::member::check_space;
 use super::protocol::{Call, Failure, GroupStatus, Method, Query, Reply, Response};
-use super::store::Append;
+use super::state::{Command, State};
 use futures_util::future::join_all;
 use quorate::{
     GroupId, Index, Node, Reads, Replica, RequestError, RoleName, SnapshotFormat, StartError,
@@ -17,27 +18,26 @@ use std::time::Duration;
 const STEP_MS: u64 = 100;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Numbers(Vec<u64>);
+pub(super) struct Numbers(Vec<u64>);
 
 wire_by_serde!(Numbers);
 
-impl StateMachine for Numbers {
-    type Command = Append;
+impl StateMachine for State {
+    type Command = Command;
     /// The duration of the query, in milliseconds.
     type Query = u64;
-    /// The whole list.
+    /// The whole list for a query, and only the answer for a command.
     type Response = Numbers;
 
-    fn apply(&mut self, _: Index, append: &Append) -> Numbers {
-        self.0.push(append.number);
-        self.clone()
+    fn apply(&mut self, _: Index, command: &Command) -> Numbers {
+        Numbers(vec![self.execute(command) as u64])
     }
 
     fn query(&self, work_ms: &u64) -> Numbers {
         for done_ms in (0..*work_ms).step_by(STEP_MS as usize) {
             std::thread::sleep(Duration::from_millis(STEP_MS.min(work_ms - done_ms)));
         }
-        self.clone()
+        Numbers(self.numbers.clone())
     }
 
     fn snapshots() -> Option<SnapshotFormat<Self>> {
@@ -46,7 +46,7 @@ impl StateMachine for Numbers {
 }
 
 #[derive(Clone)]
-pub(super) struct InMemory(Replica<Numbers>);
+pub(super) struct InMemory(Replica<State>);
 
 impl InMemory {
     /// Starts the group with the members of `first`.
@@ -55,9 +55,10 @@ impl InMemory {
         first: &Replica<S>,
         reads: Reads,
     ) -> Result<Self, StartError> {
-        let (tuning, genesis) = (Tuning::default(), Numbers::default());
+        let (tuning, genesis) = (Tuning::default(), State::default());
         let replica = Replica::start_with(node, GroupId(2), tuning, reads, genesis)?;
         replica.follow_members_of(first);
+        replica.run_timers(|it| &it.leases, Command::Tick);
         let starting = replica.clone();
         // `ready` answers without waiting only after it has succeeded once.
         task::spawn_in_test(async move {
@@ -78,12 +79,15 @@ impl InMemory {
         }
     }
 
+    pub(super) async fn submit(&self, command: Command) -> Result<usize, Failure> {
+        check_space(&command, self.0.check_space())?;
+        Ok(self.0.apply(command).await?.0[0] as usize)
+    }
+
     pub(super) async fn call(&self, call: Call) -> Reply {
         Ok(match call {
             Call::Apply(appends) => {
-                let space = self.0.node().check_space();
-                space.map_err(|error| Failure::Refused(error.to_string()))?;
-                let apply = async |append| Ok(self.0.apply(append).await?.0.len() - 1);
+                let apply = |append| self.submit(Command::Append(append));
                 Response::Applied(join_all(appends.into_iter().map(apply)).await)
             }
             Call::Read => Response::Numbers(self.0.query(0).await?.0),

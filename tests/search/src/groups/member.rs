@@ -2,17 +2,19 @@
 
 use super::in_memory::InMemory;
 use super::protocol::{self, Call, Failure, GroupStatus, Reply, Request, Response};
-use super::store::{List, Position, Switches};
+use super::state::{Command, Work};
+use super::store::{Answer, List, Switches};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::task;
 use quorate::{
-    GroupId, GroupSet, GroupSetError, MembershipStatus, Node, NodeId, NodeOptions, NotReady,
-    Outcome, Reads, RequestError, RestoreError, RoleName, SessionId,
+    DiskFull, GroupId, GroupSet, GroupSetError, MembershipStatus, Node, NodeId, NodeOptions,
+    NotReady, Outcome, Reads, RequestError, RestoreError, RoleName, SessionId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 use std::sync::{Arc, OnceLock};
@@ -27,17 +29,28 @@ pub(super) const MEMBERS: usize = 3;
 /// Longer than two slow syncs, which the store needs for one of its own.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The time for which a request waits for a store in a run with overload. It exceeds the backlog, because a caller that gives up
+/// loses its place.
+pub(super) const OVERLOAD_WAIT: Duration = Duration::from_secs(10);
+
+/// The pause of a worker after an error.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
 /// The program's only argument, in JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Settings {
     pub(super) node: usize,
     pub(super) data: PathBuf,
+    /// The addresses of all members for their peers.
+    pub(super) peers: Vec<SocketAddr>,
+    pub(super) client: SocketAddr,
     pub(super) switches: Switches,
+    pub(super) max_wait: Duration,
     pub(super) log_bytes: u64,
     pub(super) balances_leaders: bool,
     pub(super) lease_reads: bool,
     /// Whether the member also runs the group [`protocol::IN_MEMORY`].
-    pub(super) slow_queries: bool,
+    pub(super) in_memory: bool,
     /// Restores the data directory from the other members, and exits.
     pub(super) restores: bool,
 }
@@ -83,8 +96,7 @@ fn exit(reason: &str) -> ! {
 async fn run(settings: Settings) -> Result<(), StoreError> {
     let mut terminate = signal(SignalKind::terminate())?;
     let id = |node| NodeId(node as u32 + 1);
-    let peer = |node| protocol::address(node, protocol::PEER_PORT).to_string();
-    let members = (0..MEMBERS).map(|node| (id(node), peer(node)));
+    let members = (0..MEMBERS).map(|node| (id(node), settings.peers[node].to_string()));
     let options = NodeOptions::new("search", id(settings.node), members, &settings.data);
     if settings.restores {
         let node = match Node::restore(options).await {
@@ -97,8 +109,7 @@ async fn run(settings: Settings) -> Result<(), StoreError> {
     }
     let node = Node::open(options).await?;
     let member = Member::start(&node, &settings)?;
-    let address = protocol::address(settings.node, protocol::CLIENT_PORT);
-    let listener = TcpListener::bind(address).await?;
+    let listener = TcpListener::bind(settings.client).await?;
     let serve = async {
         loop {
             task::spawn_in_test(member.clone().serve(listener.accept().await?.0));
@@ -129,7 +140,7 @@ fn start_group(
     options.log_bytes = settings.log_bytes;
     options.reads = settings.reads();
     options.stall_timeout = STALL_TIMEOUT;
-    options.max_wait = STALL_TIMEOUT;
+    options.max_wait = settings.max_wait;
     let switches = Some(settings.switches.clone()).filter(|it| !it.spare(id));
     let list = List::open(&settings.data, dir, switches)?;
     let replica = StoredReplica::start(node, id, options, list)?;
@@ -179,6 +190,25 @@ fn unknown(error: impl ToString) -> Failure {
     Failure::Unknown(error.to_string())
 }
 
+fn not_running() -> Failure {
+    Failure::Refused("the group does not run".to_owned())
+}
+
+/// As the manual advises, refuses the commands that store data while space is short.
+pub(super) fn check_space(command: &Command, space: Result<(), DiskFull>) -> Result<(), Failure> {
+    match command {
+        Command::Append(_) | Command::Fill(..) => {
+            space.map_err(|error| Failure::NoSpace(error.to_string()))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn submit(replica: &Replica, command: Command) -> Result<usize, Failure> {
+    check_space(&command, replica.check_space())?;
+    Ok(replica.apply(command).await?.0)
+}
+
 impl Member {
     fn start(node: &Node, settings: &Settings) -> Result<Self, StoreError> {
         let first = start_group(
@@ -188,6 +218,7 @@ impl Member {
             &settings.data.join("first"),
             settings,
         )?;
+        first.run_timers(|it| &it.state.leases, Command::Tick);
         let first_name = settings
             .switches
             .spare(GroupId(1))
@@ -210,7 +241,7 @@ impl Member {
             })
         })?;
         let start = || InMemory::start(node, first.log(), settings.reads());
-        let in_memory = settings.slow_queries.then(start).transpose()?;
+        let in_memory = settings.in_memory.then(start).transpose()?;
         if settings.balances_leaders {
             node.balance_leaders();
         }
@@ -245,6 +276,21 @@ impl Member {
             .filter(|_| name == protocol::IN_MEMORY)
     }
 
+    async fn submit(&self, name: &str, command: Command) -> Result<usize, Failure> {
+        match self.in_memory(name) {
+            Some(group) => group.submit(command).await,
+            None => submit(&self.group(name).ok_or_else(not_running)?, command).await,
+        }
+    }
+
+    async fn work(self, name: String, work: Work) {
+        while work.switch.exists() {
+            if (self.submit(&name, Command::Work(work.clone())).await).is_err() {
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
     async fn answer(&self, request: Request) -> Reply {
         match request {
             Request::Status(names) => {
@@ -267,12 +313,21 @@ impl Member {
                 Err(error) => Err(unknown(error)),
             },
             Request::Names => self.set.names().await.map(Response::Names).map_err(unknown),
+            Request::Submit(name, command) => {
+                self.submit(&name, command).await.map(Response::Answer)
+            }
+            Request::StartWorkers(name, count, work) => {
+                for _ in 0..count {
+                    task::spawn_in_test(self.clone().work(name.clone(), work.clone()));
+                }
+                Ok(Response::Done)
+            }
             Request::Group(name, call) if let Some(group) = self.in_memory(&name) => {
                 group.call(call).await
             }
             Request::Group(name, call) => match self.group(&name) {
                 Some(replica) => call_group(&replica, call).await,
-                None => Err(Failure::Refused("the group does not run".to_owned())),
+                None => Err(not_running()),
             },
         }
     }
@@ -306,21 +361,22 @@ async fn status(replica: Option<Replica>, is_spared: bool) -> GroupStatus {
 async fn call_group(replica: &Replica, call: Call) -> Reply {
     Ok(match call {
         Call::Apply(appends) => {
-            let space = replica.node().check_space();
-            space.map_err(|error| Failure::Refused(error.to_string()))?;
-            let apply = async |append| Ok(replica.apply(append).await?.0);
+            let apply = |append| submit(replica, Command::Append(append));
             Response::Applied(join_all(appends.into_iter().map(apply)).await)
         }
         Call::OpenSession => Response::Session(replica.new_session().await?.0),
         Call::Write(session, append) => {
-            match replica.apply_in(SessionId(session), 1, append).await? {
-                Outcome::Applied(Position(at)) | Outcome::Repeated(Position(at)) => {
-                    Response::Appended(at)
+            match replica
+                .apply_in(SessionId(session), 1, Command::Append(append))
+                .await?
+            {
+                Outcome::Applied(Answer(at)) | Outcome::Repeated(Answer(at)) => {
+                    Response::Answer(at)
                 }
                 other => return Err(unknown(format!("{other:?}"))),
             }
         }
-        Call::Read => Response::Numbers(replica.query(|it| it.numbers.clone()).await?),
+        Call::Read => Response::Numbers(replica.query(|it| it.state.numbers.clone()).await?),
         Call::Query(_) => unreachable!("the search sends queries only to the group in memory"),
         Call::HandOver => {
             replica.as_leader().hand_over(None).await.map_err(unknown)?;

@@ -1,6 +1,6 @@
 //! The protocol between the search and a member: one line of JSON in each direction, on a connection of its own.
 
-use super::store::Append;
+use super::state::{Append, Command, Work};
 use crate::world::Node;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Write};
@@ -33,6 +33,10 @@ pub(super) enum Request {
     Remove(String),
     Names,
     Group(String, Call),
+    /// Applies a command to a group.
+    Submit(String, Command),
+    /// Starts so many callers. Each sends the work to a group again and again, while its switch exists.
+    StartWorkers(String, usize, Work),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,7 +74,8 @@ pub(super) enum Response {
     Status(Vec<GroupStatus>),
     Names(Vec<String>),
     Session(u64),
-    Appended(usize),
+    /// The answer to a command.
+    Answer(usize),
     /// The position of each command of [`Call::Apply`].
     Applied(Vec<Result<usize, Failure>>),
     Numbers(Vec<u64>),
@@ -93,6 +98,8 @@ pub(super) struct GroupStatus {
 pub(super) enum Failure {
     /// The request has had no effect, and will have none.
     Refused(String),
+    /// The same, for a lack of space.
+    NoSpace(String),
     Unknown(String),
 }
 

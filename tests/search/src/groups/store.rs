@@ -1,5 +1,6 @@
-//! The store of each group: a list of numbers, which reaches its file only with a sync.
+//! The store of each group: its state, which reaches its file only with a sync.
 
+use super::state::{Command, State};
 use quorate::stored::{Batch, Checksum, Store, StoreError};
 use quorate::{BytesMut, GroupId, Wire, wire_by_serde};
 use rustix::io::Errno;
@@ -14,24 +15,16 @@ use std::time::Duration;
 
 const FILE: &str = "list";
 
-/// Appends a number. The response is its position.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Append {
-    pub(super) number: u64,
-    /// Makes the log grow, so that it is cut and members need images.
-    pub(super) padding: String,
-}
-
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Position(pub(super) usize);
+pub(super) struct Answer(pub(super) usize);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Contents {
-    pub(super) numbers: Vec<u64>,
+    pub(super) state: State,
     notes: BTreeMap<u64, Vec<u8>>,
 }
 
-wire_by_serde!(Append, Position, Contents);
+wire_by_serde!(Answer, Contents);
 
 impl Contents {
     fn load(dir: &Path) -> Result<Self, StoreError> {
@@ -116,8 +109,8 @@ impl List {
 }
 
 impl Store for List {
-    type Command = Append;
-    type Response = Position;
+    type Command = Command;
+    type Response = Answer;
     type Reader = Arc<Contents>;
 
     fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
@@ -127,10 +120,7 @@ impl Store for List {
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
         self.switches.iter().try_for_each(Switches::pass)?;
         let mut next = Contents::clone(&self.contents);
-        let notes = batch.run(|_, append| {
-            next.numbers.push(append.number);
-            Ok(Position(next.numbers.len() - 1))
-        })?;
+        let notes = batch.run(|_, command| Ok(Answer(next.state.execute(&command))))?;
         for (key, value) in notes {
             match value {
                 Some(value) => next.notes.insert(key, value),
@@ -160,7 +150,8 @@ impl Store for List {
     }
 
     fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
-        let bytes = Vec::from_iter(self.contents.numbers.iter().flat_map(|it| it.to_le_bytes()));
+        let numbers = self.contents.state.numbers.iter();
+        let bytes = Vec::from_iter(numbers.flat_map(|it| it.to_le_bytes()));
         Ok(Some(Box::new(move || Ok(crc32fast::hash(&bytes)))))
     }
 

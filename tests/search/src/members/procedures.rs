@@ -2,6 +2,7 @@
 
 use super::{Members, Settings, id};
 use crate::deployment::{Check, Hit};
+use crate::guards::{copies, space};
 use crate::world::Node;
 use fastrand::Rng;
 use rustix::process::Signal;
@@ -29,9 +30,6 @@ const RESTORE_SNAPSHOT: &str = "restore a snapshot";
 const NEW_CLUSTER: &str = "new cluster";
 const SWITCH: &str = "switch the protocol";
 const LOST_MAJORITY: &str = "lost majority";
-const FULL_VOLUMES: &str = "full volumes";
-const SHORT_VOLUME: &str = "short volume";
-const REHEARSAL: &str = "rehearse a recovery";
 const DIFFERING_COPY: &str = "differing copy";
 
 #[rustfmt::skip]
@@ -42,18 +40,19 @@ const PROCEDURES: [(&str, Procedure, Needs, Condition); 24] = [
     ("lost disk", Members::lose_disk, Needs::All, |_| true),
     ("older copy", Members::use_older_copy, Needs::All, |_| true),
     ("reverted volume", Members::revert_volume, Needs::All, |_| true),
-    (FULL_VOLUMES, Members::free_volumes, Needs::All, |_| true),
+    (space::NAME, fill_volumes, Needs::All, |_| true),
     (RENEW_DISKS, Members::renew_disks, Needs::All, |_| true),
     ("move a member", Members::move_member, Needs::All, |_| true),
     ("move the cluster", Members::move_cluster, Needs::All, |_| true),
-    (REHEARSAL, Members::rehearse_recovery, Needs::Majority, |_| true),
+    (copies::NAME, |it, rng| copies::perform(it.world, it, rng), Needs::Majority, |_| true),
     (DIFFERING_COPY, Members::repair_differing_copy, Needs::All, |it| it.ap_space),
     (RESTORE_BACKUP, Members::restore_in_place, Needs::Majority, |_| true),
     (RESTORE_SNAPSHOT, Members::restore_in_place, Needs::Majority, |_| true),
     (NEW_CLUSTER, Members::restore_into_new_cluster, Needs::All, |_| true),
     (SWITCH, Members::switch_protocol, Needs::All, |_| true),
     (LOST_MAJORITY, Members::restore_into_new_cluster, Needs::All, |_| true),
-    (SHORT_VOLUME, Members::shorten_leaders_volume, Needs::All, is_raft),
+    // Drawn twice as often on Raft, where a short leader hands over.
+    (space::NAME, fill_volumes, Needs::All, is_raft),
     (HAND_OVER, Members::hand_over, Needs::Majority, is_raft),
     (RESIZE, Members::add_and_remove, Needs::Majority, is_raft),
     (REPLACE, Members::replace, Needs::Majority, is_raft),
@@ -65,7 +64,7 @@ const PROCEDURES: [(&str, Procedure, Needs, Condition); 24] = [
 /// The steps that come before a round's faults. The clients wait until these procedures have ended.
 #[rustfmt::skip]
 const PREPARATIONS: [(&str, Procedure); 7] = [
-    (FULL_VOLUMES, Members::fill_volumes),
+    (space::NAME, |members, rng| space::prepare(members.world, rng)),
     (DIFFERING_COPY, Members::make_copy_differ),
     (RESTORE_BACKUP, |members, rng| members.save_and_spoil("backup", rng)),
     (RESTORE_SNAPSHOT, |members, rng| members.save_and_spoil("kv snapshot", rng)),
@@ -105,6 +104,10 @@ fn is_raft(settings: Settings) -> bool {
     settings.consensus == "raft"
 }
 
+fn fill_volumes(members: &Members, rng: &mut Rng) {
+    space::perform(members.world, members, rng);
+}
+
 pub(super) fn allowed(members: &Members) -> Vec<&'static str> {
     names(members, Needs::LostMember)
 }
@@ -115,9 +118,8 @@ pub(super) fn allowed_without_minority(members: &Members) -> Vec<&'static str> {
 
 fn names(members: &Members, unmet: Needs) -> Vec<&'static str> {
     // Only the simulation can limit the size of a volume, and has hosts for copies.
-    let is_possible = |name: &str| {
-        ![FULL_VOLUMES, SHORT_VOLUME, REHEARSAL].contains(&name) || members.world.site().is_none()
-    };
+    let is_possible =
+        |name: &str| ![space::NAME, copies::NAME].contains(&name) || members.world.site().is_none();
     let allowed = PROCEDURES.iter().filter(|(name, _, needs, allows)| {
         *needs != unmet && allows(members.settings) && is_possible(name)
     });
@@ -129,6 +131,9 @@ pub(super) fn prepare(members: &Members, name: &str, rng: &mut Rng) -> bool {
     let preparation = PREPARATIONS.iter().find(|(other, _)| *other == name);
     if preparation.is_some() || members.settings.services {
         members.workload.write_every_kind(rng);
+    }
+    if name == copies::NAME {
+        members.vacate_address(rng);
     }
     if name == RENEW_DISKS && members.settings.ap_space {
         // The AP spaces reach a restored member in one transfer, which these keys prolong.

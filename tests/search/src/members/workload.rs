@@ -9,8 +9,8 @@
 
 mod bulk;
 mod data;
-mod filling;
 mod following;
+mod guards;
 mod ledger;
 pub(super) mod participant;
 mod stores;
