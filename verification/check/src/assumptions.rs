@@ -1,11 +1,14 @@
-//! The assumptions on which the verdict "holds" rests, in a line for each engine.
+//! The assumptions on which the verdict "holds" rests, each in a line of its own.
 
 use crate::{Engine, Run};
 use quorate_model::note::Note;
 use quorate_model::{Category, DAMAGE_REQUESTS, TIMER_RULE, Verdict};
 
-/// The assumptions in one line. The tables and the report's configurations list all.
-const LISTED_MAX: usize = 12;
+/// Stands for the assumptions that only some searches of an engine make. The tables and the reports list them.
+const OTHERS: &str = "more in some configurations (--tables)";
+
+/// Stands for the faults that simulations leave out, if they differ.
+const DIFFERENT_FAULTS: &str = "the faults that are left out differ (--tables)";
 
 /// The bounds on faults, each with the assumption that a limit of 0 makes.
 const FAULTS: [(&str, Note); 2] = [
@@ -20,17 +23,49 @@ const QUEUES: [&str; 3] = [
     "waiting promises before a step",
 ];
 
-/// A line for each engine, with the assumptions that all its configurations share; empty if there are none. Only the
-/// configurations in which a property holds count. Each assumption names the method or bound that changes it, if any.
+/// A line for each assumption, with the engines that make it; those that limit the result most come first. A search's
+/// assumption is listed if all configurations of its engine share it, and only configurations in which a property holds
+/// count. Each line names the method or bound that changes the assumption, if any.
 ///
-/// An example is ``assumed for liveness: no message is lost (`losses`); every crashed node restarts (`staying_down`)``.
+/// An example is ``assumed for liveness and simulation: every crashed node restarts (`staying_down`)``.
 pub fn assumptions(runs: &[Run]) -> String {
-    let lines = [Engine::Safety, Engine::Liveness].map(|engine| line(runs, engine));
-    lines
-        .into_iter()
-        .chain([simulated(runs)])
-        .flatten()
-        .collect()
+    let mut lines = Lines::default();
+    for engine in [Engine::Safety, Engine::Liveness] {
+        lines.add_searches(runs, engine);
+    }
+    lines.add_simulations(runs);
+    lines.0.sort_by_key(|line| rank(&line.note));
+    let texts = lines.0.iter().map(|line| {
+        let makers = match &line.makers[..] {
+            [first, second, third] => format!("{first}, {second} and {third}"),
+            makers => makers.join(" and "),
+        };
+        let assumption = with_remedy(&line.note, line.engine);
+        format!("assumed for {makers}: {assumption}\n")
+    });
+    texts.collect()
+}
+
+/// How strongly an assumption limits a result; 0 is the most.
+fn rank(note: &Note) -> u8 {
+    match note {
+        // A protocol without any retry or recovery passes under these.
+        Note::NoProgress | Note::Losses { .. } | Note::NoCrashes => 0,
+        // These exclude faults or runs that production can have.
+        Note::Restarts | Note::StayingDown { .. } | Note::RestartsExcept { .. } => 2,
+        Note::Ordered | Note::OrderedWithoutLosses | Note::NoDuplicates => 2,
+        Note::CutOff | Note::OverfullCutOff | Note::Continued | Note::PlainContinued => 2,
+        Note::FaultsEnd | Note::FaultsLeftOut { .. } | Note::NotEncoded => 3,
+        Note::Other(text) if text == DIFFERENT_FAULTS => 3,
+        Note::IntactDisks | Note::NoLostDisks | Note::NoDamagedRecords | Note::OneLostDisk => 3,
+        // Nearly every check makes these.
+        Note::FairScheduling | Note::DefaultDrift | Note::BoundedQueues | Note::OwnMessages => 4,
+        // This one only adds runs.
+        Note::NoDurations => 5,
+        Note::Other(text) if text == OTHERS => 6,
+        // The rest are particular to a model, so its reader expects them least.
+        _ => 1,
+    }
 }
 
 /// The assumption with the method or bound that changes it in `engine`.
@@ -44,6 +79,8 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
         (Note::NeverCrashing { .. }, _) => "`never_crashing`",
         (Note::DefaultDrift | Note::Drift { .. }, _) => "`drifting`",
         (Note::NoDurations, _) => "`timer_waits_for`",
+        (Note::AmbiguousAnswers, _) => "`ending_requests`",
+        (Note::OrderUntested, _) => "`Checks::simulation`",
         (Note::HeldBack { .. }, _) => "`fires`",
         (Note::FairScheduling | Note::RestartsExcept { .. }, _) => "`fair`",
         (Note::IntactDisks, Engine::Safety) => "`losing_disks`, `damaging_records`",
@@ -55,31 +92,64 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
     format!("{note} ({remedy})")
 }
 
-/// The line for simulations. It also names the assumptions that only some of them make.
-fn simulated(runs: &[Run]) -> Option<String> {
-    let runs = runs.iter().filter(|run| run.engine == Engine::Simulation);
-    let runs = Vec::from_iter(runs.filter(|run| run.has_claim()));
-    let notes = Vec::from_iter(runs.iter().flat_map(|run| run.premises()));
-    let mut parts = Vec::new();
-    for note in &notes {
-        let part = match (notes.iter().filter(|other| *other == note).count(), note) {
-            (count, _) if count == runs.len() => with_remedy(note, Engine::Simulation),
-            (_, Note::FaultsLeftOut { .. }) => {
-                "the faults that are left out differ (--tables)".to_owned()
-            }
-            (count, _) => {
-                let note = with_remedy(note, Engine::Simulation);
-                format!("{note} in {count} of {} simulations", runs.len())
-            }
-        };
-        if !parts.contains(&part) {
-            parts.push(part);
-        }
-    }
-    (!parts.is_empty()).then(|| format!("assumed for simulation: {}\n", parts.join("; ")))
+/// The assumptions of a check, each once.
+#[derive(Default)]
+struct Lines(Vec<Line>);
+
+struct Line {
+    note: Note,
+    /// The first engine that makes the assumption, whose remedy is named.
+    engine: Engine,
+    /// All engines that make it, in words.
+    makers: Vec<String>,
 }
 
-fn line(runs: &[Run], engine: Engine) -> Option<String> {
+impl Lines {
+    fn add(&mut self, note: Note, engine: Engine, maker: &str) {
+        match self.0.iter_mut().find(|line| line.note == note) {
+            Some(line) if line.makers.iter().any(|known| known == maker) => {}
+            Some(line) => line.makers.push(maker.to_owned()),
+            None => self.0.push(Line {
+                note,
+                engine,
+                makers: vec![maker.to_owned()],
+            }),
+        }
+    }
+
+    fn add_searches(&mut self, runs: &[Run], engine: Engine) {
+        for note in shared_by_searches(runs, engine) {
+            self.add(note, engine, engine.text());
+        }
+    }
+
+    /// Also adds the assumptions that only some simulations make.
+    fn add_simulations(&mut self, runs: &[Run]) {
+        let engine = Engine::Simulation;
+        let runs = runs.iter().filter(|run| run.engine == engine);
+        let runs = Vec::from_iter(runs.filter(|run| run.has_claim()));
+        let notes = Vec::from_iter(runs.iter().flat_map(|run| run.premises()));
+        for note in &notes {
+            match (notes.iter().filter(|other| *other == note).count(), note) {
+                (count, _) if count == runs.len() => self.add(note.clone(), engine, engine.text()),
+                (_, Note::FaultsLeftOut { .. }) => {
+                    self.add(
+                        Note::Other(DIFFERENT_FAULTS.to_owned()),
+                        engine,
+                        engine.text(),
+                    );
+                }
+                (count, _) => {
+                    let some = format!("{count} of {} simulations", runs.len());
+                    self.add(note.clone(), engine, &some);
+                }
+            }
+        }
+    }
+}
+
+/// The assumptions that all searches of `engine` make or that are always listed, and [`OTHERS`] if some make more.
+fn shared_by_searches(runs: &[Run], engine: Engine) -> Vec<Note> {
     let runs = runs
         .iter()
         .filter(|run| run.engine == engine && run.has_claim());
@@ -89,8 +159,10 @@ fn line(runs: &[Run], engine: Engine) -> Option<String> {
     for premise in each.iter().flatten() {
         let mut all = runs.iter().zip(&each);
         if !shared.contains(premise)
-            && all
-                .all(|(run, premises)| premises.contains(premise) || run.is_unaffected_by(premise))
+            && (is_always_listed(premise)
+                || all.all(|(run, premises)| {
+                    premises.contains(premise) || run.is_unaffected_by(premise)
+                }))
         {
             shared.push(premise.clone());
         }
@@ -112,20 +184,21 @@ fn line(runs: &[Run], engine: Engine) -> Option<String> {
             .map(|(_, premise)| premise.clone())
             .filter(|one| !shared.contains(one)),
     );
-    // Losses come first, because a protocol without any retry passes if there are none.
-    shared.sort_by_key(|premise| (!premise.limits_losses(), is_of_every_search(premise)));
-    let more = shared.len().saturating_sub(LISTED_MAX);
-    shared.truncate(LISTED_MAX);
-    let rest = match (more, has_others) {
-        (0, false) => None,
-        (0, true) if shared.is_empty() => Some("differs by configuration (--tables)".to_owned()),
-        (0, true) => Some("more in some configurations (--tables)".to_owned()),
-        (_, false) => Some(format!("and {more} more, which --tables lists")),
-        (_, true) => Some("and more, which --tables lists".to_owned()),
-    };
-    let mut shared = Vec::from_iter(shared.iter().map(|note| with_remedy(note, engine)));
-    shared.extend(rest);
-    (!shared.is_empty()).then(|| format!("assumed for {}: {}\n", engine.text(), shared.join("; ")))
+    shared.sort_by_key(|note| !note.limits_losses());
+    shared.extend(has_others.then(|| Note::Other(OTHERS.to_owned())));
+    shared
+}
+
+/// Whether the assumption is easily overlooked and can hide a bug, so that it is listed even if only one search makes it.
+fn is_always_listed(premise: &Note) -> bool {
+    matches!(
+        premise,
+        Note::AmbiguousAnswers
+            | Note::OrderUntested
+            | Note::SampledTicks
+            | Note::Lookalikes
+            | Note::SameInputs
+    )
 }
 
 /// Whether every search makes this assumption, although only those to which it matters have the note.

@@ -7,7 +7,7 @@ use crate::plan::{Assignments, Plan};
 use crate::safety::SafetyTask;
 use crate::simulation::{Searched, SimulationTask};
 use crate::tuned::Tuned;
-use crate::{CheckError, Engine, Run, Shard};
+use crate::{CheckError, Engine, LeftOut, Run, Shard};
 use quorate_machine::Machine;
 use quorate_model::{
     Bound, Configuration, Counterexample, Declared, Explorable, LivenessCheck, Protocol, Replay,
@@ -230,6 +230,7 @@ pub struct Checks {
     promise: String,
     tour: Option<String>,
     playground: Option<Box<dyn FnOnce() -> Tuned>>,
+    small: Option<fn() -> Box<dyn Configuration>>,
     is_optional: bool,
     step_budget: Option<u64>,
     tasks: Vec<Box<dyn Task>>,
@@ -239,6 +240,7 @@ pub struct Checks {
     searched: Searched,
     pub(crate) assignments: Assignments,
     pub(crate) rules: Vec<LinkedRules>,
+    pub(crate) left_out: Vec<LeftOut>,
 }
 
 impl Checks {
@@ -251,6 +253,7 @@ impl Checks {
             promise: String::new(),
             tour: None,
             playground: None,
+            small: None,
             is_optional: false,
             step_budget: None,
             tasks: Vec::new(),
@@ -258,6 +261,7 @@ impl Checks {
             searched: Searched::default(),
             assignments: Assignments::default(),
             rules: Vec::new(),
+            left_out: Vec::new(),
         }
     }
 
@@ -306,6 +310,31 @@ impl Checks {
     ) -> Self {
         self.playground = Some(Box::new(move || Tuned::playground(make(), about)));
         self
+    }
+
+    /// The configuration with which stateright's explorer opens, because it cannot search a playground. A request must
+    /// complete in it, and its search must take only seconds without optimisation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn small(mut self, make: fn() -> Box<dyn Configuration>) -> Self {
+        self.small = Some(make);
+        self
+    }
+
+    /// Whether the protocol has a [small](Checks::small) configuration.
+    #[doc(hidden)]
+    pub fn has_small(&self) -> bool {
+        self.small.is_some()
+    }
+
+    /// The checks for stateright's explorer, which also have the [small](Checks::small) configuration, as their tour.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_small(self) -> Self {
+        match self.small.map(|make| make()) {
+            Some(small) => self.tour(small.title()).task(SafetyTask::new(small)),
+            None => self,
+        }
     }
 
     /// The checks for the explorer, which have the playground as their last task.

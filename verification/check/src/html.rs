@@ -4,7 +4,7 @@ use crate::conclusion::{extent, verdict};
 use crate::matrix::{counted, grouped, rows};
 use crate::table::{bounds, coverage};
 use crate::write::slug;
-use crate::{Evidence, Finding, Run, passed, undecided};
+use crate::{Evidence, Finding, Outputs, Run, passed, undecided};
 use quorate_model::{Verdict, escape};
 use std::fmt::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -21,9 +21,14 @@ macro_rules! put {
     };
 }
 
-/// Runs as one page, written at the moment `now`.
-pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramOf<'_>) -> String {
-    let mut out = String::new();
+/// The outputs as one page, written at the moment `now`.
+pub(crate) fn html(
+    title: &str,
+    now: SystemTime,
+    outputs: &Outputs<'_>,
+    diagram: DiagramOf<'_>,
+) -> String {
+    let (mut out, runs) = (String::new(), outputs.runs);
     let (title, date, version) = (escape(title), date(now), env!("CARGO_PKG_VERSION"));
     put!(
         out,
@@ -40,6 +45,7 @@ pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramO
     for line in crate::covered(runs).lines() {
         put!(out, "<p>{}</p>", escape(line));
     }
+    left_out(&mut out, outputs);
     assumptions(&mut out, runs);
     let protocols = || runs.chunk_by(|one, other| one.protocol == other.protocol);
     out.push_str("<nav>\n");
@@ -72,6 +78,24 @@ pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramO
     }
     out.push_str("</body>\n</html>\n");
     out
+}
+
+/// A folded list for each protocol and reason.
+fn left_out(out: &mut String, outputs: &Outputs<'_>) {
+    for group in outputs.groups() {
+        put!(
+            out,
+            "<details><summary>left out of {}: {} ({})</summary><ul>",
+            escape(group.protocol),
+            counted(group.checks.len() as u64, "checks"),
+            escape(group.reason),
+        );
+        for check in group.checks {
+            let engine = check.engine.text();
+            put!(out, "<li>{engine}: {}</li>", escape(&check.part));
+        }
+        out.push_str("</ul></details>\n");
+    }
 }
 
 fn assumptions(out: &mut String, runs: &[Run]) {

@@ -1,7 +1,8 @@
 //! Runs as JUnit XML, which continuous integration shows.
 
 use crate::conclusion::narrowed;
-use crate::{Finding, Run};
+use crate::left_out::Group;
+use crate::{Finding, Outputs, Run};
 use quorate_model::note::texts;
 use quorate_model::{Stop, Verdict, escape};
 use std::fmt::Write;
@@ -11,12 +12,41 @@ use std::fmt::Write;
 /// A counterexample is the text of its failure; a property that could not be decided is an error, because CI systems
 /// count a skipped test as a pass.
 pub fn junit(runs: &[Run]) -> String {
-    let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n");
-    for run in runs {
-        suite(&mut out, run);
+    Outputs::new(runs, &[]).junit()
+}
+
+impl Outputs<'_> {
+    /// Like [`junit()`]. Each check that was left out is a skipped case, in a suite for its protocol and reason.
+    pub fn junit(&self) -> String {
+        let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n");
+        for run in self.runs {
+            suite(&mut out, run);
+        }
+        for group in self.groups() {
+            skipped_suite(&mut out, &group);
+        }
+        out.push_str("</testsuites>\n");
+        out
     }
-    out.push_str("</testsuites>\n");
-    out
+}
+
+fn skipped_suite(out: &mut String, group: &Group<'_>) {
+    let (protocol, reason) = (escape(group.protocol), escape(group.reason));
+    let title = format!("{protocol}, left out: {reason}");
+    let count = group.checks.len();
+    // Writing to a string cannot fail.
+    let _ = writeln!(
+        out,
+        "  <testsuite name=\"{title}\" tests=\"{count}\" failures=\"0\" errors=\"0\" skipped=\"{count}\" time=\"0\">"
+    );
+    for check in &group.checks {
+        let (part, engine) = (escape(&check.part), check.engine.text());
+        let _ = writeln!(
+            out,
+            "    <testcase classname=\"{title}\" name=\"{part}, {engine}\" time=\"0\"><skipped message=\"{reason}\"/></testcase>"
+        );
+    }
+    out.push_str("  </testsuite>\n");
 }
 
 fn suite(out: &mut String, run: &Run) {

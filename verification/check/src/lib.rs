@@ -65,6 +65,7 @@ mod features;
 mod html;
 mod in_test;
 mod junit;
+mod left_out;
 pub mod link;
 mod liveness;
 mod markdown;
@@ -82,6 +83,7 @@ mod simulation;
 mod table;
 mod tuned;
 mod undecided;
+mod wrap;
 mod write;
 
 pub use actors::{ActorCounts, ActorSelection};
@@ -104,6 +106,8 @@ pub use entry::Entry;
 pub use features::{Feature, missing_overlaps, overlaps};
 pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;
+#[doc(hidden)]
+pub use left_out::{LeftOut, Outputs};
 pub use markdown::Markdown;
 #[doc(hidden)]
 pub use matrix::grouped;
@@ -122,6 +126,8 @@ pub use tuned::PLAYGROUND;
 pub use undecided::undecided;
 #[doc(hidden)]
 pub use undecided::undecided_reasons;
+#[doc(hidden)]
+pub use wrap::wrapped;
 #[doc(hidden)]
 pub use write::stem as file_stem;
 pub use write::{

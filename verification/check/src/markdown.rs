@@ -2,7 +2,7 @@
 
 use crate::conclusion::narrowed;
 use crate::matrix::{Row, counted, rows};
-use crate::{Engine, Run};
+use crate::{Engine, Outputs, Run};
 use std::fmt::{self, Display};
 
 /// Runs as Markdown: a list of what was [covered](crate::covered()), and a table. Each property that must hold has a
@@ -55,6 +55,22 @@ impl Display for Markdown<'_> {
             writeln!(f, "\n{line}")?;
         }
         Ok(())
+    }
+}
+
+impl Outputs<'_> {
+    /// The [`Markdown`] of the runs, and a table of the checks that were left out.
+    pub(crate) fn markdown(&self) -> String {
+        let mut text = Markdown(self.runs).to_string();
+        if !self.left_out.is_empty() {
+            text += "\n| protocol | left out | engine | reason |\n|---|---|---|---|\n";
+        }
+        for check in &self.left_out {
+            let (part, reason) = (cell(&check.part), cell(&check.reason));
+            let (protocol, engine) = (&check.protocol, check.engine.text());
+            text += &format!("| {protocol} | {part} | {engine} | {reason} |\n");
+        }
+        text
     }
 }
 

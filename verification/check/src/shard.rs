@@ -63,13 +63,27 @@ impl Shard {
     /// This shard's part of the checks. Tasks that cannot [split](crate::Task::split) their work are dealt out in turn.
     /// Protocols without a task in this shard are left out.
     pub fn select(self, mut all: Vec<Checks>) -> Vec<Checks> {
-        let mut turns = (0..self.count).cycle();
-        for checks in &mut all {
-            let tasks = checks.tasks_mut();
-            tasks.retain_mut(|task| task.split(self) || turns.next() == Some(self.index));
-        }
+        self.restrict(&mut all);
         all.retain(|checks| !checks.tasks().is_empty());
         all
+    }
+
+    /// Like [`Shard::select`], but keeps every protocol, with a record of the work that belongs to other shards.
+    #[doc(hidden)]
+    pub fn restrict(self, all: &mut [Checks]) {
+        let mut turns = (0..self.count).cycle();
+        for checks in all {
+            for mut task in std::mem::take(checks.tasks_mut()) {
+                let is_split = task.split(self);
+                if is_split && self.count > 1 {
+                    checks.leave_out(task.engine(), task.part(), "partly in other shards");
+                }
+                match is_split || turns.next() == Some(self.index) {
+                    true => checks.tasks_mut().push(task),
+                    false => checks.leave_out(task.engine(), task.part(), "in another shard"),
+                }
+            }
+        }
     }
 }
 

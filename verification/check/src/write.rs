@@ -1,7 +1,7 @@
 //! Runs as files.
 
 use crate::html::html;
-use crate::{Engine, Evidence, Finding, Markdown, Run, junit};
+use crate::{Engine, Evidence, Finding, Outputs, Run};
 use quorate_model::{Counterexample, Trace, Verdict};
 use std::collections::HashSet;
 use std::fs;
@@ -29,23 +29,33 @@ pub fn write_diagrams(runs: &[Run], directory: &Path) -> io::Result<Vec<PathBuf>
 ///
 /// If the directory cannot be made or a file not written.
 pub fn write_report(title: &str, runs: &[Run], directory: &Path) -> io::Result<PathBuf> {
-    fs::create_dir_all(directory)?;
-    draw(runs, &directory.join("diagrams"), |_| true)?;
-    write_counterexamples(runs, &directory.join("counterexamples"))?;
-    let traces = named_traces(runs);
-    let diagram = |_: &Run, finding: &Finding| {
-        let named = traces
-            .iter()
-            .find(|one| std::ptr::eq(one.finding, finding))?;
-        Some(format!("diagrams/{}.svg", named.stem))
-    };
-    let page = directory.join("index.html");
-    fs::write(&page, html(title, SystemTime::now(), runs, &diagram))?;
-    fs::write(directory.join("junit.xml"), junit(runs))?;
-    fs::write(directory.join("table.md"), Markdown(runs).to_string())?;
-    let json = serde_json::to_string_pretty(runs)?;
-    fs::write(directory.join("report.json"), json)?;
-    Ok(page)
+    Outputs::new(runs, &[]).write_report(title, directory)
+}
+
+impl Outputs<'_> {
+    /// Like [`write_report`]. Each file also names the checks that were left out.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_report`].
+    pub fn write_report(&self, title: &str, directory: &Path) -> io::Result<PathBuf> {
+        fs::create_dir_all(directory)?;
+        draw(self.runs, &directory.join("diagrams"), |_| true)?;
+        write_counterexamples(self.runs, &directory.join("counterexamples"))?;
+        let traces = named_traces(self.runs);
+        let diagram = |_: &Run, finding: &Finding| {
+            let named = traces
+                .iter()
+                .find(|one| std::ptr::eq(one.finding, finding))?;
+            Some(format!("diagrams/{}.svg", named.stem))
+        };
+        let page = directory.join("index.html");
+        fs::write(&page, html(title, SystemTime::now(), self, &diagram))?;
+        fs::write(directory.join("junit.xml"), self.junit())?;
+        fs::write(directory.join("table.md"), self.markdown())?;
+        fs::write(directory.join("report.json"), self.json()?)?;
+        Ok(page)
+    }
 }
 
 fn draw(

@@ -13,6 +13,7 @@ mod inputs;
 pub(crate) mod progress;
 mod replay;
 mod results;
+mod selection;
 #[cfg(test)]
 mod tests;
 
@@ -26,8 +27,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Shard, StepBudget, Table, assumptions, conclusion, covered,
-    junit, passed, undecided, write_counterexamples_with_runs, write_diagrams, write_report,
+    Checks, Engine, LeftOut, Outputs, Run, Settings, Shard, StepBudget, Table, assumptions,
+    conclusion, covered, passed, undecided, wrapped, write_counterexamples_with_runs,
+    write_diagrams,
 };
 use quorate_model::Search;
 
@@ -40,7 +42,7 @@ use crate::bounds::BoundArgs;
 use crate::interrupt::on_interrupt;
 use crate::invocation::{program, quoted};
 use crate::output::stdout;
-use crate::protocols::{Protocols, ScopeName, chosen, named, some_titles};
+use crate::protocols::{Protocols, ScopeName};
 use crate::{Failure, Outcome};
 
 /// Runs of each simulation.
@@ -196,6 +198,10 @@ pub struct CheckArgs {
     /// What is printed of known-bad designs: nothing unless their protocol is named.
     #[arg(skip)]
     descriptions: Descriptions,
+
+    /// The checks of the scope that these options do not run.
+    #[arg(skip)]
+    left_out: Vec<LeftOut>,
 }
 
 fn help() -> String {
@@ -235,7 +241,7 @@ impl CheckArgs {
             );
         }
         if self.list {
-            return list(&all).map(|()| Outcome::Holds);
+            return list(&all, &self.actor_list_note()).map(|()| Outcome::Holds);
         }
         if let Some(file) = &self.replay {
             return replay(file, all, self.timeout.map(Duration::from_secs));
@@ -255,49 +261,6 @@ impl CheckArgs {
             }
             _ => Ok(outcome),
         }
-    }
-
-    /// What the options name.
-    fn wanted(&self, protocols: Protocols<'_>) -> Result<Vec<Checks>, Failure> {
-        let all = self.chosen(protocols)?.into_iter();
-        let all = all.map(|checks| self.with_actors(self.selected(checks), protocols));
-        let all = all.collect::<Result<Vec<_>, _>>()?.into_iter();
-        let mut all: Vec<Checks> = all.filter(|checks| !checks.tasks().is_empty()).collect();
-        if all.is_empty() {
-            return Err(self.nothing(protocols));
-        }
-        self.bounds.apply(&mut all)?;
-        if self.no_symmetry {
-            all.iter_mut().for_each(Checks::ignore_symmetry);
-        }
-        self.checkpoint
-            .apply(&mut all, self.scope, self.protocol.as_deref());
-        Ok(self.shard.unwrap_or_default().select(all))
-    }
-
-    fn chosen(&self, protocols: Protocols<'_>) -> Result<Vec<Checks>, Failure> {
-        chosen(protocols(self.scope.into()), self.protocol.as_deref())
-    }
-
-    /// The tasks of a protocol that the options select.
-    fn selected(&self, checks: Checks) -> Checks {
-        named(checks, self.configuration.as_deref().unwrap_or_default()).only(|task| {
-            let mut engines = self.engine.iter().filter_map(|name| name.engine());
-            self.engine.is_empty() || engines.any(|engine| engine == task.engine())
-        })
-    }
-
-    /// Why there is nothing to do.
-    fn nothing(&self, protocols: Protocols<'_>) -> Failure {
-        let known = self.chosen(protocols).unwrap_or_default();
-        let unlinked = String::from_iter(known.iter().map(Checks::unlinked_notes));
-        eprint!("{unlinked}");
-        let known = known.iter().flat_map(Checks::tasks);
-        let known: Vec<&str> = known.map(|task| task.part()).collect();
-        Failure::Usage(format!(
-            "no check in this scope matches these options; configurations are: {}",
-            some_titles(&known, self.protocol.as_deref(), self.scope)
-        ))
     }
 
     fn look(&self, all: Vec<Checks>, interrupt: &Arc<AtomicBool>) -> Results {
@@ -370,7 +333,7 @@ impl CheckArgs {
         let runs = &results.runs[..];
         // Files go first: standard output may be a pipe that is closed early.
         let (files, failures) = self.write(runs);
-        let printed = self.print(results, &files, is_interrupted);
+        let printed = self.print(&mut stdout(), results, &files, is_interrupted);
         for failure in &failures {
             eprintln!("{}: {failure}", program());
         }
@@ -386,6 +349,7 @@ impl CheckArgs {
 
     /// Writes every file that can be written; returns the lines that name diagrams and report, and the failures.
     fn write(&self, runs: &[Run]) -> (Vec<String>, Vec<Failure>) {
+        let outputs = Outputs::new(runs, &self.left_out);
         let (mut lines, mut failures) = (Vec::new(), Vec::new());
         let mut failed = |attempt: &str, path: &Path, error: io::Error| {
             let attempt = format!("{attempt} {}", path.display());
@@ -406,19 +370,19 @@ impl CheckArgs {
             let shard = self.shard.map(|shard| format!(", shard {shard}"));
             let (scope, shard) = (self.scope.text(), shard.unwrap_or_default());
             let title = format!("{} check, scope {scope}{shard}", program());
-            match write_report(&title, runs, directory) {
+            match outputs.write_report(&title, directory) {
                 Ok(page) => lines.push(format!("report: {}", page.display())),
                 Err(error) => failed("writing the report to", directory, error),
             }
         }
         if let Some(file) = &self.json {
-            let json = serde_json::to_string_pretty(runs).map_err(io::Error::from);
+            let json = outputs.json().map_err(io::Error::from);
             if let Err(error) = json.and_then(|json| write_file(file, &json)) {
                 failed("writing", file, error);
             }
         }
         if let Some(file) = &self.junit
-            && let Err(error) = write_file(file, &junit(runs))
+            && let Err(error) = write_file(file, &outputs.junit())
         {
             failed("writing", file, error);
         }
@@ -450,9 +414,19 @@ impl CheckArgs {
         engines.chain(names).collect()
     }
 
-    fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {
+    fn print(
+        &self,
+        out: &mut impl Write,
+        results: &Results,
+        files: &[String],
+        is_interrupted: bool,
+    ) -> io::Result<()> {
         let runs = &results.runs[..];
-        let mut out = stdout();
+        // This list can be long, so it precedes the counterexamples and the verdict.
+        let outputs = Outputs::new(runs, &self.left_out);
+        if outputs.left_out_count() > 0 {
+            writeln!(out, "{}", outputs.left_out_text(self.tables))?;
+        }
         let designs = refuted(runs, &self.descriptions);
         write!(out, "{designs}")?;
         // The last line is the only summary that a single refuted design needs.
@@ -461,7 +435,7 @@ impl CheckArgs {
             true => writeln!(out, "scope {}\n\n{}", self.scope.text(), Table(runs))?,
             false => {
                 if !is_one_design {
-                    results.write_rest(&mut out)?;
+                    results.write_rest(out)?;
                 }
                 if runs.iter().any(Run::omits_steps) {
                     writeln!(
@@ -481,8 +455,13 @@ impl CheckArgs {
         write!(out, "{}", undecided(runs))?;
         write!(out, "{}", checkpoint::notes(runs))?;
         if !runs.is_empty() {
-            let (covered, assumed) = (covered(runs), assumptions(runs));
-            writeln!(out, "{covered}{assumed}{}", conclusion(runs))?;
+            let left_out = match outputs.left_out_count() {
+                0 => String::new(),
+                1 => "left out: 1 check, listed above\n".to_owned(),
+                count => format!("left out: {count} checks, listed above\n"),
+            };
+            let limits = wrapped(&(covered(runs) + &left_out + &assumptions(runs)));
+            writeln!(out, "{limits}{}", conclusion(runs))?;
         }
         if is_interrupted {
             writeln!(out, "interrupted: this is what is known so far")?;
@@ -491,7 +470,7 @@ impl CheckArgs {
     }
 }
 
-fn list(all: &[Checks]) -> Result<(), Failure> {
+fn list(all: &[Checks], note: &str) -> Result<(), Failure> {
     let mut out = stdout();
     let print = |error| Failure::local("printing the list")(error);
     for checks in all {
@@ -514,6 +493,7 @@ fn list(all: &[Checks]) -> Result<(), Failure> {
             }
         }
     }
+    write!(out, "{}", wrapped(note)).map_err(print)?;
     let scopes = ScopeName::value_variants().iter();
     let scopes: Vec<_> = scopes.map(|scope| scope.text()).collect();
     writeln!(out, "scopes: {}", scopes.join(", ")).map_err(print)

@@ -174,6 +174,8 @@ sentences! {
         NoSymmetry { why: String } = "no symmetry reduction, because {why}",
         /// Different values had the same hash.
         IncompleteHash { effect: String } = "`Hash` omits a field: {effect}",
+        /// A search on a network with fewer behaviours than the protocol's own has no example of a `sometimes` property.
+        NotReached { property: String } = "this network need not reach `{property}`",
         /// A liveness search compares only a part of each state.
         SameStates { but_for: String } = "states are the same except for {but_for}",
 
@@ -234,6 +236,7 @@ impl Note {
                 | Note::Narrowed { .. }
                 | Note::NoSymmetry { .. }
                 | Note::IncompleteHash { .. }
+                | Note::NotReached { .. }
                 | Note::Lossy { .. }
                 | Note::Symmetry { .. }
         );

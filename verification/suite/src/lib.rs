@@ -47,10 +47,7 @@ pub fn checks(scope: Scope) -> Vec<Checks> {
             checks.renamed(*earlier, *present)
         });
         let checks = quorate_link::add(playgrounds::add(checks, protocol), scope);
-        match Mutants::of(protocol.name, scope) {
-            Some(mutants) => checks.task(mutants),
-            None => checks,
-        }
+        Mutants::add(checks, protocol.name, scope)
     });
     each.collect()
 }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use quorate_check::{CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Task};
+use quorate_check::{
+    CheckError, Checks, Count, Engine, Evidence, Finding, Progress, Run, Settings, Task,
+};
 use quorate_model::{Bound, Scope, Stop, Verdict};
 
 /// The mutants of a protocol.
@@ -16,17 +18,26 @@ pub(super) struct Mutants {
 }
 
 impl Mutants {
-    /// Those that belong to the scope, if there are any and the source tree is there.
-    pub(super) fn of(protocol: &'static str, scope: Scope) -> Option<Mutants> {
+    /// Adds the protocol's mutants that belong to the scope. They are left out if the source tree is missing.
+    pub(super) fn add(mut checks: Checks, protocol: &'static str, scope: Scope) -> Checks {
         let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let protocols = tree.join("verification/protocols");
-        let exists = protocols.join(protocol).join("mutants").is_dir();
-        let wanted = exists && scope != Scope::Quick;
-        wanted.then_some(Mutants {
+        let mutants = Mutants {
             protocol,
             tree,
             is_quick: scope == Scope::Ci,
-        })
+        };
+        if scope == Scope::Quick {
+            return checks;
+        }
+        if !protocols.is_dir() {
+            let reason = "mutants need the source tree from which this program was built";
+            checks.leave_out(mutants.engine(), mutants.part(), reason);
+        }
+        match protocols.join(protocol).join("mutants").is_dir() {
+            true => checks.task(mutants),
+            false => checks,
+        }
     }
 }
 

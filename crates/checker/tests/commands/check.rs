@@ -65,17 +65,28 @@ fn a_check_with_a_limit_reports_what_it_knows() {
     let suites = xml
         .descendants()
         .filter(|node| node.has_tag_name("testsuite"));
-    assert_eq!(suites.count(), reports.len());
+    let ran = suites.filter(|suite| suite.attribute("skipped") == Some("0"));
+    assert_eq!(ran.count(), reports.len());
+}
+
+/// Whether `line` begins a part of the verdict, other than the list of what was left out.
+fn is_of_the_verdict(line: &&str) -> bool {
+    !line.is_empty() && !line.starts_with(' ') && !line.starts_with("left out")
 }
 
 #[test]
 fn a_protocol_is_a_line_unless_more_is_asked_for() {
     let check = ["check", "paxos", "--configuration", "one node"];
     let told = String::from_utf8(quorate(&check).stdout).unwrap();
-    let lines: Vec<&str> = told.lines().filter(|line| !line.is_empty()).collect();
+    assert!(
+        told.starts_with("left out of paxos (not selected by --configuration):"),
+        "{told}"
+    );
+    let lines = Vec::from_iter(told.lines().filter(is_of_the_verdict));
     let (assumed, lines): (Vec<_>, Vec<_>) =
         (lines.into_iter()).partition(|line| line.starts_with("assumed for "));
-    assert!(assumed[0].starts_with("assumed for safety: no "), "{told}");
+    let no_duplicates = "assumed for safety: no message is duplicated (`duplications`)";
+    assert!(assumed.contains(&no_duplicates), "{told}");
     assert_eq!(lines.len(), 3, "{told}");
     assert!(lines[0].starts_with("paxos  passed: "), "{told}");
     assert!(lines[1].starts_with("covered in paxos: 1 node; "), "{told}");
@@ -106,7 +117,7 @@ fn each_of_several_protocols_is_reported_once() {
     let output = quorate(&["check", "--engine", "safety", "--configuration", "counter"]);
     let text = String::from_utf8(output.stdout).unwrap();
     let lines = text.lines().filter(|line| !line.starts_with("covered in "));
-    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("assumed for "));
+    let lines = lines.filter(|line| is_of_the_verdict(line) && !line.starts_with("assumed for "));
     let starts: Vec<&str> = lines.filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(
         starts,

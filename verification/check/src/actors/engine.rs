@@ -2,11 +2,12 @@
 //!
 //! The engine has no configurations of its own. It takes those of the other two searches, so every protocol has it.
 //! The actor model is much slower than Quorate's, so a short search of Quorate's model first tells which are small enough.
+//! Every configuration that the engine does not take is recorded as [left out](crate::LeftOut).
 //!
 //! On the unordered network, the engine also searches Quorate's own model, and requires that both reach exactly the same machine
 //! and disk states. `cargo xtask mutants --actors` requires that both find a mutant.
 
-use crate::{CheckError, Checks, Engine, Evidence, Run, Settings, Task};
+use crate::{CheckError, Checks, Engine, Evidence, Finding, Run, Settings, Task};
 use quorate_model::actors::ActorNetwork;
 use quorate_model::note::Note;
 use quorate_model::{Bound, Category, NO_DEADLOCK_WITHOUT_LOSSES, Stop, Verdict};
@@ -14,7 +15,7 @@ use quorate_model::{Bound, Category, NO_DEADLOCK_WITHOUT_LOSSES, Stop, Verdict};
 /// Separates the name of a configuration from that of its network.
 pub(crate) const MARK: &str = " (actors, ";
 
-/// If no configuration is small enough, the limit is multiplied by each of these in turn until one is.
+/// If no configuration that must pass is small enough, the limit is multiplied by each of these in turn until one is.
 const LIMIT_FACTORS: [u64; 4] = [1, 4, 16, 64];
 
 /// A liveness search limits its states, not its transitions. A state has about this many transitions.
@@ -52,13 +53,52 @@ struct Candidate {
     /// The transitions of a safety search, or the states of a liveness search.
     size: u64,
     allows_duplicates: bool,
-    /// Whether it must be refuted. That may depend on reordering, so it uses only the unordered network.
-    must_fail: bool,
+    /// Whether some property is refuted. That may depend on reordering, so it uses only the unordered network.
+    is_refuted: bool,
     /// Whether it checks for deadlock without losses. The ordered network loses messages, and on the duplicating one a
     /// node can answer the same message for ever.
     relies_on_messages: bool,
     /// The network that the protocol requires, if it is not the unordered one.
     required: Option<ActorNetwork>,
+}
+
+/// The reason why the engine does not take a configuration.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    TooLarge,
+    LosesDisks,
+    /// The actor model has no monitors, so it cannot follow a machine with its rules.
+    Linked,
+    NoProtocol,
+    OtherNetwork,
+}
+
+impl Obstacle {
+    /// The obstacle that is known without a search, if there is one.
+    fn of(task: &mut dyn Task) -> Option<Self> {
+        match crate::link::is_linked_search(task) {
+            true => Some(Obstacle::Linked),
+            false => task.tuning_mut().is_none().then_some(Obstacle::NoProtocol),
+        }
+    }
+
+    fn text(self) -> &'static str {
+        match self {
+            Obstacle::TooLarge => "too large for the actor model unless --configuration names it",
+            Obstacle::LosesDisks => "the actor model cannot lose or damage a disk",
+            Obstacle::Linked => "the actor model cannot be compared with proved rules",
+            Obstacle::NoProtocol => "only the model of a machine has an actor model",
+            Obstacle::OtherNetwork => "the actor model checks it only with --network unordered",
+        }
+    }
+}
+
+/// A configuration, and whether the engine takes it.
+struct Measured {
+    part: String,
+    /// Whether its properties must hold, as opposed to a design that must be refuted.
+    must_pass: bool,
+    result: Result<Candidate, Obstacle>,
 }
 
 /// A safety or liveness task that searches the actor model.
@@ -82,11 +122,9 @@ impl Checks {
     ) -> Result<(Self, ActorCounts), CheckError> {
         let mut counts = ActorCounts::default();
         for engine in [Engine::Safety, Engine::Liveness] {
-            let (candidates, of_engine) = candidates(source, engine, selection.transitions_max)?;
-            counts.taken += of_engine.taken;
-            counts.too_large += of_engine.too_large;
-            counts.losing_disks += of_engine.losing_disks;
-            let passing = candidates.iter().filter(|one| !one.must_fail);
+            let all = measure_all(source, engine, selection.transitions_max)?;
+            let candidates = all.iter().filter_map(|one| one.result.as_ref().ok());
+            let passing = candidates.filter(|one| !one.is_refuted);
             // A configuration that is taken in spite of the limit is searched only once.
             let passing = passing.filter(|one| {
                 selection
@@ -94,14 +132,42 @@ impl Checks {
                     .is_none_or(|limit| one.size < limit)
             });
             let smallest = passing.min_by_key(|one| one.size).map(|one| one.index);
-            for candidate in &candidates {
-                for network in candidate.networks(selection, smallest) {
-                    let task = source().tasks_mut().swap_remove(candidate.index);
-                    self = self.task(ActorTask::new(task, network));
+            for Measured { part, result, .. } in all {
+                let planned =
+                    result.and_then(|one| Ok((one.index, one.networks(selection, smallest)?)));
+                match planned {
+                    Ok((index, networks)) => {
+                        counts.taken += 1;
+                        for network in networks {
+                            let task = source().tasks_mut().swap_remove(index);
+                            self = self.task(ActorTask::new(task, network));
+                        }
+                    }
+                    Err(obstacle) => {
+                        counts.too_large += usize::from(obstacle == Obstacle::TooLarge);
+                        counts.losing_disks += usize::from(obstacle == Obstacle::LosesDisks);
+                        self.leave_out(engine, &part, obstacle.text());
+                    }
                 }
             }
         }
         Ok((self, counts))
+    }
+
+    /// Adds a task for each search of `source` that [`Checks::with_actors`] would measure, and searches nothing. The tasks are
+    /// meant to be listed, so their names have no network.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_actor_candidates(mut self, mut source: Checks) -> Self {
+        for mut task in std::mem::take(source.tasks_mut()) {
+            let is_search = matches!(task.engine(), Engine::Safety | Engine::Liveness);
+            if is_search && Obstacle::of(&mut *task).is_none() {
+                let part = format!("{} (actors)", task.part());
+                let task = ActorTask::new(task, ActorNetwork::Unordered);
+                self = self.task(ActorTask { part, ..task });
+            }
+        }
+        self
     }
 
     /// Makes every task search the actor model on the unordered network, whatever its size. All tasks must be searches.
@@ -115,61 +181,59 @@ impl Checks {
     }
 }
 
-/// The configurations of `engine` that are small enough; at least one, unless all are far above the limit.
-fn candidates(
+/// All configurations of `engine`. One that must pass is taken, unless all of them are far above the limit.
+fn measure_all(
     source: &dyn Fn() -> Checks,
     engine: Engine,
     transitions_max: Option<u64>,
-) -> Result<(Vec<Candidate>, ActorCounts), CheckError> {
-    let (mut taken, mut counts) = (Vec::new(), ActorCounts::default());
+) -> Result<Vec<Measured>, CheckError> {
+    let is_too_large = |one: &Measured| matches!(one.result, Err(Obstacle::TooLarge));
+    let mut all: Vec<Measured> = Vec::new();
     for factor in LIMIT_FACTORS {
-        counts = ActorCounts::default();
-        // Without a limit, a few steps suffice to see whether disks are lost.
-        let limit = transitions_max.map_or(10_000, |limit| limit.saturating_mul(factor));
+        let limit = transitions_max.map(|limit| limit.saturating_mul(factor));
+        let mut earlier = std::mem::take(&mut all).into_iter();
         let tasks = std::mem::take(source().tasks_mut()).into_iter().enumerate();
         for (index, task) in tasks.filter(|(_, task)| task.engine() == engine) {
-            // The actor model has no monitors, so it cannot follow a machine with its rules.
-            if crate::link::is_linked_search(&*task) {
-                continue;
-            }
-            let Some((run, is_small)) = measure(task, limit)? else {
-                continue;
-            };
-            let coverage = run.coverage();
-            let loses_disks = coverage
-                .of(Category::Step)
-                .any(|(step, _)| step == "lost disk");
-            let damages = coverage
-                .of(Category::Request)
-                .any(|(kind, _)| quorate_model::DAMAGE_REQUESTS.contains(&kind));
-            if loses_disks || damages {
-                counts.losing_disks += 1;
-            } else if is_small || transitions_max.is_none() {
-                taken.push(Candidate::new(index, &run));
-            } else {
-                counts.too_large += 1;
-            }
+            all.push(match earlier.next().filter(|one| !is_too_large(one)) {
+                Some(known) => known,
+                None => Measured {
+                    part: task.part().to_owned(),
+                    must_pass: task.declared().must_fail.is_empty(),
+                    result: measure(index, task, limit)?,
+                },
+            });
         }
-        if !taken.is_empty() || counts.too_large == 0 {
+        // A refutation shows nothing about the protocol, so it counts only if there is nothing else to check.
+        let has_claims = all
+            .iter()
+            .any(|one| one.must_pass && (one.result.is_ok() || is_too_large(one)));
+        let counts = |one: &Measured| one.result.is_ok() && one.must_pass == has_claims;
+        if all.iter().any(counts) || !all.iter().any(is_too_large) {
             break;
         }
     }
-    counts.taken = taken.len();
-    Ok((taken, counts))
+    Ok(all)
 }
 
-/// Searches Quorate's model up to `limit` transitions, and returns whether that was enough. `None` for a task that is no
-/// search of a protocol.
-fn measure(mut task: Box<dyn Task>, limit: u64) -> Result<Option<(Run, bool)>, CheckError> {
+/// Searches Quorate's model up to `transitions_max`, to decide whether the engine takes the task.
+fn measure(
+    index: usize,
+    mut task: Box<dyn Task>,
+    transitions_max: Option<u64>,
+) -> Result<Result<Candidate, Obstacle>, CheckError> {
+    if let Some(obstacle) = Obstacle::of(&mut *task) {
+        return Ok(Err(obstacle));
+    }
+    // Without a limit, a few steps suffice to see whether disks are lost.
+    let limit = transitions_max.unwrap_or(10_000);
     let limit = match task.engine() {
         Engine::Liveness => limit / TRANSITIONS_PER_STATE,
         _ => limit,
     };
-    let Some(tuning) = task.tuning_mut() else {
-        return Ok(None);
-    };
-    tuning.ignore_symmetry();
-    tuning.limit_states(usize::try_from(limit).unwrap_or(usize::MAX));
+    if let Some(tuning) = task.tuning_mut() {
+        tuning.ignore_symmetry();
+        tuning.limit_states(usize::try_from(limit).unwrap_or(usize::MAX));
+    }
     let settings = Settings {
         threads: 1,
         ..Settings::default()
@@ -178,7 +242,20 @@ fn measure(mut task: Box<dyn Task>, limit: u64) -> Result<Option<(Run, bool)>, C
     // A search may end before it notices the limit, or find a lasso in spite of it. Its count is the same in every shard.
     let is_within = run.count("states") < Some(limit);
     let is_small = is_within && matches!(run.stopped, None | Some(Stop::Violation));
-    Ok(Some((run, is_small)))
+    Ok(if loses_disks(&run) {
+        Err(Obstacle::LosesDisks)
+    } else if is_small || transitions_max.is_none() {
+        Ok(Candidate::new(index, &run))
+    } else {
+        Err(Obstacle::TooLarge)
+    })
+}
+
+fn loses_disks(run: &Run) -> bool {
+    let coverage = run.coverage();
+    let (mut steps, mut requests) = (coverage.of(Category::Step), coverage.of(Category::Request));
+    steps.any(|(step, _)| step == "lost disk")
+        || requests.any(|(kind, _)| quorate_model::DAMAGE_REQUESTS.contains(&kind))
 }
 
 impl Candidate {
@@ -190,15 +267,19 @@ impl Candidate {
             engine: run.engine,
             size: run.count("states").unwrap_or(0),
             allows_duplicates: run.within.iter().any(is_duplications),
-            must_fail: verdicts.any(|verdict| verdict == Verdict::Refuted),
+            is_refuted: verdicts.any(|verdict| verdict == Verdict::Refuted),
             relies_on_messages: run.finding(NO_DEADLOCK_WITHOUT_LOSSES).is_some(),
             required: required_network(run),
         }
     }
 
-    fn networks(&self, selection: &ActorSelection, smallest: Option<usize>) -> Vec<ActorNetwork> {
+    fn networks(
+        &self,
+        selection: &ActorSelection,
+        smallest: Option<usize>,
+    ) -> Result<Vec<ActorNetwork>, Obstacle> {
         if let Some(network) = self.required {
-            return vec![network];
+            return Ok(vec![network]);
         }
         let mut networks = selection.networks.clone();
         if networks.is_empty() {
@@ -208,10 +289,13 @@ impl Candidate {
                 networks.extend((smallest == Some(self.index)).then_some(ActorNetwork::Ordered));
             }
         }
-        if self.must_fail || self.engine == Engine::Liveness {
+        if self.is_refuted || self.engine == Engine::Liveness {
             networks.retain(|network| *network == ActorNetwork::Unordered);
         }
-        networks
+        match networks.is_empty() {
+            true => Err(Obstacle::OtherNetwork),
+            false => Ok(networks),
+        }
     }
 }
 
@@ -288,8 +372,11 @@ impl Task for ActorTask {
         if is_foreign && self.network == ActorNetwork::Ordered {
             run.assumed.push(Note::Ordered.into());
             // Some states can be reached only by reordering or duplicating messages.
-            run.findings
-                .retain(|finding| finding.verdict != Verdict::NotFound);
+            let unreached = run
+                .findings
+                .extract_if(.., |one| one.verdict == Verdict::NotFound);
+            let notes = unreached.map(|Finding { property, .. }| Note::NotReached { property });
+            run.assumed.extend(notes.map(String::from));
         }
         Ok(run)
     }

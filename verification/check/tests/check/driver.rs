@@ -118,9 +118,10 @@ fn a_correct_machine_passes_every_action_of_the_driver() {
     for name in DRIVER_COUNTERS {
         assert!(coverage.iter().any(|(_, other, _)| other == name), "{name}");
     }
-    let assumed = "assumed for simulation: clocks run at half to twice their speed (`drifting`); \
-                   an outage lasts up to 6 s, and all faults end; a run has 20 s of faults; \
-                   progress is not checked (no liveness property was tested after the last fault)\n";
+    let assumed = "assumed for simulation: progress is not checked (no liveness property was tested after the last fault)\n\
+                   assumed for simulation: a run has 20 s of faults\n\
+                   assumed for simulation: an outage lasts up to 6 s, and all faults end\n\
+                   assumed for simulation: clocks run at half to twice their speed (`drifting`)\n";
     assert_eq!(assumptions(&runs), assumed);
 }
 

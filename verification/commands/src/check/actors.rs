@@ -4,7 +4,7 @@ use super::{CheckArgs, EngineName};
 use crate::Failure;
 use crate::protocols::{Protocols, ScopeName};
 use clap::ValueEnum;
-use quorate_check::{ActorCounts, ActorSelection, Checks};
+use quorate_check::{ActorSelection, Checks, grouped};
 use quorate_model::actors::ActorNetwork;
 
 /// One of stateright's networks, as a word of the command line.
@@ -62,40 +62,40 @@ impl CheckArgs {
             let _ = self.bounds.apply(&mut named);
             named.swap_remove(0)
         };
+        if self.list {
+            return Ok(checks.with_actor_candidates(source()));
+        }
         let mut selection = ActorSelection::default();
-        selection.transitions_max = self
-            .configuration
-            .is_none()
-            .then(|| transitions_max(self.scope));
+        selection.transitions_max = self.actor_transitions_max();
         selection.networks = self.network.iter().map(|name| (*name).into()).collect();
         let added = checks.with_actors(&source, &selection);
-        let (checks, counts) = added.map_err(|error| Failure::Fault(error.to_string()))?;
-        if let Some(note) = left_out(counts) {
-            eprintln!("{name}: {note}");
-        }
+        let (checks, _) = added.map_err(|error| Failure::Fault(error.to_string()))?;
         Ok(checks)
     }
-}
 
-/// Says how many configurations are left out, if any are.
-fn left_out(counts: ActorCounts) -> Option<String> {
-    let reasons = [
-        (
-            counts.too_large,
-            "too large unless --configuration names them",
-        ),
-        (counts.losing_disks, "with lost disks"),
-    ];
-    let reasons = reasons.iter().filter(|(count, _)| *count > 0);
-    let reasons: Vec<String> = reasons
-        .map(|(count, reason)| format!("{count} {reason}"))
-        .collect();
-    let (taken, all) = (
-        counts.taken,
-        counts.taken + counts.too_large + counts.losing_disks,
-    );
-    let reasons = (taken < all).then(|| reasons.join(", "))?;
-    Some(format!(
-        "the actor model checks {taken} of {all} configurations; left out: {reasons}"
-    ))
+    fn actor_transitions_max(&self) -> Option<u64> {
+        let is_limited = self.configuration.is_none();
+        is_limited.then(|| transitions_max(self.scope))
+    }
+
+    pub(super) fn lists_actors(&self) -> bool {
+        self.list && self.engine.contains(&EngineName::Actors)
+    }
+
+    /// The lines that say how a check will differ from the list of the engine `actors`; empty for other lists.
+    pub(super) fn actor_list_note(&self) -> String {
+        if !self.lists_actors() {
+            return String::new();
+        }
+        let too_large = self.actor_transitions_max().map(grouped);
+        let too_large = too_large.map(|limit| format!(" or have over {limit} transitions"));
+        let shards = self.shard.map(
+            |_| "note: it then divides the rest among the shards, so this list has all shards\n",
+        );
+        format!(
+            "note: the engine `actors` first measures its configurations, and leaves out those that lose disks{}\n{}",
+            too_large.unwrap_or_default(),
+            shards.unwrap_or_default()
+        )
+    }
 }

@@ -1,9 +1,11 @@
 //! Checks of a machine small enough for a test.
 
+mod left_out;
+
 use std::path::Path;
 
 use clap::Parser;
-use quorate_check::{Feature, overlaps};
+use quorate_check::{Feature, junit, overlaps};
 use quorate_model::{Explained, KnownBadDesign, Scenario, Scope};
 use tempfile::tempdir;
 
@@ -132,8 +134,9 @@ fn printed_replay_command_has_the_bounds_of_its_run() {
         ]
     };
     let options = "check --engine safety --bound in-flight=3,answers=4 --diagrams";
-    let check = Line::parse_from(options.split(' ').chain([text(folder.path())])).check;
-    let results = check.look(check.wanted(&protocols).unwrap(), &Arc::default());
+    let mut check = Line::parse_from(options.split(' ').chain([text(folder.path())])).check;
+    let wanted = check.wanted(&protocols).unwrap();
+    let results = check.look(wanted, &Arc::default());
     let (lines, _) = check.write(&results.runs);
     let file = folder.path().join("echo--one--silent.txt");
     let options = "check echo --bound in-flight=3 --engine safety --replay";
@@ -214,7 +217,7 @@ fn all_engines(_: Scope) -> Vec<Checks> {
 
 /// What the command line `arguments` is about: protocol, engine and configuration.
 fn chosen(arguments: &[&str]) -> Result<Vec<String>, Failure> {
-    let line = Line::parse_from([&["check"], arguments].concat());
+    let mut line = Line::parse_from([&["check"], arguments].concat());
     let chosen = line.check.wanted(&all_engines)?;
     let each = chosen.iter().flat_map(|checks| {
         let tasks = checks.tasks().iter();
@@ -284,11 +287,9 @@ fn hint_to_list_configurations_keeps_protocol_and_scope() {
 
 /// The runs that the command line `arguments` makes of these protocols.
 fn runs_of(arguments: &[&str], protocols: Protocols<'_>) -> Result<Vec<Run>, Failure> {
-    let line = Line::parse_from([&["check"], arguments].concat());
-    Ok(line
-        .check
-        .look(line.check.wanted(protocols)?, &Arc::default())
-        .runs)
+    let mut check = Line::parse_from([&["check"], arguments].concat()).check;
+    let wanted = check.wanted(protocols)?;
+    Ok(check.look(wanted, &Arc::default()).runs)
 }
 
 #[test]

@@ -99,8 +99,9 @@ fn the_actor_model_decides_deadlock_without_losses_only_on_the_unordered_network
     assert!(passed(&runs));
     assert_eq!(
         assumptions(&runs),
-        "assumed for safety: no node crashes (`crashes`); no message is duplicated (`duplications`); \
-         a node's messages to itself arrive at once\n"
+        "assumed for safety: no node crashes (`crashes`)\n\
+         assumed for safety: no message is duplicated (`duplications`)\n\
+         assumed for safety: a node's messages to itself arrive at once\n"
     );
     expect(&on(Design::IgnoresWhileWaiting, &[]), property, Violated);
     for network in [ActorNetwork::Ordered, ActorNetwork::Duplicating] {
@@ -145,9 +146,8 @@ fn answering(design: Design, losses: u8) -> Model {
 fn every_report_says_that_no_message_is_lost() {
     let runs = run(checks().liveness(answering(Design::AsksOnce, 0)));
     assert!(passed(&runs));
-    let line = "assumed for liveness: no message is lost (`losses`); no node crashes (`crashes`); \
-                no message is duplicated (`duplications`); scheduling is fair (`fair`)";
-    assert_eq!(assumptions(&runs), format!("{line}\n"));
+    let line = "assumed for liveness: no message is lost (`losses`)";
+    assert_eq!(assumptions(&runs).lines().next(), Some(line));
     let directory = tempfile::tempdir().unwrap();
     let page = write_report("toys", &runs, directory.path()).unwrap();
     assert!(std::fs::read_to_string(page).unwrap().contains(line));
@@ -163,9 +163,14 @@ fn only_the_shared_assumptions_of_properties_that_hold_are_named() {
         .liveness(answering(Design::AsksOnce, 0))
         .liveness(answering(Design::Retries, 1))
         .liveness(answering(Design::AsksOnce, 2));
-    let line = assumptions(&run(all));
-    let expected = "assumed for liveness: at most 1 message is lost (`losses`); no node crashes (`crashes`); \
-                    no message is duplicated (`duplications`); scheduling is fair (`fair`); \
-                    timers ignore their durations (`timer_waits_for`); more in some configurations (--tables)\n";
-    assert_eq!(line, expected);
+    let expected = [
+        "at most 1 message is lost (`losses`)",
+        "no node crashes (`crashes`)",
+        "no message is duplicated (`duplications`)",
+        "scheduling is fair (`fair`)",
+        "timers ignore their durations (`timer_waits_for`)",
+        "more in some configurations (--tables)",
+    ];
+    let expected = expected.map(|text| format!("assumed for liveness: {text}\n"));
+    assert_eq!(assumptions(&run(all)), expected.concat());
 }

@@ -2,7 +2,7 @@
 
 use crate::verdicts::toy::{Config, Input, Message, Toy};
 use crate::verdicts::toy::{checks, counters, model, run};
-use quorate_check::{assumptions, undecided};
+use quorate_check::{Engine, Run, assumptions, undecided};
 use quorate_machine::{Effects, Event};
 
 const ADVICE: &str = "Widen the bound";
@@ -40,6 +40,37 @@ fn own_assumptions_are_listed_in_their_order() {
         "no key is lost",
     ];
     runs[0].assumed = own.map(str::to_owned).to_vec();
-    let line = format!("assumed for safety: {}\n", own.join("; "));
-    assert_eq!(assumptions(&runs), line);
+    let lines = own.map(|text| format!("assumed for safety: {text}\n"));
+    assert_eq!(assumptions(&runs), lines.concat());
+}
+
+#[test]
+fn each_assumption_has_one_line_and_the_most_limiting_come_first() {
+    let run = run(checks().safety(counters(1).always("first", |_| true))).remove(0);
+    let (timers, restarts) = (
+        "timers ignore their durations",
+        "every crashed node restarts",
+    );
+    let runs = [
+        (Engine::Safety, vec![timers, "no message is duplicated"]),
+        (
+            Engine::Liveness,
+            vec![timers, restarts, "no message is lost"],
+        ),
+        (Engine::Simulation, vec![restarts, "the sun shines"]),
+        (Engine::Simulation, vec![restarts]),
+    ];
+    let runs = runs.map(|(engine, assumed)| Run {
+        engine,
+        assumed: assumed.into_iter().map(str::to_owned).collect(),
+        ..run.clone()
+    });
+    let expected = "\
+assumed for liveness: no message is lost (`losses`)
+assumed for 1 of 2 simulations: the sun shines
+assumed for safety: no message is duplicated (`duplications`)
+assumed for liveness and simulation: every crashed node restarts (`staying_down`)
+assumed for safety and liveness: timers ignore their durations (`timer_waits_for`)
+";
+    assert_eq!(assumptions(&runs), expected);
 }
