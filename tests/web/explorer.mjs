@@ -271,18 +271,18 @@ await page.getByRole("button", { name: "Show the mistake" }).click();
 await page.locator("#properties").getByText("violated here").waitFor({ timeout: 120_000 });
 await screenshot("mistake");
 
-// stateright's page opens in the initial state, with its steps in sight.
+// stateright's page opens in the initial state, with its steps in sight, and has no verdicts before its search.
 await page.goto(stateright);
-await page.locator("h1", { hasText: "raft: playground" }).waitFor();
+await page.locator("h1", { hasText: "raft: two candidates, a command and a crash" }).waitFor();
 const election = page.getByRole("link", { name: "n1 timer fires: Election" });
 assert.ok((await election.boundingBox()).y < 300, "the steps are at the top");
-await election.click();
-const next = page.locator("h2:text('Next Action Choices') + ul");
-for (const step of ["n1 disk has synced", "n1 → n2: RequestVote", "n2 disk has synced", "n2 → n1: Voted"]) {
-  await next.getByRole("link", { name: step }).click();
-}
-await next.getByRole("link", { name: "client 0 asks n1: append 1" }).waitFor();
-assert.equal(await next.getByText("lost,").count(), 0);
+const verdict = (property) => page.locator("nav li", { hasText: property }).locator("b");
+assert.match(await verdict("election safety").textContent(), /Not checked yet/);
+assert.equal(await page.getByText(/Current state\?|Per-state\?/).count(), 0);
+await page.getByRole("button", { name: "Run to completion" }).click();
+await verdict("election safety").getByText("Safety holds").waitFor({ timeout: 300_000 });
+await page.getByRole("link", { name: "every client has all its answers" }).click();
+await page.locator(".path-list").getByText("append 1").first().waitFor();
 await screenshot("stateright");
 await browser.close();
 const refused = /ERR_FAILED/; // what was aborted above

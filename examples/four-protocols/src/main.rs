@@ -47,10 +47,18 @@ fn main() -> ExitCode {
 fn protocols(scope: Scope) -> Vec<Checks> {
     let checks = |protocol: &Entry| protocol.checks(scope, |_| true);
     vec![
-        checks(&broadcast::ENTRY).playground(broadcast::playground),
-        checks(&commit::ENTRY).playground(commit::playground),
-        checks(&paxos::ENTRY).playground(paxos::playground),
-        checks(&raft::ENTRY).playground(raft::playground),
+        checks(&broadcast::ENTRY)
+            .playground(broadcast::playground)
+            .small(broadcast::small),
+        checks(&commit::ENTRY)
+            .playground(commit::playground)
+            .small(commit::small),
+        checks(&paxos::ENTRY)
+            .playground(paxos::playground)
+            .small(paxos::small),
+        checks(&raft::ENTRY)
+            .playground(raft::playground)
+            .small(raft::small),
         unsaved_vote::checks(),
     ]
 }

@@ -34,7 +34,7 @@ pub struct ExploreArgs {
     #[arg(long, value_enum, default_value_t)]
     scope: ScopeName,
 
-    /// Begin with the first configuration whose name contains this; by default with the playground, or with a representative one if there is none or a bound is given.
+    /// Begin with the first configuration whose name contains this; by default with the playground, or with a representative one if there is none or a bound is given. With --stateright, Raft, Paxos, two-phase commit and causal broadcast begin with a small one.
     #[arg(long, value_name = "NAME")]
     configuration: Option<String>,
 
@@ -132,6 +132,8 @@ impl ExploreArgs {
         let protocol = self.protocol(protocols, self.scope.into())?;
         let name = protocol.name().to_owned();
         let tour = protocol.first_shown().map(str::to_owned);
+        // Bounds and stateright's page are meant for a search, and that of a playground would not end.
+        let is_for_search = !self.bounds.is_empty() || self.stateright && protocol.has_small();
         let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
         let has_rules = protocol.has_rules();
         let mut titles = Vec::new();
@@ -165,10 +167,7 @@ impl ExploreArgs {
                 let mut limits = one.limits().into_iter();
                 limits.any(|bound| bound.name == "operations" && bound.limit > 0)
             };
-            // Bounds are meant for a search, and that of a playground would not end.
-            let first = find(&all, &|one| {
-                one.title() == PLAYGROUND && self.bounds.is_empty()
-            });
+            let first = find(&all, &|one| one.title() == PLAYGROUND && !is_for_search);
             let first = first.or_else(|| find(&all, &is_tour));
             let first = first.or_else(|| find(&all, &has_clients));
             first.unwrap_or(0)
@@ -193,6 +192,10 @@ impl ExploreArgs {
             let mut chosen = chosen(all, self.protocol.as_deref())?;
             let (Some(protocol), true) = (chosen.pop(), chosen.is_empty()) else {
                 return Err(Failure::Usage(format!("name one protocol of {known}")));
+            };
+            let protocol = match self.stateright {
+                true => protocol.with_small(),
+                false => protocol,
             };
             let tour = protocol.first_shown().unwrap_or_default().to_owned();
             let protocol = protocol.with_playground();

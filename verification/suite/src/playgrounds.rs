@@ -6,12 +6,20 @@ use quorate_model::Scope;
 /// Adds the playground of `protocol` to its checks.
 pub(crate) fn add(checks: Checks, protocol: &'static Entry) -> Checks {
     match protocol.name {
-        "raft" => checks.playground(quorate_verify_raft::playground),
+        "raft" => checks
+            .playground(quorate_verify_raft::playground)
+            .small(quorate_verify_raft::small),
         "zab" => checks.playground(quorate_verify_zab::playground),
-        "paxos" => checks.playground(quorate_verify_paxos::playground),
+        "paxos" => checks
+            .playground(quorate_verify_paxos::playground)
+            .small(quorate_verify_paxos::small),
         "multi-paxos" => checks.playground(quorate_verify_multi_paxos::playground),
-        "broadcast" => checks.playground(quorate_verify_broadcast::playground),
-        "commit" => checks.playground(quorate_verify_commit::playground),
+        "broadcast" => checks
+            .playground(quorate_verify_broadcast::playground)
+            .small(quorate_verify_broadcast::small),
+        "commit" => checks
+            .playground(quorate_verify_commit::playground)
+            .small(quorate_verify_commit::small),
         // Each design is small, and its page leads to its mistake.
         "known-bad-designs" => checks,
         // The tours of the others have several requests already, and need only room for more messages.

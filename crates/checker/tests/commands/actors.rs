@@ -103,7 +103,7 @@ fn configurations_with_lost_disks_are_left_out_with_a_note() {
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{text}");
     assert!(
-        text.contains("checks 0 of 2 configurations; left out: 2 with lost disks"),
+        text.contains("(the actor model cannot lose or damage a disk):\n  safety: `a lost disk`, "),
         "{text}"
     );
 }
@@ -112,10 +112,36 @@ fn configurations_with_lost_disks_are_left_out_with_a_note() {
 fn liveness_holds_and_fails_without_each_assumption() {
     let runs = runs("broadcast", "a receiver that crashes", &[]);
     let property = "every member delivers every message";
-    assert_eq!(runs[0]["engine"], "liveness");
+    assert_live_under_a_fault(&runs[0]);
     assert_eq!(verdict(&runs[0], property), "holds");
     let without_timers = format!("{property}, without repair timers that fire");
     assert_eq!(verdict(&runs[0], &without_timers), "refuted");
+}
+
+/// The engine takes a liveness configuration in the scope `quick` if Quorate's model has fewer states than this.
+const QUICK_STATES_MAX: u64 = 25_000;
+
+#[test]
+fn raft_paxos_and_commit_are_live_under_a_fault() {
+    for (protocol, configuration) in [
+        ("raft", "a hand-over that fails"),
+        ("paxos", "no premature timeout, and a lost message"),
+        ("commit", "a transaction and a lost message"),
+    ] {
+        assert_live_under_a_fault(&runs(protocol, configuration, &[])[0]);
+    }
+}
+
+fn assert_live_under_a_fault(run: &Value) {
+    assert_eq!(run["engine"], "liveness");
+    assert_eq!(run["findings"][0]["verdict"], "holds", "{}", run["part"]);
+    assert!(count(run, "steps: loss") > 0, "{}", run["part"]);
+    // Quorate's model has up to a fifth more states than the actor model.
+    assert!(
+        count(run, "states") < QUICK_STATES_MAX / 2,
+        "{}",
+        run["part"]
+    );
 }
 
 #[test]
@@ -184,7 +210,7 @@ fn stateright_s_diagram_has_the_outputs_of_a_step_in_their_order() {
 
 #[test]
 fn stateright_s_explorer_shows_readable_states_and_its_diagram() {
-    let explorer = Explorer::start(&["raft", "--stateright"]);
+    let explorer = Explorer::start(&["raft", "--stateright", "--configuration", "playground"]);
     assert!(
         explorer
             .ask("GET", "/", "")
@@ -211,4 +237,42 @@ fn stateright_s_explorer_shows_readable_states_and_its_diagram() {
         diagram.contains("svg-actor-timeline") && diagram.contains("RequestVote"),
         "{diagram}"
     );
+}
+
+/// Runs the page that `explore --stateright` opens to completion. It must find all examples, among them `completed`.
+fn assert_page_completes(protocol: &str, completed: &str) {
+    let explorer = Explorer::start(&[protocol, "--stateright"]);
+    let (started, _) = explorer.ask("POST", "/.runtocompletion", "");
+    assert!(started.contains(" 200 "), "{protocol}: {started}");
+    let status = loop {
+        let status: Value = serde_json::from_str(&explorer.ask("GET", "/.status", "").1).unwrap();
+        let states = status["unique_state_count"].as_u64().unwrap();
+        assert!(states < 20_000, "{protocol} is too large");
+        if status["done"] == true {
+            break status;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(250));
+    };
+    let properties = status["properties"].as_array().unwrap();
+    assert!(properties.iter().any(|one| one[1] == completed), "{status}");
+    for property in properties {
+        assert_eq!(
+            property[2].is_string(),
+            property[0] == "Sometimes",
+            "{property}"
+        );
+    }
+}
+
+#[test]
+fn stateright_s_page_completes_a_request_of_raft() {
+    assert_page_completes("raft", "every client has all its answers");
+}
+
+#[test]
+#[ignore = "repeats a test on further protocols"]
+fn stateright_s_page_completes_a_request_matrix() {
+    assert_page_completes("paxos", "every client has all its answers");
+    assert_page_completes("commit", "a transaction commits");
+    assert_page_completes("broadcast", "every application receives every message");
 }

@@ -125,7 +125,7 @@ fn a_request_is_answered_without_a_fault_on_both_pages() {
             summary(&place)
         );
 
-        let theirs = Explorer::start(&[protocol, "--stateright"]);
+        let theirs = Explorer::start(&[protocol, "--stateright", "--configuration", "playground"]);
         let (title, steps) = (
             place["title"].as_str().unwrap(),
             place["steps"].as_array().unwrap(),
@@ -242,6 +242,8 @@ fn stateright_does_not_search_a_playground() {
         let explorer = Explorer::start(&["paxos", "--stateright", "--configuration", selection]);
         let page = explorer.ask("GET", "/", "").1;
         assert_eq!(page.contains("Run to completion"), is_searched);
+        let status = explorer.ask("GET", "/.status", "").1;
+        assert_eq!(status.contains("agreement"), is_searched, "{status}");
         let status = explorer.ask("POST", "/.runtocompletion", "").0;
         assert_eq!(status.contains(" 200 "), is_searched, "{status}");
     }

@@ -214,7 +214,7 @@ fn commit_liveness() -> commit::CommitModel {
         in_flight: 24,
         ..commit_limits()
     };
-    commit::tour::liveness_model("a transaction and a lost message", limits)
+    commit::liveness::losing_a_message("a transaction and a lost message", limits)
 }
 
 pub(super) const BROADCAST: Protocol = Protocol {

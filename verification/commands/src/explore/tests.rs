@@ -43,6 +43,29 @@ fn the_tour_comes_first_and_others_by_name() {
 }
 
 #[test]
+fn stateright_opens_the_small_configuration_instead_of_the_playground() {
+    let protocols = |_| {
+        let checks = Checks::new("echo").safety(echo("large")).tour("large");
+        let checks = checks.playground(|| Box::new(echo("any")));
+        vec![checks.small(|| Box::new(echo("small")))]
+    };
+    let first = |options: &str| {
+        let args = Line::parse_from(options.split(' ')).args;
+        args.configurations(&protocols).unwrap().1[0]
+            .title()
+            .to_owned()
+    };
+    assert_eq!(first("explore"), PLAYGROUND);
+    assert_eq!(
+        first("explore --stateright --configuration play"),
+        PLAYGROUND
+    );
+    for options in ["", " --configuration small", " --bound crashes=1"] {
+        assert_eq!(first(&format!("explore --stateright{options}")), "small");
+    }
+}
+
+#[test]
 fn a_port_alone_is_one_of_this_machine() {
     let listens = |at| {
         let line = Line::try_parse_from(["explore", "--address", at]);

@@ -1,20 +1,20 @@
 //! stateright's own explorer on the actor model of a protocol.
 //!
-//! stateright's page has no settings: it names the model by its Rust type, and opens before the initial state, with the
-//! steps below all properties. So stateright listens on a port of the loopback interface, and a small server in front of
-//! it replaces the name, adds a script to the page and summarises the initial state. Other answers pass through unchanged.
+//! stateright's page has no settings. So stateright listens on a port of the loopback interface, and a small server in front of
+//! it [changes](page) some of the answers.
 
-mod pausable;
+mod page;
+mod served;
 
-use self::pausable::Pausable;
+use self::page::Page;
+use self::served::{Control, Served};
 use super::ActorNetwork;
-use crate::explorer::{Answer, UNPOLLED_MAX, answer, content, path};
-use crate::search::actors::IN_FULL;
-use crate::{Explorable, escape};
-use serde_json::{Map, Value};
+use crate::Explorable;
+use crate::explorer::{UNPOLLED_MAX, answer, path};
 use stateright::Model;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,13 +24,6 @@ use tiny_http::{Request, Response, Server};
 const START_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The script that rearranges stateright's page. It must run before stateright's own.
-const OPEN_ON_STEPS: &str = include_str!("open_on_steps.js");
-const THEIR_SCRIPT: &str = "<script src=\"app.js\">";
-
-/// The button that starts stateright's search, which can be paused, but neither ended nor limited in memory.
-const THEIR_SEARCH: &str =
-    r#"<button type="submit" onclick="runToCompletion()">Run to completion</button>"#;
 const NO_SEARCH: &str = "To search, select another configuration with --configuration.";
 /// The bounds of a liveness configuration rely on its assumptions, which the actor model lacks, so its search may not end.
 const NO_LIVENESS: &str = "This page neither shows nor searches the liveness properties of this configuration. For those, run explore without --stateright.";
@@ -71,8 +64,8 @@ pub fn explore_in_stateright_as(
 ) -> io::Result<()> {
     let listener = TcpListener::bind(address)?;
     let address = listener.local_addr()?;
-    let gate = Arc::default();
-    let stateright = start(configuration, network, Arc::clone(&gate))?;
+    let control = Arc::<Control>::default();
+    let stateright = start(configuration, network, Arc::clone(&control))?;
     let heading = configuration.heading();
     let no_search = match heading.promises.is_empty() {
         true => heading.no_search.and(Some(NO_SEARCH)),
@@ -82,23 +75,31 @@ pub fn explore_in_stateright_as(
         title if title == name => title.to_owned(),
         title => format!("{name}: {title}"),
     };
+    let mut page = Page {
+        title,
+        no_search,
+        main_invariants: heading.main_invariants.clone(),
+        has_begun: false,
+        has_panicked: false,
+    };
     let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
     ready(address);
     loop {
-        let request = next_request(&server, &gate)?;
-        if let (Some(reason), "/.runtocompletion") = (no_search, path(&request)) {
+        let request = next_request(&server, &control.gate)?;
+        let is_search = path(&request) == "/.runtocompletion";
+        if let (Some(reason), true) = (no_search, is_search) {
             answer(request, Response::from_string(reason).with_status_code(409));
             continue;
         }
         // stateright's server ends only by a panic, which has printed its reason.
-        let Ok((status, mut body)) = forward(&request, stateright) else {
+        let Ok((status, body)) = forward(&request, stateright) else {
             break;
         };
-        if let (Some(reason), "/") = (no_search, path(&request)) {
-            body = body.replacen(THEIR_SEARCH, reason, 1);
-        }
-        let response = adapted(path(&request), body, &title).with_status_code(status);
-        answer(request, response);
+        page.has_begun |= is_search && status == 200;
+        // This is read after the status, so it is set whenever a panic has made that status "done".
+        page.has_panicked = control.has_panicked.load(Ordering::SeqCst);
+        let response = page.adapted(path(&request), body);
+        answer(request, response.with_status_code(status));
     }
     Err(io::Error::other("stateright's explorer has stopped"))
 }
@@ -116,11 +117,11 @@ fn next_request(server: &Server, gate: &RwLock<()>) -> io::Result<Request> {
 fn start(
     configuration: &Explorable,
     network: ActorNetwork,
-    gate: Arc<RwLock<()>>,
+    control: Arc<Control>,
 ) -> io::Result<SocketAddr> {
     let model = configuration.actors(network);
     let model = model.ok_or_else(|| io::Error::other("a plain model has no actor model"))?;
-    let model = Pausable { model, gate };
+    let model = Served::new(model, control);
     // stateright panics if it cannot bind an address, and does not report the port that it got.
     let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let server = thread::spawn(move || drop(model.checker().serve(address)));
@@ -147,50 +148,4 @@ fn forward(request: &Request, stateright: SocketAddr) -> io::Result<(u16, String
         Some((status, body.to_owned()))
     });
     parts.ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-/// stateright's answer for `url`, with the `title` of the configuration.
-fn adapted(url: &str, body: String, title: &str) -> Answer {
-    match url {
-        "/" => {
-            let title = escape(title);
-            let script = format!("<script>{OPEN_ON_STEPS}</script>{THEIR_SCRIPT}");
-            let page = body
-                .replacen(THEIR_SCRIPT, &script, 1)
-                .replacen("href=\"/\"", "href=\".\"", 1)
-                .replacen("Stateright Explorer</a>", &format!("{title}</a>"), 1)
-                .replacen("</title>", &format!(" – {title}</title>"), 1);
-            Response::from_data(page).with_header(content("text/html; charset=utf-8"))
-        }
-        // With relative addresses, the page also works behind a proxy that adds a prefix.
-        "/app.js" => {
-            let script = body.replace("fetch('/.", "fetch('.");
-            Response::from_data(script.replace("fetch(`/.", "fetch(`."))
-        }
-        "/.status" => edited(body, "", |status| {
-            status.insert("model".to_owned(), title.into());
-        }),
-        // An initial state has no outcome of a step, and stateright would show all its fields instead.
-        "/.states" => edited(body, "/0", |initial| {
-            let state = initial
-                .get("state")
-                .and_then(Value::as_str)
-                .unwrap_or_default();
-            let lines = state.lines().take_while(|line| !line.contains(IN_FULL));
-            let outcome = Vec::from_iter(lines).join("\n");
-            initial.insert("outcome".to_owned(), outcome.into());
-        }),
-        _ => Response::from_data(body),
-    }
-}
-
-/// The JSON text `body` after a change of the object at `pointer`, if it has one.
-fn edited(body: String, pointer: &str, edit: impl FnOnce(&mut Map<String, Value>)) -> Answer {
-    let Ok(mut json) = serde_json::from_str::<Value>(&body) else {
-        return Response::from_data(body);
-    };
-    if let Some(Value::Object(object)) = json.pointer_mut(pointer) {
-        edit(object);
-    }
-    Response::from_data(json.to_string())
 }

@@ -37,7 +37,7 @@ pub use entry::ENTRY;
 pub use limits::Limits;
 #[cfg(feature = "entry")]
 #[doc(hidden)]
-pub use playground::playground;
+pub use playground::{playground, small};
 pub use scopes::scope;
 
 use clients::Violation;

@@ -1,4 +1,4 @@
-//! The model that the interactive explorer shows when it opens.
+//! The configurations with which the explorers open.
 
 use crate::{BroadcastModel, Limits};
 use quorate_check::PLAYGROUND;
@@ -18,4 +18,15 @@ pub fn playground() -> Box<dyn Configuration> {
         ..Limits::default()
     };
     boxed(vec![BroadcastModel::new(PLAYGROUND, limits)]).swap_remove(0)
+}
+
+/// Returns the configuration for stateright's page, which searches it in seconds without optimisation.
+///
+/// One of three members answers a message, and the answer may overtake it.
+pub fn small() -> Box<dyn Configuration> {
+    let limits = Limits {
+        in_flight: 2,
+        ..Limits::default()
+    };
+    boxed(vec![BroadcastModel::new("a message and its reply", limits)]).swap_remove(0)
 }

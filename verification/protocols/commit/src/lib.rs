@@ -44,7 +44,7 @@ pub use entry::ENTRY;
 pub use limits::{Begun, Limits};
 #[cfg(feature = "entry")]
 #[doc(hidden)]
-pub use playground::playground;
+pub use playground::{playground, small};
 pub use scopes::scope;
 
 use limits::bounds;

@@ -21,7 +21,11 @@ pub const ENDS: &str = "a committed transaction takes effect everywhere, and is 
 
 /// Returns the model configurations whose liveness is checked in `scope`.
 pub fn scope(scope: Scope) -> Vec<CommitModel> {
-    let mut all = vec![recovering("coordinator and participant", two()), blocking()];
+    let mut all = vec![
+        recovering("coordinator and participant", two()),
+        one_loss(),
+        blocking(),
+    ];
     if scope != Scope::Quick {
         all.extend([
             recovering("two participants", three()),
@@ -53,6 +57,29 @@ fn three() -> Limits {
         in_flight: IN_FLIGHT_MAX,
         ..base()
     }
+}
+
+/// Returns a configuration with a fault that is small enough for the engine `actors` in the scope `quick`.
+fn one_loss() -> CommitModel {
+    let limits = Limits {
+        crashes: 0,
+        unsynced: 1,
+        ..two()
+    };
+    losing_a_message("a transaction and a lost message", limits)
+}
+
+/// Returns a model in which any one message may be lost. It assumes that resources answer, crashed nodes restart, and timers
+/// fire only when nothing is in flight.
+pub fn losing_a_message(name: &str, limits: Limits) -> CommitModel {
+    let liveness = promises()
+        .fair(Pattern::requests(), Fairness::Weak)
+        .fair(Pattern::timers(), Fairness::Strong)
+        .losses(1)
+        .timely("timers fire only when nothing is in flight", 0, |moment| {
+            moment.is_quiet()
+        });
+    CommitModel::new(name, limits).with_liveness(liveness)
 }
 
 /// Whether a participant, up or down, has voted yes and knows no decision.

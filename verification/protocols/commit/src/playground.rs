@@ -1,4 +1,4 @@
-//! The model configuration that the interactive state explorer shows when it starts.
+//! The configurations with which the explorers open.
 
 use crate::scopes::base;
 use crate::{CommitModel, Limits};
@@ -16,4 +16,24 @@ pub fn playground() -> Box<dyn Configuration> {
         ..base()
     };
     boxed(vec![CommitModel::new(PLAYGROUND, limits)]).swap_remove(0)
+}
+
+/// Returns the configuration for stateright's page, which searches it in seconds without optimisation.
+///
+/// The coordinator of two participants may crash at any moment, which can abort or block the transaction.
+pub fn small() -> Box<dyn Configuration> {
+    let limits = Limits {
+        crashes: 1,
+        steady: vec![2, 3],
+        impatience: false,
+        in_flight: 2,
+        unsynced: 1,
+        promises: 3,
+        ..base()
+    };
+    boxed(vec![CommitModel::new(
+        "a transaction whose coordinator crashes",
+        limits,
+    )])
+    .swap_remove(0)
 }

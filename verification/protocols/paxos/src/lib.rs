@@ -43,7 +43,7 @@ pub use entry::ENTRY;
 pub use limits::Limits;
 #[cfg(feature = "entry")]
 #[doc(hidden)]
-pub use playground::playground;
+pub use playground::{playground, small};
 #[doc(hidden)]
 pub use scopes::audited_scope;
 pub use scopes::scope;

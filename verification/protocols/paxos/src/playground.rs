@@ -1,4 +1,4 @@
-//! The model configuration that the interactive state explorer shows at startup.
+//! The configurations with which the explorers open.
 
 use crate::Op::{Propose, Read};
 use crate::{Audited, Limits, Options, PaxosModel};
@@ -21,5 +21,20 @@ pub fn playground() -> Box<dyn Configuration> {
         ..Limits::default()
     };
     let model = PaxosModel::<Audited>::with_options(PLAYGROUND, limits, Options::default());
+    boxed(vec![model]).swap_remove(0)
+}
+
+/// Returns the configuration for stateright's page, which searches it in seconds without optimisation.
+///
+/// Two of three nodes propose different values, and one may have to retry with a higher ballot.
+pub fn small() -> Box<dyn Configuration> {
+    let limits = Limits {
+        rounds: 2,
+        crashes: 0,
+        in_flight: 1,
+        ..Limits::default()
+    };
+    let name = "two competing proposals";
+    let model = PaxosModel::<Audited>::with_options(name, limits, Options::default());
     boxed(vec![model]).swap_remove(0)
 }

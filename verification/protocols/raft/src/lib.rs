@@ -102,7 +102,7 @@ pub use limits::Limits;
 pub use model::{Observed, RaftProtocol};
 #[cfg(feature = "entry")]
 #[doc(hidden)]
-pub use playground::playground;
+pub use playground::{playground, small};
 pub use quorate_verify_consensus::{Digits, Op};
 pub use scopes::scope;
 

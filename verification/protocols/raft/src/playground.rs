@@ -1,4 +1,4 @@
-//! The configuration that the explorer shows first.
+//! The configurations with which the explorers open.
 
 use crate::Op::{Append, Read};
 use crate::{Limits, RaftModel};
@@ -19,4 +19,22 @@ pub fn playground() -> Box<dyn Configuration> {
         ..Limits::default()
     };
     boxed(vec![RaftModel::new(PLAYGROUND, limits)]).swap_remove(0)
+}
+
+/// Returns the configuration for stateright's page, which searches it in seconds without optimisation.
+///
+/// Two candidates compete for one term, a client appends a command, and any node may crash.
+pub fn small() -> Box<dyn Configuration> {
+    let limits = Limits {
+        terms: 1,
+        crashes: 1,
+        in_flight: 1,
+        scripts: vec![vec![Append(1)]],
+        ..Limits::default()
+    };
+    boxed(vec![RaftModel::new(
+        "two candidates, a command and a crash",
+        limits,
+    )])
+    .swap_remove(0)
 }

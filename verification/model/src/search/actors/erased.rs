@@ -7,7 +7,7 @@ use crate::system::erased::Part;
 use crate::system::properties::{self, Judge};
 use crate::text::Spelling;
 use crate::{Action, Protocol, System, Trace};
-use stateright::{Model, Path};
+use stateright::Model;
 use std::collections::HashSet;
 use std::fmt::{self, Write};
 use std::hash::{Hash, Hasher};
@@ -91,6 +91,11 @@ impl QuorateProtocol {
         self.typed.example(slot, path, shortens)
     }
 
+    /// stateright's sequence diagram of `path`.
+    pub(crate) fn draw(&self, path: Steps) -> Option<String> {
+        self.typed.draw(path)
+    }
+
     fn state(&self, part: Part) -> AnyState {
         let system = Arc::clone(&self.typed);
         AnyState { part, system }
@@ -133,10 +138,6 @@ impl Model for QuorateProtocol {
             "{effects}\n\n{}",
             self.typed.describe_state(&after, false).ok()?
         ))
-    }
-
-    fn as_svg(&self, path: Path<AnyState, Part>) -> Option<String> {
-        self.typed.draw(path.into_vec())
     }
 }
 

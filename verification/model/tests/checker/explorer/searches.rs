@@ -137,6 +137,73 @@ fn stateright_page_says_that_it_lacks_the_liveness_properties() {
     let page = ask(address, "GET", "/", "");
     assert!(page.contains("the liveness properties") && !page.contains("Run to completion"));
     assert!(ask(address, "POST", "/.runtocompletion", "").contains(" 409 "));
+    let status = body(&ask(address, "GET", "/.status", ""));
+    assert_eq!(status["properties"], json!([]));
+}
+
+#[test]
+fn stateright_page_has_no_verdicts_on_single_states() {
+    let address = serve_in_stateright(|| Explorable::new(endless("endless")));
+    let page = ask(address, "GET", "/", "");
+    assert!(page.contains("data: status().properties"));
+    for removed in [
+        "showCurrentStateProperties",
+        "checked: showPerStateProperties",
+    ] {
+        assert!(!page.contains(removed), "{removed}");
+    }
+    let script = ask(address, "GET", "/app.js", "");
+    assert!(script.contains("json.has_begun") && script.contains("Not checked yet"));
+    assert_eq!(
+        body(&ask(address, "GET", "/.status", ""))["has_begun"],
+        false
+    );
+}
+
+/// The status of stateright's page after *Run to completion* has ended, or has panicked.
+fn completed_in_stateright(configuration: fn() -> Explorable) -> serde_json::Value {
+    let address = serve_in_stateright(configuration);
+    assert!(ask(address, "POST", "/.runtocompletion", "").contains(" 200 "));
+    let status = || body(&ask(address, "GET", "/.status", ""));
+    wait_until("the search ends", || {
+        let status = status();
+        status["done"] == true || status["model"].to_string().contains("panic")
+    });
+    status()
+}
+
+#[test]
+fn stateright_page_has_no_verdicts_after_a_panic() {
+    let status = completed_in_stateright(|| {
+        // A panic in a property or a step is a violation, and does not end the search.
+        Explorable::new(endless("endless").bound("count", 3, |state| {
+            assert!(state.machines().all(|Endless(count)| *count < 3));
+            true
+        }))
+    });
+    assert_eq!(status["properties"], json!([]));
+    assert!(
+        status["model"].as_str().unwrap().contains("panic"),
+        "{status}"
+    );
+}
+
+#[test]
+fn stateright_search_expands_each_state_once() {
+    static STEPS: AtomicUsize = AtomicUsize::new(0);
+    let status = completed_in_stateright(|| {
+        Explorable::new(endless("counter").at_most("count", 100, |state| {
+            STEPS.fetch_add(1, Ordering::Relaxed);
+            state.machines().map(|Endless(count)| *count).sum()
+        }))
+    });
+    assert!(
+        status["unique_state_count"].as_u64() > Some(100),
+        "{status}"
+    );
+    // Taking the path to each state again would need over 5 000 steps.
+    let steps = STEPS.load(Ordering::Relaxed);
+    assert!(steps < 1_000, "{steps}");
 }
 
 fn counter() -> Toy<Endless> {

@@ -10,4 +10,8 @@
   }
   const [diagram, state] = document.querySelectorAll("section > .font-code");
   diagram.before(state);
+  // A long path shows its end, so that the verdicts stay in sight.
+  const path = document.querySelector(".path-list");
+  Object.assign(path.style, { maxHeight: "12em", overflowY: "auto" });
+  new MutationObserver(() => (path.scrollTop = path.scrollHeight)).observe(path, { childList: true });
 }
