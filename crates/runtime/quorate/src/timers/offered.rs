@@ -37,6 +37,11 @@ impl<K: Ord> Timers<K> {
         let extremes = lagging.iter().flat_map(|sets| self.extremes(*sets));
         ticks.extend(extremes.filter(|tick| deadlines.insert(self.times_left(tick))));
 
+        let known = ticks.iter().chain([&idle]);
+        let mut orders = BTreeSet::from_iter(known.map(|tick| self.order_with_unseen(tick)));
+        let early = lagging.iter().flat_map(|sets| self.before_unseen(*sets));
+        ticks.extend(early.filter(|tick| orders.insert(self.order_with_unseen(tick))));
+
         ticks.extend(self.punctual_ticks().pop());
         ticks
     }
@@ -114,6 +119,32 @@ impl<K: Ord> Timers<K> {
         let alike = ticks.chunk_by(|one, other| one.0 == other.0);
         let ends = alike.flat_map(|ticks| [ticks.first(), ticks.last()]);
         ends.flatten().map(|(_, tick)| *tick).collect()
+    }
+
+    /// The ticks just before a timer has as much time left as an unseen one lasts. They keep the runs short.
+    fn before_unseen(&self, sets: u64) -> Vec<Tick> {
+        let (deadlines, mut times) = (self.deadlines(sets), BTreeSet::new());
+        if !deadlines.contains(&0) {
+            for (duration, _) in self.unseen(sets) {
+                let changes = deadlines.iter().map(|left| left.saturating_sub(duration));
+                times.extend(changes.filter_map(|at| at.checked_sub(1)));
+            }
+        }
+        Vec::from_iter(times.into_iter().map(|nanos| self.tick_for(sets, nanos)))
+    }
+
+    /// The duration and the number of each new timer after the number `sets`.
+    fn unseen(&self, sets: u64) -> impl Iterator<Item = (u64, u64)> {
+        let unseen = self.new.keys().filter(move |(number, _)| *number > sets);
+        unseen.map(|&(number, duration)| (duration, number))
+    }
+
+    /// The view of `tick`, and the numbers of all timers by their deadlines if the unseen ones start right after it.
+    fn order_with_unseen(&self, tick: &Tick) -> (u64, Vec<u64>) {
+        let mut all = self.times_left(tick);
+        all.extend(self.unseen(tick.sets));
+        all.sort_by_key(|(left, _)| *left);
+        (tick.sets, all.into_iter().map(|it| it.1).collect())
     }
 
     /// A tick that starts the new timers at its end, as a leader's does.

@@ -84,7 +84,7 @@ fn an_older_timer_can_fire_between_two_that_were_set_together() {
     for (key, seconds) in [(b'a', 60), (b'b', 30), (b'c', 20)] {
         timers.set(key, Duration::from_secs(seconds));
     }
-    let runs = returns(&timers, 3, Timers::ticks_to_check);
+    let runs = returns(&timers, 2, Timers::ticks_to_check);
     assert!(runs.contains(&vec![b"cab".to_vec()]));
 }
 
