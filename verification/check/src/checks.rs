@@ -431,7 +431,10 @@ impl Checks {
             false => checks,
         };
         let pace = Pace::default();
-        checks.simulation(part, move |random| pace.run(&make, random))
+        let task = SimulationTask::new(part, move |random| pace.run(&make, random));
+        let mut checks = checks.task(task.short());
+        checks.searched.add_short_simulation();
+        checks
     }
 
     /// Adds a set of rules for the command `prove`. [`Checks::link`] tests that the machine follows them, which needs no solver.

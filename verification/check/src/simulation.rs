@@ -55,6 +55,8 @@ pub(crate) struct SimulationTask {
     part: String,
     /// Whether it is broken on purpose, and must be refuted.
     is_mutant: bool,
+    /// Whether its clients have only the script of a search.
+    is_short: bool,
     runner: Runner,
     /// The origin of `runner`, unless that is a plain function.
     source: Option<Arc<dyn Source>>,
@@ -82,6 +84,7 @@ impl SimulationTask {
             is_mutant: false,
             runner: Arc::new(move |plan| source.run(plan)),
             link: None,
+            is_short: false,
             shard: Shard::default(),
             step_budget: 0,
             replay_timeout: None,
@@ -97,9 +100,18 @@ impl SimulationTask {
             source: None,
             searched: Searched::default(),
             link: None,
+            is_short: false,
             shard: Shard::default(),
             step_budget: 0,
             replay_timeout: None,
+        }
+    }
+
+    /// Marks this as a simulation whose clients have only the script of a search.
+    pub(crate) fn short(self) -> Self {
+        SimulationTask {
+            is_short: true,
+            ..self
         }
     }
 
@@ -144,7 +156,7 @@ impl SimulationTask {
     fn judgement(&self, is_idle: bool) -> Judgement {
         let source = self.source.as_ref().filter(|_| self.link.is_none());
         let reached = source.map(|source| source.reached()).unwrap_or_default();
-        self.searched.judge(&self.part, reached, is_idle)
+        self.searched.judge(self, reached, is_idle)
     }
 
     /// Runs the planned seeds and those of the budget, until one fails or a limit is reached. Also returns whether the

@@ -26,8 +26,10 @@ pub struct Durations {
     pub timers: BTreeMap<Class, TimerUse>,
     /// The time at which the faults have ended.
     pub faults_end: Time,
-    /// The time of the latest request that reached a node before that.
+    /// The time of the latest request that a client made before that.
     pub latest_request: Option<Time>,
+    /// The most requests that the clients have made before that, in one run.
+    pub requests_max: u64,
     /// Whether clocks could jump in some run.
     pub has_jumps: bool,
     /// Whether some run had a bound on the drift.
@@ -54,6 +56,7 @@ impl Durations {
         }
         self.faults_end = self.faults_end.max(other.faults_end);
         self.latest_request = self.latest_request.max(other.latest_request);
+        self.requests_max = self.requests_max.max(other.requests_max);
         self.has_jumps |= other.has_jumps;
         self.is_drift_stated |= other.is_drift_stated;
     }
@@ -92,19 +95,23 @@ impl<M: Machine> TimerLog<M> {
 
     /// Called before `node` steps `event`.
     pub(crate) fn begin_step(&mut self, node: NodeId, event: &Event<M>, now: Time) {
-        let has_faults = now <= self.durations.faults_end;
-        match event {
-            Event::Timeout(timer) => {
-                self.firing = Some(*timer);
-                self.timers.entry((node, *timer)).or_default().has_fired |= has_faults;
-            }
-            Event::Command(_) if has_faults => self.durations.latest_request = Some(now),
-            Event::Command(_) | Event::Receive { .. } => {}
+        if let Event::Timeout(timer) = event {
+            self.firing = Some(*timer);
+            let has_faults = now <= self.durations.faults_end;
+            self.timers.entry((node, *timer)).or_default().has_fired |= has_faults;
         }
     }
 
     pub(crate) fn end_step(&mut self) {
         self.firing = None;
+    }
+
+    /// Called when a client makes a request. A paused node steps it much later, which says nothing about the other runs.
+    pub(crate) fn request(&mut self, now: Time) {
+        if now <= self.durations.faults_end {
+            self.durations.latest_request = Some(now);
+            self.durations.requests_max += 1;
+        }
     }
 
     pub(crate) fn arm(&mut self, node: NodeId, timer: M::Timer, longest: Time) {

@@ -757,6 +757,9 @@ impl<S: Subject> World<S> {
         let wake = self.subject.wake(client, self.now, random);
         if let Some((node, command)) = wake.ask {
             self.requests_missing += 1;
+            if let Some(log) = &mut self.driver.timers {
+                log.request(self.now);
+            }
             let takes = Time(random.within(50..=500));
             let lossy = |fault: &usize| match self.faults[*fault].fault {
                 Fault::Loss(percent) => random.percent(percent),

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// The faults and the requests of a run must last this many times as long as a timer.
 const ROUNDS_MIN: u64 = 3;
+/// With fewer requests in a run, hardly any run has two of them around the moment at which a timer expires.
+const REQUESTS_MIN: u64 = 20;
 /// Clocks that jump let a timer of any length fire within about this time.
 const JUMPED_MAX: Time = Time::seconds(2);
 
@@ -54,6 +56,26 @@ impl<'a> Timers<'a> {
                 })
             })?;
         Some(format!("{untested}: {reason}"))
+    }
+
+    /// Whether some run has armed one of `timers`.
+    pub(super) fn has_armed(&self, timers: &Pattern) -> bool {
+        self.durations
+            .timers
+            .keys()
+            .any(|class| timers.matches(class))
+    }
+
+    /// The reason why the requests are too few to test an order of timers, if they are. A single request cannot conflict with
+    /// another, so it only starts a protocol that its timers drive.
+    pub(super) fn too_few_requests(&self) -> Option<String> {
+        let requests = self.durations.requests_max;
+        (2..REQUESTS_MIN).contains(&requests).then(|| {
+            format!(
+                "a run has at most {requests} requests, which are too few to test the order of timers that a search assumes\n\
+                 add a `Checks::simulation` whose clients make some hundred, and at least {REQUESTS_MIN}"
+            )
+        })
     }
 
     /// The reason why the runs do not test a protocol that bounds the drift of clocks, if there is one.

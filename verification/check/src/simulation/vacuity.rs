@@ -3,6 +3,7 @@
 //! A goal that no run has reached is left to a search with the same property, and the verdict says so. That is not enough
 //! if the protocol relies on [durations](super::durations), which no search tests.
 
+use super::SimulationTask;
 use super::durations::Timers;
 use super::source::{Reached, add_missing};
 use crate::{Engine, Evidence, Finding, Task};
@@ -27,13 +28,16 @@ pub struct Searched {
     properties: HashMap<(Engine, String), bool>,
     /// The orders that the searches assume.
     waits: Vec<(Pattern, Pattern)>,
-    has_simulation: bool,
+    /// The number of simulations, without those of links.
+    simulations: usize,
+    /// Those of them that [`Checks::protocol`](crate::Checks::protocol) has added.
+    short_simulations: usize,
 }
 
 impl Searched {
     pub(crate) fn add(&mut self, task: &dyn Task) {
         let (engine, declared) = (task.engine(), task.declared());
-        self.has_simulation |= engine == Engine::Simulation && !task.is_linked();
+        self.simulations += usize::from(engine == Engine::Simulation && !task.is_linked());
         let mut names = match engine {
             Engine::Safety => declared.safety,
             Engine::Liveness => declared.liveness,
@@ -50,7 +54,7 @@ impl Searched {
 
     /// The note for a search that assumes an order of timers, if the protocol has no simulation.
     pub(crate) fn untested_order(&self, task: &dyn Task) -> Option<Note> {
-        let is_untested = !self.has_simulation && !task.declared().timer_waits.is_empty();
+        let is_untested = self.simulations == 0 && !task.declared().timer_waits.is_empty();
         is_untested.then_some(Note::OrderUntested)
     }
 
@@ -64,8 +68,18 @@ impl Searched {
         self.properties.get(&key).copied()
     }
 
-    /// Judges the runs of the simulation `part`, none of which has failed. They are `idle` if no machine has taken a step.
-    pub(super) fn judge(&self, part: &str, reached: Reached, is_idle: bool) -> Judgement {
+    /// Notes that the latest simulation has only the short script of a search.
+    pub(crate) fn add_short_simulation(&mut self) {
+        self.short_simulations += 1;
+    }
+
+    /// Judges the runs of a simulation, none of which has failed. They are idle if no machine has taken a step.
+    pub(super) fn judge(
+        &self,
+        task: &SimulationTask,
+        reached: Reached,
+        is_idle: bool,
+    ) -> Judgement {
         let (durations, order) = (&reached.durations, &reached.order);
         let timers = Timers { durations, order };
         let mut invariants = reached
@@ -77,16 +91,27 @@ impl Searched {
             && invariants.all(|goal| self.covers(goal) == Some(true));
         let relies_on_drift =
             durations.is_drift_stated && order.waits.is_empty() && !is_all_searched;
-        let is_timed = relies_on_drift || !order.waits.is_empty();
 
+        // A simulation with a search's script leaves the durations to those with a load, if there are any.
+        let loads = self.simulations - self.short_simulations;
+        let is_relieved = task.is_short && loads > 0;
+        let is_only_test = loads == usize::from(!task.is_short);
+        let is_timed = !is_relieved && (relies_on_drift || !order.waits.is_empty());
         let mut waits = order.waits.iter().chain(&self.waits);
-        let untested =
-            (waits.find_map(|statement| timers.untested_order(statement))).or_else(|| {
-                // The searches name the relevant timers even if this model does not.
-                let is_unnamed = relies_on_drift && self.waits.is_empty();
-                is_unnamed.then(|| timers.untested_drift())?
-            });
-        let is_excused = !is_timed && self.parts.contains(part);
+        let untested = waits.find_map(|statement| timers.untested_order(statement));
+        let is_order_armed = self
+            .waits
+            .iter()
+            .any(|(waiting, _)| timers.has_armed(waiting));
+        let untested = match self.waits.is_empty() {
+            _ if is_relieved => None,
+            true if relies_on_drift => timers.untested_drift(),
+            false if is_only_test && is_order_armed => {
+                untested.or_else(|| timers.too_few_requests())
+            }
+            _ => untested,
+        };
+        let is_excused = !is_timed && self.parts.contains(&task.part);
         let mut judgement = Judgement {
             untested,
             is_idle: is_idle && !is_excused,
@@ -99,7 +124,9 @@ impl Searched {
                 None => judgement.findings.extend(finding(goal)),
                 Some(_) if goal.is_reached => continue,
                 // Runs with more faults than a search has are not judged at rest, whatever the durations.
-                Some(is_untimed) if (is_untimed && !is_timed) || goal.kind == GoalKind::Rest => {
+                Some(is_untimed)
+                    if is_relieved || (is_untimed && !is_timed) || goal.kind == GoalKind::Rest =>
+                {
                     left.push(format!("`{}`", goal.property));
                     continue;
                 }
@@ -116,6 +143,8 @@ impl Searched {
         let notes = [
             (reached.has_ambiguous_answers).then_some(Note::AmbiguousAnswers),
             is_idle.then_some(Note::NoSteps),
+            (is_only_test && !self.waits.is_empty() && !is_order_armed)
+                .then_some(Note::OrderUntested),
             (!left.is_empty()).then_some(Note::LeftToSearch { properties }),
             timers.note(),
         ];

@@ -167,6 +167,32 @@ fn requests_must_outlast_the_timers() {
 }
 
 #[test]
+fn a_request_that_waits_for_a_paused_node_is_not_a_late_request() {
+    let checks = checks().simulation("toy", |_| {
+        SimulatedModel::new(untimed(80, 90, Chore::None).client([0; 20]))
+    });
+    let runs = checks.run_all(&Settings {
+        runs: 100,
+        ..toy::settings()
+    });
+    expect_because(&runs, HOLDS, Undecided, "the last request");
+}
+
+#[test]
+fn the_short_script_of_a_search_does_not_test_its_order() {
+    let short = || {
+        let model = || {
+            let model = untimed(10, 12, Chore::None).client([0; 3]);
+            model.timer_waits_for(Pattern::timers().at(GRANTOR), Pattern::timers())
+        };
+        checks().protocol(model).protocol(model)
+    };
+    expect_because(&run(short()), HOLDS, Undecided, "at most 3 requests");
+    let load = |_: &mut _| simulated(lease(10, 12).client([0; 200]));
+    expect_pass(short().simulation("load", load));
+}
+
+#[test]
 fn a_waiting_timer_must_fire() {
     // The holder's heartbeats postpone the takeover, and no fault interrupts them.
     let step = |_: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match (
@@ -213,8 +239,10 @@ fn the_verdict_names_what_the_runs_have_left_out() {
     }
     assert!(!text.contains("no simulation tests"), "{text}");
 
-    let text = expect_pass(checks().safety(lease(100, 120)));
-    assert!(text.contains("no simulation tests the order"), "{text}");
+    for checks in [checks(), alone(|| counters(1))] {
+        let text = expect_pass(checks.safety(lease(100, 120)));
+        assert!(text.contains("no simulation tests the order"), "{text}");
+    }
 
     let make = |requests: usize| {
         let model = counters(1).client(vec![0; requests]);

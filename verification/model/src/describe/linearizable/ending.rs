@@ -30,7 +30,7 @@ impl<M: Machine> History<M> {
     /// ```
     /// # use quorate_machine::Machine;
     /// # use quorate_model::History;
-    /// # #[derive(PartialEq)]
+    /// # #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     /// # enum Output { Previous(u8), TimedOut }
     /// # fn test<M: Machine<Command = u8, Output = Output>>(history: &History<M>) -> bool {
     /// let swap = |cell: &mut u8, new: &u8| Output::Previous(std::mem::replace(cell, *new));
