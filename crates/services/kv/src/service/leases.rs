@@ -266,8 +266,11 @@ impl KvService {
             return Ok(renewed);
         };
         let command = Extension::Claim(renewal).into_command(WriteOptions::default());
-        let logged = self.replica.apply(command).await;
-        Ok(matches!(logged, Ok(Response::Claimed(applied)) if applied.answer == Answer::Done))
+        // The command keeps its place in an overloaded leader's queue if the client gives up. Otherwise each keep-alive would
+        // begin at the end of that queue, and none would be confirmed.
+        let replica = self.replica.clone();
+        let logged = task::spawn(async move { replica.apply(command).await }).await;
+        Ok(matches!(logged, Ok(Ok(Response::Claimed(applied))) if applied.answer == Answer::Done))
     }
 
     /// See `Await` in `kv.proto`.
