@@ -129,18 +129,21 @@ async fn answers(trace: &Value) -> Value {
 async fn renamed_attributes_give_the_same_answers() {
     let mut traces = Vec::from_iter(CALLS.lines().map(trace_of_calls));
     traces.push(serde_json::from_str(RECORDING).unwrap());
+    let mut all_expected = Vec::new();
+    for trace in &traces {
+        all_expected.push(answers(trace).await);
+    }
     for row in names() {
         let (current, mut is_read) = (row[0], false);
-        for trace in &traces {
+        for (trace, expected) in traces.iter().zip(&all_expected) {
             let without = renamed(trace, current, "unknown");
             if without == *trace {
                 continue;
             }
-            let expected = answers(trace).await;
-            is_read |= answers(&without).await != expected;
+            is_read = is_read || answers(&without).await != *expected;
             for earlier in &row[1..] {
                 let found = answers(&renamed(trace, current, earlier)).await;
-                assert_eq!(found, expected, "{earlier}");
+                assert_eq!(found, *expected, "{earlier}");
             }
         }
         assert!(is_read, "no answer depends on {current}");
