@@ -79,7 +79,7 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
         (Note::NeverCrashing { .. }, _) => "`never_crashing`",
         (Note::DefaultDrift | Note::Drift { .. }, _) => "`drifting`",
         (Note::NoDurations, _) => "`timer_waits_for`",
-        (Note::AmbiguousAnswers, _) => "`ending_requests`",
+        (Note::AmbiguousAnswers, _) => "let outputs name their requests",
         (Note::OrderUntested, _) => "`Checks::simulation`",
         (Note::HeldBack { .. }, _) => "`fires`",
         (Note::FairScheduling | Note::RestartsExcept { .. }, _) => "`fair`",

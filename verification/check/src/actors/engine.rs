@@ -138,6 +138,11 @@ impl Checks {
                 match planned {
                     Ok((index, networks)) => {
                         counts.taken += 1;
+                        let named = selection.networks.iter();
+                        for network in named.filter(|one| !networks.contains(one)) {
+                            let part = format!("{part}{MARK}{})", network.text());
+                            self.leave_out(engine, &part, "it needs another network");
+                        }
                         for network in networks {
                             let task = source().tasks_mut().swap_remove(index);
                             self = self.task(ActorTask::new(task, network));

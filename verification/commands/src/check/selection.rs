@@ -49,9 +49,11 @@ impl CheckArgs {
             let mut names = self.engine.iter();
             self.engine.is_empty() || names.any(|name| name.engine() == Some(engine))
         };
-        // The engine `actors` either takes a search or gives its own reason.
+        // If it replaces both searches, the engine `actors` takes each of them or gives its own reason.
         let is_for_actors = |engine| {
             self.engine.contains(&EngineName::Actors)
+                && !is_selected(Engine::Safety)
+                && !is_selected(Engine::Liveness)
                 && matches!(engine, Engine::Safety | Engine::Liveness)
         };
         checks

@@ -173,6 +173,17 @@ fn the_actor_model_names_what_a_network_leaves_out() {
 }
 
 #[test]
+fn several_engines_and_networks_leave_nothing_out_silently() {
+    let protocols = |_| vec![Checks::new("echo").protocol(|| answered(echo("one")))];
+    let options = "check --engine safety,actors --network unordered,ordered";
+    Written::by(options, &protocols).assert_left_out(&[
+        ("liveness", "one", "--engine"),
+        ("simulation", "one", "--engine"),
+        ("liveness", "one (actors, ordered)", "another network"),
+    ]);
+}
+
+#[test]
 fn listing_the_actor_model_searches_nothing() {
     static IS_SEARCHED: AtomicBool = AtomicBool::new(false);
     let protocols = |_| {
