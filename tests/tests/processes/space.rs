@@ -93,8 +93,14 @@ async fn every_service_refuses_writes_while_the_majority_lacks_room() {
     cluster.start_member(1);
     cluster.leader().await;
     assert_refused(&cluster, 1, "kv put b 1");
+
+    // A member that returns counts only once it has stored what it has missed.
+    let missed = cluster.status(1).await.unwrap().applied;
+    cluster.host(3).slow_disk(Duration::from_secs(2));
     cluster.start_member(3);
-    until("puts work", || run_at(&cluster, 1, "kv put b 1").0 == 0).await;
+    let puts = || run_at(&cluster, 1, "kv put b 1").0 == 0;
+    until("puts work", puts).await;
+    assert!(cluster.status(3).await.unwrap().applied >= missed);
 }
 
 #[simulated]
@@ -106,15 +112,15 @@ async fn one_member_that_is_short_or_full_or_down_stops_no_write() {
         assert_succeeds(&cluster, 2, line);
     }
 
-    // A member that cannot store anything sends its clients on.
-    cluster.host(2).slow_disk(Duration::MAX);
-    sleep(2 * NOTICE_TIME).await;
+    // A member whose disk is exhausted sends its clients on.
+    cluster.host(2).limit_disk(Some(1 << 20));
+    sleep(NOTICE_TIME).await;
     let endpoints = [2, 1].map(|id| cluster.client_address(id).to_owned());
     for line in LEADERLESS_WRITES {
+        assert_refused(&cluster, 2, line);
         let (code, said) = run(&endpoints, line);
         assert_eq!(code, 0, "{line}: {said}");
     }
-    cluster.host(2).slow_disk(Duration::ZERO);
 
     cluster.kill(2);
     assert_succeeds(&cluster, 1, "kv put a 2");

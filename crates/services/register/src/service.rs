@@ -52,7 +52,7 @@ impl Service for RegisterService {
         if let Some(stall) = self.registers.node().disk_stall() {
             return Err(elsewhere(stall.message, ""));
         }
-        let room = self.registers.node().check_majority_room();
+        let room = self.registers.node().check_leaderless_room();
         room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
         let held = self.registers.propose(key, value).await;
         let other = match held.map_err(refusal)? {

@@ -80,6 +80,9 @@ struct Answer {
     /// The used bytes and the limit, if the memory is short and the disk is not.
     #[prost(uint64, repeated, tag = "5")]
     memory_short: Vec<u64>,
+    /// Whether a replica of the sender has yet to catch up with its leader.
+    #[prost(bool, tag = "6")]
+    is_behind: bool,
 }
 
 impl Answer {
@@ -100,6 +103,8 @@ impl Answer {
     }
 }
 
+type IsBehind = dyn Fn() -> bool + Send + Sync;
+
 /// The results of a node's probes.
 #[derive(Default)]
 pub(super) struct Probes {
@@ -108,6 +113,8 @@ pub(super) struct Probes {
     links: Mutex<BTreeMap<NodeId, Link>>,
     /// Whether a link has a shortage. Every write reads this.
     has_short_peer: AtomicBool,
+    /// See [`Node::report_lag`].
+    lags: Mutex<Vec<Weak<IsBehind>>>,
 }
 
 impl Wake for Probes {
@@ -122,6 +129,7 @@ struct Link {
     /// The time of the latest probe, and the number of the connection that carried it.
     probed: Option<(Instant, u64)>,
     is_connected: bool,
+    is_behind: bool,
     is_unready: bool,
     fitness: Option<Fitness>,
     shortage: Option<NoRoom>,
@@ -135,6 +143,7 @@ impl Link {
             answered_at: now,
             probed: None,
             is_connected: false,
+            is_behind: false,
             is_unready: false,
             fitness: None,
             shortage: None,
@@ -143,7 +152,7 @@ impl Link {
     }
 
     fn record(&mut self, peer: NodeId, answer: Answer, now: Instant) {
-        self.shortage = answer.shortage(peer);
+        (self.shortage, self.is_behind) = (answer.shortage(peer), answer.is_behind);
         let since = |id| (id, self.reaches.get(&id).copied().unwrap_or(now));
         self.reaches = answer.reaches.into_iter().map(NodeId).map(since).collect();
         (self.answered_at, self.is_unready) = (now, answer.is_unready);
@@ -158,7 +167,8 @@ impl Link {
     fn room(&self) -> (bool, Option<NoRoom>) {
         // Release 0.8 reports a shortage only through its fitness.
         let is_impaired = self.fitness == Some(Fitness::Unfit) && self.shortage.is_none();
-        let is_working = self.is_connected && self.is_fresh() && !self.is_unready && !is_impaired;
+        let keeps_up = self.is_connected && self.is_fresh() && !self.is_behind;
+        let is_working = keeps_up && !self.is_unready && !is_impaired;
         let is_silent = self.answered_at.elapsed() >= OVERDUE;
         (is_working, self.shortage.filter(|_| !is_silent))
     }
@@ -240,6 +250,7 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
             fitness,
             disk_short,
             memory_short,
+            is_behind: node.is_behind(),
         };
         node.send_probe(peer, Some(answer));
     }
@@ -293,6 +304,18 @@ impl Node {
             true => link.fitness,
             false => Some(link.fitness?.min(Fitness::Doubtful)),
         }
+    }
+
+    /// Makes this node's answers report that it is behind whenever `is_behind` is alive and returns true.
+    pub(crate) fn report_lag(&self, is_behind: Weak<IsBehind>) {
+        let mut lags = self.0.probes.lags.lock();
+        lags.retain(|it| it.strong_count() > 0);
+        lags.push(is_behind);
+    }
+
+    fn is_behind(&self) -> bool {
+        let lags = self.0.probes.lags.lock();
+        lags.iter().filter_map(Weak::upgrade).any(|it| it())
     }
 
     pub(super) fn has_short_peer(&self) -> bool {

@@ -3,8 +3,9 @@
 //! Every member stores every committed write, whoever has accepted it. Reads and deletions need the leader and a majority, so
 //! a write is accepted if those have room. The members learn of each other's shortages from the [probes](super::probes).
 //!
-//! A member that is down cannot acknowledge a deletion, so it does not count as having room. But a write is refused only if some
-//! member is known to be short. Missing reports alone refuse nothing.
+//! A member that is down cannot acknowledge a deletion, so it does not count as having room. Neither does one that is
+//! behind, whose free space says nothing about the data that it has yet to store. But a write is refused only if some member is known
+//! to be short. Missing reports alone refuse nothing.
 
 use crate::{GroupId, MemoryFull, Node, NodeId, majority};
 use quorate_storage::{Claim, Options, Room, Shortage};
@@ -14,6 +15,9 @@ use std::path::Path;
 const FILES_PER_DISK: u64 = 32;
 
 const FILE_BYTES_MIN: u64 = 1 << 20;
+
+/// A short disk with no more than this left, and a quarter of what it needs, may not take another write.
+const EXHAUSTED_BYTES: u64 = 16 << 20;
 
 /// Shortens the files of a log on a small disk.
 pub(super) fn fit_to_disk(mut options: Options, dir: &Path) -> Options {
@@ -90,7 +94,18 @@ impl Node {
         self.check_members(Some(self.id()), NoRoom::of_disk)
     }
 
-    /// [`Node::check_room`] for a protocol without a leader, whose writes need no particular member.
+    /// [`Node::check_room`] for a protocol without a leader. This member may be short, as long as it can store the write.
+    #[doc(hidden)]
+    pub fn check_leaderless_room(&self) -> Result<(), NoRoom> {
+        match self.check_own_space() {
+            Err(full) if full.free_bytes <= EXHAUSTED_BYTES.min(full.needed_bytes / 4) => {
+                Err(full.into())
+            }
+            _ => self.check_majority_room(),
+        }
+    }
+
+    /// Checks that a majority has room, with or without this member.
     #[doc(hidden)]
     pub fn check_majority_room(&self) -> Result<(), NoRoom> {
         self.check_members(None, Some)

@@ -9,7 +9,7 @@ impl<S: StateMachine> Replica<S> {
     /// that stores data, and let commands that delete data pass. It is cheap, and every member gives the same answer.
     ///
     /// [`Node::check_space`](crate::Node::check_space) and [`Node::check_memory`](crate::Node::check_memory) describe the limits.
-    /// While a voter is short, one that is down does not count as having room.
+    /// While a voter is short, one that is down or behind does not count as having room.
     ///
     /// # Errors
     ///

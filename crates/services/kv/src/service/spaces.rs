@@ -67,10 +67,14 @@ impl KvService {
 }
 
 impl LevelsService {
-    /// Refuses a write to an AP space while the majority lacks room.
+    /// Refuses a write to an AP space for lack of room. If only this member's disk is full, the client is sent to the others.
     pub(super) fn check_room(&self) -> Result<(), Status> {
-        let room = self.kv.replica.node().check_majority_room();
-        room.map_err(|full| NO_ROOM.status(Code::FailedPrecondition, full))
+        let node = self.kv.replica.node();
+        let refusal = |full: quorate::NoRoom| match node.check_majority_room() {
+            Ok(()) => NO_ROOM.attach(quorate_client::elsewhere(format!("{NO_ROOM}{full}"), "")),
+            Err(_) => NO_ROOM.status(Code::FailedPrecondition, full),
+        };
+        node.check_leaderless_room().map_err(refusal)
     }
 
     /// The catalog with all changes that were completed before this call.

@@ -94,6 +94,10 @@ impl Distance {
         self.0.lock().since.map_or(Duration::ZERO, |it| now - it)
     }
 
+    fn is_behind(&self) -> bool {
+        !self.has_caught_up() || self.lag(Instant::now()) >= OVERDUE
+    }
+
     fn is_level(&self) -> bool {
         self.0.lock().since.is_none()
     }
@@ -155,7 +159,12 @@ pub(in crate::replica) fn watch<S: StateMachine>(
         store_lag: None,
     };
     let alarm = node.data_loss_alarm();
+    let reported = distance.clone();
+    let is_behind: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(move || reported.is_behind());
+    node.report_lag(Arc::downgrade(&is_behind));
     node.tasks().spawn("position watch", async move {
+        // A replica that has stopped is no longer reported.
+        let _reported = is_behind;
         if let Ok(loss) = watch.run(inbox, idle).await {
             alarm.raise(loss).await;
             engine.shutdown().await;
@@ -174,8 +183,7 @@ impl<S: StateMachine> Watch<S> {
         loop {
             let has_leader = leadership.borrow().leader.is_some();
             let distance = &self.distance;
-            let is_behind = has_leader
-                && (!distance.has_caught_up() || distance.lag(Instant::now()) >= OVERDUE);
+            let is_behind = has_leader && distance.is_behind();
             let is_level = distance.is_level() && self.store_lag.is_none();
             let pause = match is_behind || self.answers_behind > 0 {
                 true => ASK_SOON,
