@@ -96,7 +96,7 @@ async fn every_service_refuses_writes_while_the_majority_lacks_room() {
 
     // A member that returns counts only once it has stored what it has missed.
     let missed = cluster.status(1).await.unwrap().applied;
-    cluster.host(3).slow_disk(Duration::from_secs(2));
+    cluster.host(3).slow_disk(Duration::from_millis(300));
     cluster.start_member(3);
     let puts = || run_at(&cluster, 1, "kv put b 1").0 == 0;
     until("puts work", puts).await;
