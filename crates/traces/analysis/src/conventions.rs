@@ -256,7 +256,7 @@ const GRPC_CODES: [&str; 17] = [
 ];
 
 /// The number of a code's name. Connect has the same names in lower case, but spells one differently.
-fn grpc_code(name: &str) -> Option<usize> {
+pub(crate) fn grpc_code(name: &str) -> Option<usize> {
     let name = match name.eq_ignore_ascii_case("canceled") {
         true => "CANCELLED",
         false => name,

@@ -34,7 +34,11 @@ impl Claim {
                 has_code,
             })
         };
-        match (known.rpc_status(), known.number(Key::HttpStatus)) {
+        // The stable conventions allow a code as the type of an error.
+        let kind = known.text_or_number(Key::ErrorType).unwrap_or_default();
+        let rpc = (known.rpc_status()).or(conventions::grpc_code(&kind).map(RpcStatus::Grpc));
+        let http = kind.parse().ok().filter(|code| (400..600).contains(code));
+        match (rpc, known.number(Key::HttpStatus).or(http)) {
             (Some(RpcStatus::CANCELLED), _) | (_, Some(HTTP_CLIENT_CLOSED)) => claim(true, true),
             (Some(RpcStatus::DEADLINE_EXCEEDED), _) => claim(false, true),
             (Some(status), _) if status != RpcStatus::OK => None,
@@ -81,8 +85,17 @@ pub(crate) fn cancelled_by_siblings(graph: &Graph<'_, '_>, failed: &[u32]) -> Ve
             None => failures.push(times::end(graph.span(at))),
         }
     }
+    // Beside a code of cancellation, a sibling that has only the word may be the real failure.
+    let worded = claims.iter().filter(|(_, claim)| !claim.has_code);
+    let mut possible_failures = Vec::from_iter(worded.map(|(at, _)| times::end(graph.span(*at))));
+    possible_failures.extend(&failures);
+    possible_failures.sort_unstable();
     failures.sort_unstable();
     let is_cancelled = |(at, claim): &(u32, Claim)| {
+        let failures = match claim.has_code {
+            true => &possible_failures,
+            false => &failures,
+        };
         let call = graph.span(*at);
         let (begin, end) = (times::begin(call), times::end(call));
         // The span of the sibling may end just after its error has been delivered.

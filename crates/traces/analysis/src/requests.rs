@@ -47,13 +47,13 @@ const SIGNED_ENDINGS: [&str; 7] = [
     "signature",
     "credential",
     "token",
-    "date",
+    "-date",
     "expires",
     "timestamp",
     "nonce",
 ];
 /// The whole names of such parameters.
-const SIGNED_NAMES: [&str; 6] = ["sig", "se", "st", "ts", "policy", "awsaccesskeyid"];
+const SIGNED_NAMES: [&str; 7] = ["sig", "date", "se", "st", "ts", "policy", "awsaccesskeyid"];
 
 type Map<K> = HashMap<K, usize, ahash::RandomState>;
 
@@ -150,11 +150,16 @@ fn callee_name<'s>(
     if matches!(span.kind, SpanKind::Server | SpanKind::Consumer) {
         return None;
     }
-    let callee = Callee::of(known)?;
+    let Some(callee) = Callee::of(known) else {
+        // A host that may be a part of the credentials is no name. It can still be compared, because nothing displays it.
+        let rest = after_scheme(known.text(Key::Url)?)?;
+        return Some((rest.split(['/', '?', '#']).next()?.into(), None));
+    };
     let is_http = request.path.is_some() || known.text(Key::HttpMethod).is_some();
     match (callee.kind, callee.address) {
         (CalleeKind::Host, Some(address)) => {
-            let is_instance = address.is_ip() || address.is_loopback();
+            // On a developer's machine, the port identifies the service.
+            let is_instance = address.is_ip() && !address.is_loopback();
             let is_name = is_http && !is_instance && known.text(Key::RpcMethod).is_none();
             is_name.then_some((callee.name, address.port))
         }

@@ -35,10 +35,8 @@ pub struct Callee<'a> {
 impl<'a> Callee<'a> {
     /// The callee, if the attributes name one. Their order is that of Tempo's service graph.
     pub fn of(known: &Known<'a>) -> Option<Self> {
-        let (service, product) = (
-            name(known, Key::PeerService),
-            name(known, Key::DatabaseSystem),
-        );
+        let service = name(known, Key::PeerService).and_then(without_path);
+        let product = name(known, Key::DatabaseSystem);
         let callee = |kind, name, address| Callee {
             kind,
             name,
@@ -108,6 +106,14 @@ impl fmt::Display for Callee<'_> {
 
 fn name<'a>(known: &Known<'a>, key: Key) -> Option<&'a str> {
     without_credentials(known.text(key)?)
+}
+
+/// The name of a service, or its host if it is an HTTP URL. The path of a webhook is its secret.
+fn without_path(service: &str) -> Option<&str> {
+    match service.starts_with("http://") || service.starts_with("https://") {
+        true => Some(Address::parse(service)?.host),
+        false => Some(service),
+    }
 }
 
 fn address<'a>(known: &Known<'a>, host: Key, port: Key) -> Option<Address<'a>> {

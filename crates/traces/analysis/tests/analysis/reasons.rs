@@ -38,6 +38,8 @@ fn a_code_outranks_the_word_cancelled() {
         ("rpc.status_code=INTERNAL", 3),
         ("http.response.status_code=409", 3),
         ("db.response.status_code=42703", 3),
+        ("error.type=INTERNAL", 3),
+        ("error.type=500", 3),
         ("rpc.status_code=CANCELLED", 2),
         ("http.response.status_code=499", 2),
         // The response had begun when the call was cancelled.
@@ -48,6 +50,13 @@ fn a_code_outranks_the_word_cancelled() {
         let trace = failed(request((5, 90), (5, 95)), code, message);
         assert_eq!(first_cause(&trace).span_id, id(cause), "{code}");
     }
+}
+
+#[test]
+fn a_call_with_only_the_word_cancelled_can_cancel_its_sibling() {
+    let mut trace = failed(request((5, 90), (5, 95)), "rpc.status_code=CANCELLED", "");
+    trace.fail(&[2], "column cancelled_at does not exist");
+    assert_eq!(first_cause(&trace).span_id, id(2));
 }
 
 #[test]

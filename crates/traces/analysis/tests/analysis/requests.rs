@@ -65,6 +65,9 @@ fn different_requests_are_no_retry_no_storm_and_no_equal_attempts() {
         url.full=http://stock/log?timestamp=1 | url.full=http://stock/log?timestamp=2
         http.url=http://stock/a http.method=PUT | http.url=http://stock/a http.method=DELETE
         http.path=/prices network.peer.address=10.0.0.1 | http.path=/stock network.peer.address=10.0.0.2
+        url.full=http://localhost:8001/tx | url.full=http://localhost:8002/tx -> stock POST
+        url.full=http://pay:8080/bob@example.com | url.full=http://stock:8080/bob@example.com
+        url.full=http://s3/a?sig=1&update=charge | url.full=http://s3/a?sig=2&update=release
         peer.service=payments | peer.service=stock
         rpc.method=quorate.kv.v1.Kv/Write | rpc.method=quorate.kv.v1.Kv/Get
         rpc.service=Payments rpc.method=Put | rpc.service=Stock rpc.method=Put

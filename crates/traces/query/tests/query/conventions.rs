@@ -194,6 +194,7 @@ async fn the_graph_the_report_and_the_incident_name_the_same_callee() {
         http.host=api:8080 | api | api:8080
         net.sock.peer.addr=api net.sock.peer.port=8080 | api | api:8080
         peer.service=https://app:secret@pay.example | pay.example | pay.example
+        peer.service=https://hooks.example/T0/secret | hooks.example | hooks.example
         db.system=mysql db.name=mysql://app:secret@db/orders | db | db
         db.system=mysql db.name=orders server.address=app:secret@db | orders | orders at db
         messaging.system=jms messaging.destination.name=secret messaging.destination.temporary=true | jms | jms
