@@ -464,6 +464,10 @@ impl Kv for KvService {
             RoleName::Candidate => "candidate",
             RoleName::Leader => "leader",
         };
+        let room = match status.role {
+            RoleName::Leader => self.replica.check_room(),
+            _ => self.replica.node().check_own_room(),
+        };
         let founded = self.replica.node().check_founded();
         let not_founded = founded.map_or_else(|missing| missing.to_string(), |()| String::new());
         Ok(self.with_details(
@@ -479,7 +483,7 @@ impl Kv for KvService {
                 not_founded,
                 applicants: self.joiners(map.as_ref()),
                 founders: self.replica.node().founders().len() as u32,
-                refuses_writes: match self.replica.node().check_room() {
+                refuses_writes: match room {
                     Ok(()) => String::new(),
                     Err(full) => full.to_string(),
                 },

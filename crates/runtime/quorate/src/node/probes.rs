@@ -313,7 +313,7 @@ impl Node {
         lags.push(is_behind);
     }
 
-    fn is_behind(&self) -> bool {
+    pub(super) fn is_behind(&self) -> bool {
         let lags = self.0.probes.lags.lock();
         lags.iter().filter_map(Weak::upgrade).any(|it| it())
     }
@@ -350,6 +350,9 @@ impl Node {
             Err(_) => BTreeMap::new(),
         };
         let (older, now) = (self.members_below(PROBES_SINCE), Instant::now());
+        // During a shortage a late answer refuses writes, so the answers must be recent.
+        let is_short = self.is_any_member_short();
+        let interval = PROBE_EVERY / if is_short { 4 } else { 1 };
         let (mut links, mut due) = (self.0.probes.links.lock(), Vec::new());
         links.retain(|id, _| peers.contains_key(id));
         let has_short_peer = links.values().any(|link| link.shortage.is_some());
@@ -357,8 +360,7 @@ impl Node {
         for (id, peer) in &peers {
             let link = links.entry(*id).or_insert_with(|| Link::new(now));
             link.is_connected = peer.connected;
-            let is_recent =
-                |(at, connection)| connection == peer.reconnects && now < at + PROBE_EVERY;
+            let is_recent = |(at, connection)| connection == peer.reconnects && now < at + interval;
             if peer.connected && older.contains(id) {
                 link.record(*id, Answer::default(), now);
             } else if peer.connected && !link.probed.is_some_and(is_recent) {
@@ -368,7 +370,7 @@ impl Node {
         }
         drop(links);
         due.into_iter().for_each(|id| self.send_probe(id, None));
-        match peers.values().all(|peer| peer.connected) && !self.is_any_member_short() {
+        match peers.values().all(|peer| peer.connected) && !is_short {
             true => PROBE_EVERY,
             false => LOOK_SOON,
         }

@@ -146,7 +146,10 @@ impl Node {
         let (mut with_room, mut refusal) = (0, None);
         for &voter in voters {
             let (is_working, shortage) = match voter == self.id() {
-                true => (true, self.check_own_room().err()),
+                true => (
+                    Some(voter) == leader || !self.is_behind(),
+                    self.check_own_room().err(),
+                ),
                 false => self.peer_room(voter),
             };
             match shortage.and_then(select) {

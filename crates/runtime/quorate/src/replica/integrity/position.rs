@@ -159,8 +159,11 @@ pub(in crate::replica) fn watch<S: StateMachine>(
         store_lag: None,
     };
     let alarm = node.data_loss_alarm();
-    let reported = distance.clone();
-    let is_behind: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(move || reported.is_behind());
+    let (reported, shared, begun) = (distance.clone(), watch.shared.clone(), Instant::now());
+    let is_behind: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(move || {
+        // A group without a leader has nothing to catch up with, but a member that has just started may not know its leader yet.
+        (shared.leader().is_some() || begun.elapsed() < OVERDUE) && reported.is_behind()
+    });
     node.report_lag(Arc::downgrade(&is_behind));
     node.tasks().spawn("position watch", async move {
         // A replica that has stopped is no longer reported.
