@@ -6,6 +6,8 @@ mod model;
 #[cfg(feature = "check")]
 mod one_tick;
 #[cfg(feature = "check")]
+mod order;
+#[cfg(feature = "check")]
 mod race;
 #[allow(unreachable_pub)]
 mod scheduler;
