@@ -27,15 +27,21 @@ pub(super) struct Timers<'a> {
 }
 
 impl<'a> Timers<'a> {
-    /// The reason why the runs do not test that `timers` fire after `others`, if there is one.
-    pub(super) fn untested_order(&self, statement: &(Pattern, Pattern)) -> Option<String> {
+    /// The reason why the runs do not test that `timers` fire after `others`, if there is one. If the simulation is relieved
+    /// by another with a load, only the length of a run counts, which that one cannot change.
+    pub(super) fn untested_order(
+        &self,
+        statement: &(Pattern, Pattern),
+        is_relieved: bool,
+    ) -> Option<String> {
         let (timers, others) = statement;
         let waiting = self.kinds(&|class| timers.matches(class));
         let awaited = self.kinds(&|class| others.matches(class) && !timers.matches(class));
         let untested = format!("the runs do not test that {timers} wait for {others}");
         let Some(decisive_waiting) = decisive(&waiting) else {
             // The statement of another configuration may be about timers that this one lacks.
-            let is_needed = self.order.waits.contains(statement)
+            let is_needed = !is_relieved
+                && self.order.waits.contains(statement)
                 && !timers.kind().is_some_and(|kind| self.is_omitted(kind));
             return is_needed.then(|| {
                 format!(
@@ -46,6 +52,9 @@ impl<'a> Timers<'a> {
         let longest = decisive(&awaited)
             .filter(|(_, timer)| timer.longest > decisive_waiting.1.longest)
             .unwrap_or(decisive_waiting);
+        if is_relieved {
+            return Some(format!("{untested}: {}", self.outlasts_faults(longest)?));
+        }
         let has_fired = waiting.iter().any(|(_, timer)| {
             timer.has_fired && (timer.longest > Time(0) || decisive_waiting.1.longest == Time(0))
         });
@@ -73,7 +82,8 @@ impl<'a> Timers<'a> {
         (2..REQUESTS_MIN).contains(&requests).then(|| {
             format!(
                 "a run has at most {requests} requests, which are too few to test the order of timers that a search assumes\n\
-                 add a `Checks::simulation` whose clients make some hundred, and at least {REQUESTS_MIN}"
+                 add a `Checks::simulation` whose clients make some hundred, and at least {REQUESTS_MIN}\n\
+                 in a test, run those checks with `Checks::run_all` instead of `check_in_test`"
             )
         })
     }

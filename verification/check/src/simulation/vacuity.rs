@@ -92,19 +92,19 @@ impl Searched {
         let relies_on_drift =
             durations.is_drift_stated && order.waits.is_empty() && !is_all_searched;
 
-        // A simulation with a search's script leaves the durations to those with a load, if there are any.
+        // A simulation with a search's script leaves the requests to those with a load, if there are any.
         let loads = self.simulations - self.short_simulations;
         let is_relieved = task.is_short && loads > 0;
         let is_only_test = loads == usize::from(!task.is_short);
         let is_timed = !is_relieved && (relies_on_drift || !order.waits.is_empty());
         let mut waits = order.waits.iter().chain(&self.waits);
-        let untested = waits.find_map(|statement| timers.untested_order(statement));
+        let untested = waits.find_map(|statement| timers.untested_order(statement, is_relieved));
         let is_order_armed = self
             .waits
             .iter()
             .any(|(waiting, _)| timers.has_armed(waiting));
         let untested = match self.waits.is_empty() {
-            _ if is_relieved => None,
+            _ if is_relieved => untested,
             true if relies_on_drift => timers.untested_drift(),
             false if is_only_test && is_order_armed => {
                 untested.or_else(|| timers.too_few_requests())

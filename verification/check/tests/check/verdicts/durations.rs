@@ -193,6 +193,14 @@ fn the_short_script_of_a_search_does_not_test_its_order() {
 }
 
 #[test]
+fn an_unrelated_load_does_not_excuse_a_long_lease() {
+    let load = |_: &mut _| simulated(counters(1).client([0; 200]));
+    let checks = checks().protocol(|| lease(3_000, 2_500));
+    let runs = run(checks.simulation("load", load));
+    expect_because(&runs, HOLDS, Undecided, "a run has 20 s of faults");
+}
+
+#[test]
 fn a_waiting_timer_must_fire() {
     // The holder's heartbeats postpone the takeover, and no fault interrupts them.
     let step = |_: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match (
