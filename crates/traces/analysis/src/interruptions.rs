@@ -35,7 +35,10 @@ impl Claim {
             })
         };
         // The stable conventions allow a code as the type of an error.
-        let kind = known.text_or_number(Key::ErrorType).unwrap_or_default();
+        let has_code = known.number(Key::HttpStatus).is_some_and(|it| it >= 400)
+            || known.text_or_number(Key::DatabaseStatus).is_some();
+        let kind = known.text_or_number(Key::ErrorType).filter(|_| !has_code);
+        let kind = kind.unwrap_or_default();
         let rpc = (known.rpc_status()).or(conventions::grpc_code(&kind).map(RpcStatus::Grpc));
         let http = kind.parse().ok().filter(|code| (400..600).contains(code));
         match (rpc, known.number(Key::HttpStatus).or(http)) {

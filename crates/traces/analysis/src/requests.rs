@@ -163,6 +163,11 @@ fn callee_name<'s>(
             let is_name = is_http && !is_instance && known.text(Key::RpcMethod).is_none();
             is_name.then_some((callee.name, address.port))
         }
+        // The name of a service that is a URL has lost its port and path.
+        (CalleeKind::Service, _) => Some((
+            known.text(Key::PeerService).map_or(callee.name, Cow::from),
+            None,
+        )),
         _ => Some((callee.name, None)),
     }
 }

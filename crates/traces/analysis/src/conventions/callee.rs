@@ -108,9 +108,11 @@ fn name<'a>(known: &Known<'a>, key: Key) -> Option<&'a str> {
     without_credentials(known.text(key)?)
 }
 
-/// The name of a service, or its host if it is an HTTP URL. The path of a webhook is its secret.
+/// The name of a service, or its host if it is a web URL. The path of a webhook is its secret.
 fn without_path(service: &str) -> Option<&str> {
-    match service.starts_with("http://") || service.starts_with("https://") {
+    let scheme = service.split_once("://").map_or("", |(scheme, _)| scheme);
+    let web = ["http", "https", "ws", "wss"];
+    match web.iter().any(|it| scheme.eq_ignore_ascii_case(it)) {
         true => Some(Address::parse(service)?.host),
         false => Some(service),
     }

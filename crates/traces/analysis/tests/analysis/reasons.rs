@@ -40,6 +40,7 @@ fn a_code_outranks_the_word_cancelled() {
         ("db.response.status_code=42703", 3),
         ("error.type=INTERNAL", 3),
         ("error.type=500", 3),
+        ("error.type=cancelled http.response.status_code=409", 3),
         ("rpc.status_code=CANCELLED", 2),
         ("http.response.status_code=499", 2),
         // The response had begun when the call was cancelled.

@@ -69,6 +69,7 @@ fn different_requests_are_no_retry_no_storm_and_no_equal_attempts() {
         url.full=http://pay:8080/bob@example.com | url.full=http://stock:8080/bob@example.com
         url.full=http://s3/a?sig=1&update=charge | url.full=http://s3/a?sig=2&update=release
         peer.service=payments | peer.service=stock
+        peer.service=http://localhost:8001 | peer.service=http://localhost:8002
         rpc.method=quorate.kv.v1.Kv/Write | rpc.method=quorate.kv.v1.Kv/Get
         rpc.service=Payments rpc.method=Put | rpc.service=Stock rpc.method=Put
         db.query.text=COMMIT | db.query.text=ROLLBACK
