@@ -125,7 +125,11 @@ fn a_request_is_answered_without_a_fault_on_both_pages() {
             summary(&place)
         );
 
-        let theirs = Explorer::start(&[protocol, "--stateright", "--configuration", "playground"]);
+        let theirs = match *protocol {
+            // It has no playground.
+            "known-bad-designs" => Explorer::start(&[protocol, "--stateright"]),
+            _ => Explorer::start(&[protocol, "--stateright", "--configuration", "playground"]),
+        };
         let (title, steps) = (
             place["title"].as_str().unwrap(),
             place["steps"].as_array().unwrap(),
