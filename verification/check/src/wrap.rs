@@ -6,8 +6,9 @@ const WIDTH: usize = 100;
 /// The start of a line that continues the previous one.
 const INDENT: &str = "    ";
 
-/// The places at which a line may break, best first. A name in backticks can contain a comma.
-const SEPARATORS: [&str; 4] = ["; ", "`, ", ": ", " "];
+/// The places at which a line may break, best first. A name in backticks can contain a comma. A colon is not among them, because
+/// a script that selects the lines with a label, such as `assumed for safety:`, would get only the label.
+const SEPARATORS: [&str; 3] = ["; ", "`, ", " "];
 
 /// `text` with its long lines broken, between clauses and names if possible.
 pub fn wrapped(text: &str) -> String {
