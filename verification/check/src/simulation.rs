@@ -152,7 +152,7 @@ impl SimulationTask {
         finding
     }
 
-    /// What the runs so far have left open. A link has rules of its own for its goals.
+    /// The goals and timers that the runs so far have not tested. The goals of a link are judged elsewhere.
     fn judgement(&self, is_idle: bool) -> Judgement {
         let source = self.source.as_ref().filter(|_| self.link.is_none());
         let reached = source.map(|source| source.reached()).unwrap_or_default();

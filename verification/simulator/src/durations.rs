@@ -18,7 +18,7 @@ pub struct TimerOrder {
     pub has_own_rule: bool,
 }
 
-/// What one run or many have done with time.
+/// The lengths of the timers, faults and requests of one run, or of several runs combined.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Durations {

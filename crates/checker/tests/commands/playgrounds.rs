@@ -126,7 +126,7 @@ fn a_request_is_answered_without_a_fault_on_both_pages() {
         );
 
         let theirs = match *protocol {
-            // It has no playground.
+            // These designs have no configuration called "playground".
             "known-bad-designs" => Explorer::start(&[protocol, "--stateright"]),
             _ => Explorer::start(&[protocol, "--stateright", "--configuration", "playground"]),
         };

@@ -94,7 +94,7 @@ pub(crate) fn group(graph: &Graph<'_, '_>, spans: &[u32]) -> Vec<usize> {
     calls.enumerate().map(unserved).collect()
 }
 
-/// What a span asks for, whichever service it asks.
+/// The request of a span, without the service to which it is sent.
 #[derive(PartialEq, Eq, Hash)]
 struct Request<'s> {
     operation: (&'s str, &'s str, &'s str, SpanKind),

@@ -65,7 +65,7 @@ pub(crate) struct NodeCopy {
     pub(crate) peers: BTreeMap<Node, SocketAddr>,
 }
 
-/// The same port on a spare machine, which no node of the original has ever had.
+/// An address with the same port on a spare machine. The original cluster has never used it.
 pub(crate) fn elsewhere(mut address: SocketAddr) -> SocketAddr {
     if let IpAddr::V4(ip) = address.ip() {
         let [a, b, c, d] = ip.octets();

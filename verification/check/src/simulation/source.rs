@@ -15,14 +15,14 @@ pub(super) trait Source: Send + Sync {
     fn run(&self, plan: &Plan) -> RunReport;
     /// Uses `encoding` in all later runs, if it is the [`Encoding`] of the subject's machine.
     fn encode(&self, encoding: &dyn Any);
-    /// What all runs so far have reached.
+    /// The goals and durations of all runs so far.
     fn reached(&self) -> Reached;
     fn model(&self, plan: &Plan) -> Option<RunModel>;
     /// `None` if clocks may jump in the run of `plan`.
     fn timing(&self, plan: &Plan) -> Option<Timing>;
 }
 
-/// What one run or many have reached.
+/// The goals, durations and order of timers of one run, or of several runs combined.
 #[derive(Clone, Default)]
 pub(super) struct Reached {
     /// Each is reached if some run has reached it.

@@ -153,7 +153,7 @@ impl Searched {
     }
 }
 
-/// What runs without a failure have left open.
+/// The goals and timers that the runs have not tested, although none of them has failed.
 #[derive(Default)]
 pub(super) struct Judgement {
     /// The reason why the runs do not test the durations of timers.

@@ -21,7 +21,7 @@ const OPEN: [(u8, u8); 2] = [(1, 2), (2, 3)];
 /// The spans that [`Insert`] brings. The last one is a duplicate of a stored span.
 const INSERTED: [(u8, u8); 3] = [(1, 3), (2, 2), (2, 1)];
 
-/// What one thread does during a race.
+/// The operation that one thread performs during a race.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Role {
     Insert,

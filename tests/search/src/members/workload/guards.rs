@@ -13,7 +13,7 @@ use std::time::Duration;
 const PREFIX: &str = "filling/";
 
 /// A holder keeps its place for this time, instead of asking again.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Workload {
     pub(in crate::members) fn write_filling(
@@ -47,8 +47,8 @@ impl Workload {
 
     pub(in crate::members) fn overload(&self, rng: &mut Rng) {
         let options = ClientOptions {
-            timeout: PATIENCE,
-            attempt_timeout: PATIENCE,
+            timeout: CALL_TIMEOUT,
+            attempt_timeout: CALL_TIMEOUT,
             ..Default::default()
         };
         let connect = |node| {

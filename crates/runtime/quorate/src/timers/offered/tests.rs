@@ -36,7 +36,7 @@ fn after(timers: &Timers<u8>, tick: Tick) -> (Vec<u8>, Timers<u8>) {
 /// The keys that each tick of a run returns, without the ticks that return none.
 type Returns = Vec<Vec<u8>>;
 
-/// What `count` consecutive ticks return, for every choice of those ticks. A tick may also be left out.
+/// The keys that `count` consecutive ticks return, for every choice of those ticks. A tick may also be left out.
 fn returns(
     timers: &Timers<u8>,
     count: usize,
