@@ -228,6 +228,11 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// An output to the application.
     type Output: Value;
 
+    /// Whether the simulator may try a step on a clone of the machine, to see if the step would change it. A wrapper
+    /// passes on the value of the machine that it wraps.
+    #[doc(hidden)]
+    const ALLOWS_TRIALS: bool = true;
+
     /// Folds one record into the durable state.
     fn apply(durable: &mut Self::Durable, record: &Self::Record);
 
