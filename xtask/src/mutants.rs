@@ -1,7 +1,7 @@
 //! `cargo xtask mutants`: applies each mutant to a copy of the tree, and checks that the named property or test fails.
 //!
 //! A mutant is a file `verification/protocols/<protocol>/mutants/<name>.patch`. Its header has a title, a description
-//! and the fields that say what must detect it. `docs/internals/evidence.md` describes every field.
+//! and the fields that say what must detect it. `CONTRIBUTING.md` describes every field.
 //!
 //! ```text
 //! Half of an even group elects a leader

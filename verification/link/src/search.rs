@@ -10,6 +10,16 @@
 //!
 //! Small steps try every order, but are shallow: Raft needs nine events for its first commit. Large steps try few orders,
 //! and take at most 1 000 events each. The replicated logs send one entry in a message, and take no snapshots.
+//!
+//! These are the default numbers of steps:
+//!
+//! | protocol | small steps, two nodes | small steps, three nodes (not in `quick`) | large steps, three nodes |
+//! |---|--:|--:|--:|
+//! | Raft, ZAB, Multi-Paxos | 14 | 10 | 4; 5 in `deep` |
+//! | Paxos | 12 | 11 | |
+//! | two-phase commit | 14 | 8 | |
+//!
+//! Each search has at most two requests and one crash. Raft's large steps also remove a node, and add it again.
 
 mod state;
 mod task;

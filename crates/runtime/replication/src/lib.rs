@@ -3,6 +3,14 @@
 //! A source calls [`Outbox::append`], and keeps [`Outbox::deliver`] running with a function that takes a [`Batch`] to a
 //! replica. The replica passes it to [`Outbox::receive`] of an outbox of its own, which drops duplicates. How the batch
 //! travels is up to the caller.
+//!
+//! A source gives each item the next position, and a replica records the last position that it has applied. One batch of up to
+//! 2 MiB is in flight to each replica. That keeps the order without a buffer at the replica, and limits the rate to one batch
+//! for each round trip.
+//!
+//! A batch leaves only when its items are on the source's disk. Otherwise a crash could give their positions to other items,
+//! which the replica would drop as duplicates. For the same reason, a source is known by a random number that is created with
+//! its directory.
 
 #![warn(missing_docs)]
 

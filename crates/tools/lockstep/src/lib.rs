@@ -49,6 +49,16 @@
 //!
 //! The filter cannot see instructions such as `RDTSC`. Inode numbers, modification times and the ids of child processes are real. A program whose
 //! behaviour depends on these is found only by a repetition.
+//!
+//! # Why system calls
+//!
+//! The alternatives leave code out. The price of working on system calls is two context switches for each stopped call.
+//!
+//! | alternative | why not |
+//! |---|---|
+//! | turmoil, madsim | Each thread and blocking call needs a second, simulated form. Storage engines, commands and users' libraries stay outside. madsim replaces tonic, so HTTP/2 is not run. |
+//! | Shadow | It is driven by a configuration file, not by a test, and passes `fsync` through. |
+//! | a preloaded library | Its calls are cheaper. But it needs unsafe code and a build of its own, and it silently misses the calls that rustix and the C library make directly. |
 
 mod availability;
 mod cores;

@@ -2,6 +2,8 @@
 //!
 //! This is the only code that interprets the words of an error's message. A result code outranks them, because a message
 //! may also say that an order is cancelled. Without a code, the words count only if the times allow that reading.
+//!
+//! For example, a sibling's failure can cancel only a call that was running at that time, or that failed at once.
 
 use quorate_trace::wire::Span;
 

@@ -10,7 +10,8 @@
 //!
 //! A quiet trace that lacks its root or a parent waits for more spans, until its deadline
 //! ([`Config::deadline_ms`]); then it is sealed as incomplete, with the missing spans named. A trace that
-//! is whole at its deadline gets one further quiet window, and is incomplete only if a span arrives in it. When memory
+//! is whole at its deadline gets one further quiet window, and is incomplete only if a span arrives in it.
+//! That span begins the next revision, which has a quiet window of its own. When memory
 //! is short the oldest traces are sealed early, as evicted. Whatever the verdict, **a span is never
 //! dropped**: one that comes late opens its trace again, and a further revision is sealed, judged over
 //! all stored and new spans.

@@ -1,4 +1,7 @@
 //! This node's access to the barrier of the shared archive.
+//!
+//! The table records the first hour that each member has not finished uploading. The same log orders joins and removals. So a new
+//! member starts at the first incomplete hour, and the removal of a member with a queue is recorded as a loss.
 
 use crate::{AdminError, Cluster};
 use quorate::RoleName;

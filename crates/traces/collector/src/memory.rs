@@ -11,6 +11,14 @@
 //! | calls from other regions | 8 at once; usually 1 MiB each, and 68 MiB at most |
 //! | an export | about 8 MiB for its queue, its requests in flight, and for an archive a row group of 32 MiB |
 //! | copies between the nodes of a cluster | the windows and batches of each peer |
+//! | data that the store has only in its journal | 128 MiB |
+//! | data read from the store's files | 40 MiB |
+//! | filters of tables from releases up to 0.5, until they are compacted | about 2 bytes for each trace |
+//! | latency history | 8 192 operations |
+//! | span metrics and the service graph | 10 000 operations and 5 000 edges, plus entries for overflow; 16 384 recent producer spans |
+//!
+//! A whole request stays in memory while any span refers to it. Spans that stay open for long are therefore copied out, a few
+//! requests at a time, so that only those are in memory twice.
 //!
 //! `tests/overload/queries.py` runs three nodes in cgroups of 512 MiB each, under more spans and wide queries than they
 //! accept. It fails if a node is killed.

@@ -2,6 +2,8 @@
 //!
 //! A round has a fixed cost: a sync of the store, and in a cluster also five messages and a sync for each further copy. Under a
 //! steady load some trace is nearly always due, so sealers that never paused would pay that cost for a few traces at a time.
+//!
+//! The sealers do not pause while they are behind, or while half of `assembly.memory` is in use.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

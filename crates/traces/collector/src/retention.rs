@@ -2,6 +2,8 @@
 //!
 //! Everything else that holds text from spans expires here too: the statistics by the same age, and the logs and queues as soon as
 //! their spans are stored or delivered.
+//!
+//! Statistics need no clock for each span: a span marks its entry as used, and the next expiry records the time.
 
 use quorate_process::task;
 use std::path::PathBuf;

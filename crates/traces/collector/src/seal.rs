@@ -6,6 +6,8 @@
 //! store ignores a revision that it already has, so a retry is harmless.
 //!
 //! In a cluster the revisions go into the lane's ledger instead, and from there to the exports and the holders' stores.
+//!
+//! Only one sealer works on a trace, and it owns a token instead of a lock that could expire.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -3,6 +3,10 @@
 //! Each node follows its own store with a cursor, so every revision is compared once and idle regions exchange nothing.
 //! A node compares all traces that it holds, not only those that it has sealed. This repairs what a full outbox has
 //! skipped, what was in the outbox of a lost disk, and what was stored before the peer was configured.
+//!
+//! A node sends an id and a digest, 24 bytes, for each trace. For traces that differ it sends a hash of each span, and then the
+//! missing spans. Digests of whole hours would be smaller, but sampling and retention would keep them different for ever. The
+//! cursor starts again when a peer's identity changes.
 
 use std::collections::HashSet;
 use std::ops::Range;

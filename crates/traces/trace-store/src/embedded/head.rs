@@ -29,7 +29,8 @@ const TABLE_BYTES: u64 = 16 << 20;
 ///
 /// Trace ids are random, so each compaction rewrites all of level 1. That level is therefore small, and is rewritten rarely. The
 /// filters down to level 2 stay in memory, at most 40 MiB, because finding a block of a partitioned filter takes several times as
-/// long as testing it. Deeper levels have no bound on their size, so their filters are partitioned.
+/// long as testing it. Deeper levels have no bound on their size, so their filters are partitioned into blocks of 4 KiB:
+/// whole filters would not fit a shard of fjall's cache, which has four shards for each core.
 pub(super) fn options() -> KeyspaceCreateOptions {
     let compaction = Leveled::default()
         .with_l0_threshold(FLUSHED_TABLES)

@@ -11,6 +11,8 @@
 //! A put ignores revisions that are there already, so a rebuild that was interrupted continues with the first partition that is left.
 //!
 //! If the new tree is damaged before it is complete, `damaged` is renamed to `damaged-earlier`, and waits until that tree is rebuilt.
+//!
+//! This module reads the damaged files without fjall.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
