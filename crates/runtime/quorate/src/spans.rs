@@ -5,6 +5,12 @@
 //!
 //! A trace continues at the leader only if both members have a [`Propagator`]. The crate `quorate-otlp` has one for
 //! OpenTelemetry, and an exporter.
+//!
+//! # Limits
+//!
+//! - A request below a span that is not sampled still makes its spans. They are not exported, but cost CPU time.
+//! - With a tracer of your own, its sampler decides on elections, and the span of an unknown method has the name that the client sent.
+//! - A replica with a protocol of your own has the spans `write` and `forward`, but no stages.
 
 #[doc(hidden)]
 pub mod rpc;
