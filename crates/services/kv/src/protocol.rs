@@ -14,6 +14,14 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 /// A consensus protocol. Parses from, and displays as, its [name](Consensus::NAME).
+///
+/// Under a stable leader, each protocol commits a batch with one round trip and one sync on a majority. They differ when the leader changes:
+///
+/// | | Raft | Multi-Paxos | ZAB |
+/// |---|---|---|---|
+/// | A new leader must have | a log as recent as those of a majority | all that a majority's snapshots have | a history as recent as those of a majority |
+/// | It first | appends an empty entry | proposes a majority's votes again, and fills gaps with no-ops | makes a majority adopt its history |
+/// | A follower that has missed entries | accepts no later ones until it has caught up | votes on later ones, and fills its holes meanwhile | is synchronized first |
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Protocol {
