@@ -42,16 +42,24 @@ pub mod stored;
 pub mod testing;
 pub mod timers;
 
+#[doc(inline)]
 pub use node::{Node, NodeOptions};
+#[doc(inline)]
 pub use quorate_machine::{GroupId, NodeId};
 #[doc(hidden)]
 pub use quorate_process::task;
+#[doc(inline)]
 pub use quorate_raft::{Index, SnapshotFormat, StateMachine};
+#[doc(inline)]
 pub use quorate_transport::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
+#[doc(inline)]
 pub use quorate_wire::Unreadable;
 #[cfg(feature = "cbor")]
+#[doc(inline)]
 pub use quorate_wire::wire_by_cbor;
+#[doc(inline)]
 pub use replica::{Replica, RequestError, Tuning};
+#[doc(inline)]
 pub use timers::{Tick, Timers};
 
 // Earlier releases had all names at the root. These paths keep working.

@@ -11,6 +11,20 @@
 //!
 //! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
+//!
+//! # Metrics and readiness
+//!
+//! The library logs through `tracing`, and returns plain values for any metrics framework: see `Replica::status`, `lag` and
+//! `findings`, and `Node::log`, `memory` and `transport`. Give your subscriber a writer that neither blocks nor panics, such
+//! as `tracing_appender::non_blocking`. Otherwise a full volume or a stalled reader of the log stops the member.
+//!
+//! A panic in one of the library's tasks does not end the process. The node then has the critical finding `task_failed`, and
+//! you should restart the process.
+//!
+//! For a readiness check, call `Replica::ready` with `Duration::ZERO` once it has succeeded. A known leader is not enough,
+//! because a member that has not caught up knows it too. The call also fails if the member no longer counts towards the
+//! majority, as when its disk hangs. The node probes its disk and links only after the first such call, or after
+//! `Node::start_probes`.
 
 mod attachments;
 mod checked_log;
@@ -96,10 +110,23 @@ pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for a group whose write needs space on a full disk.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node that takes part in groups. Cheap to clone; the clones are one node.
+/// One member of a cluster: its data directory and its connections, which all its groups share.
 ///
-/// It runs until [`Node::shutdown`]; dropping it does not stop it. A disk that fails ends the process,
-/// unless the program has set [a hook](Node::on_disk_failure): a node that cannot write must not go on promising.
+/// | To | Call |
+/// |---|---|
+/// | open the data directory and the port for peers | [`open`](Node::open) |
+/// | do so with TLS, or join a running cluster | [`open_in`](Node::open_in) |
+/// | restore a member that has lost its data | [`restore`](Node::restore) |
+/// | keep the process running if the disk fails | [`on_disk_failure`](Node::on_disk_failure) |
+/// | connect to the peers, once the [replicas](crate::Replica) are started | [`connect`](Node::connect) |
+/// | also serve your own gRPC services on the port for peers | [`connect_with`](Node::connect_with) |
+/// | list the members | [`members`](Node::members) |
+/// | list the nodes that ask to join | [`joiners`](Node::joiners) |
+/// | report problems of the disk, the memory and the links | [`findings`](Node::findings) |
+/// | stop gracefully | [`shutdown`](Node::shutdown) |
+///
+/// Cloning is cheap, and all clones are the same node. It runs until [`Node::shutdown`]; dropping it does not stop it. By default
+/// a failed disk ends the process, because a node that cannot write must not acknowledge anything more.
 ///
 /// ```
 /// use quorate::{GroupId, Index, Node, NodeId, NodeOptions, Replica, StateMachine, Tuning};

@@ -218,9 +218,23 @@ fn checked_length<S: StateMachine<Command: Wire>>(
     Ok(declared_length::<S>(command).unwrap_or(encoded.len()))
 }
 
-/// One member's replica of a state machine. Cheap to clone; the clones are one replica.
+/// One member's replica of a state machine. Any member accepts any request.
 ///
-/// It runs until its [`Node`] is shut down; dropping it does not stop it.
+/// | To | Call |
+/// |---|---|
+/// | run a state machine on a [`Node`] | [`start`](Replica::start) |
+/// | wait until the member can serve | [`ready`](Replica::ready) |
+/// | refuse writes before the disk or the memory is full | [`check_room`](Replica::check_room) |
+/// | apply a command once | [`apply`](Replica::apply) |
+/// | open a session for a client | [`new_session`](Replica::new_session) |
+/// | apply a command so that the client can retry it after any error | [`apply_in`](Replica::apply_in) |
+/// | read the latest state | [`query`](Replica::query) |
+/// | read this member's state, which may be stale | [`query_local`](Replica::query_local) |
+/// | wait until the state meets a condition | [`wait_for`](Replica::wait_for) |
+/// | notice that a fault has stopped the replica | [`stopped`](Replica::stopped) |
+///
+/// Cloning is cheap, and all clones are the same replica. It runs until its [`Node`] is shut down; dropping it does not
+/// stop it.
 pub struct Replica<S: StateMachine>(Arc<Inner<S>>);
 
 impl<S: StateMachine> Clone for Replica<S> {
