@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::children;
 use crate::dist::LICENSES;
 
-const PAGE: &str = "docs/library/embedding.md";
+const PAGE: &str = "docs/library/crates.md";
 const TABLE: &str = "[workspace.metadata.crates]";
 const DOCS_RS: &str = "\n[package.metadata.docs.rs]\nall-features = true";
 

@@ -186,6 +186,7 @@ async fn answer(shop: &Replica<Inventory>, request: &str) -> Result<String> {
     };
     match response {
         Ok(response) => Ok(format!("{response:?}")),
+        // A numbered order is idempotent, so it may be repeated even if it has taken effect.
         Err(error) if error.is_retryable() => Ok(RETRY.to_owned()),
         Err(error) => Err(error.into()),
     }

@@ -8,6 +8,8 @@
 //! ```
 
 mod failover;
+#[cfg(test)]
+mod tests;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -100,7 +102,13 @@ async fn apply(shop: &Replica<Inventory>, command: Command) -> Answer {
 }
 
 fn answer(answered: Result<Response, RequestError>) -> Answer {
-    answered.map(Json).map_err(unavailable)
+    answered.map(Json).map_err(|error| {
+        // Status 503 invites a retry, which could apply the command twice.
+        if error.may_take_effect() {
+            return (StatusCode::GATEWAY_TIMEOUT, error.to_string());
+        }
+        unavailable(error)
+    })
 }
 
 fn unavailable(error: impl Error) -> (StatusCode, String) {

@@ -1,4 +1,17 @@
 //! One member of a replicated SQLite, with an HTTP API. Any member takes any statement.
+//!
+//! Several statements are one transaction. For safe retries, call `POST /sessions` and then
+//! `PUT /sessions/SESSION/SEQUENCE`. Operate the example with `quorate cluster status --endpoints 127.0.0.1:8001`, and give it
+//! a member's configuration with `--config`.
+//!
+//! A new member starts with `--join`, and one that has lost its directory with `--restore`. `PUT /members/ID` adds a member
+//! and `DELETE` removes it, at the leader of the key-value store; other members answer 503. Unlike `quorate member remove`,
+//! the route does not hand over data of the built-in services that only this member has.
+//!
+//! The example refuses writes that could differ between members, such as `random()` or the current time. It limits a request
+//! to 50 million of SQLite's instructions, because a timeout would have different results on different members. Values and
+//! results may have 16 MiB, and results 10 000 rows. It also refuses temporary and virtual tables, deferred foreign keys,
+//! `ATTACH`, `ANALYZE`, `BEGIN` and most pragmas; `guard.rs` has all rules.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;

@@ -34,6 +34,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let observed = tally.clone();
     let add = async move |Path(amount)| match tally.apply(amount).await {
         Ok(sum) => Ok(format!("{sum}\n")),
+        // Status 503 invites a retry, which could add the amount twice.
+        Err(error) if error.may_take_effect() => {
+            Err((StatusCode::GATEWAY_TIMEOUT, format!("{error}\n")))
+        }
         Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))),
     };
     let service = Service::new("tally").http(Router::new().route("/add/{amount}", post(add)));

@@ -120,7 +120,8 @@ def main(binary, reuse):
         # That test had all engines.
         crates.cargo("my-protocol", "run", "--", "check", "--list")
 
-        documents.write_files(MANUAL / "library/embedding.md", directory / "inventory")
+        # The workspace builds and tests the files of the section on gRPC, as `examples/inventory-grpc`.
+        documents.write_files(MANUAL / "library/embedding.md", directory / "inventory", until="Your own gRPC service")
         documents.write_files(MANUAL / "library/bare-node.md", directory / "inventory")
         documents.declare_modules(directory / "inventory")
         crates.add("inventory")

@@ -80,6 +80,10 @@ pub trait StateMachine: Value {
     /// stores these commands, and a restore applies them one after the other. Runs on a clone, on a thread of its own.
     ///
     /// Equal states must return equal commands. With `None`, which is the default, backups leave this state machine out.
+    ///
+    /// Every `quorate backup save` tests the commands on a copy of the state, which takes memory. Each command takes one
+    /// round of consensus to restore, so put up to 4 MiB into one. The commands get new indexes; if your state contains an
+    /// index, a command must carry it.
     fn to_commands(&self) -> Option<Vec<Self::Command>> {
         None
     }

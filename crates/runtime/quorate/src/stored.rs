@@ -24,6 +24,12 @@
 //! - `Node::shutdown` waits for the present batch and for running reads, and then syncs and drops the store. It abandons an
 //!   export for another member after three seconds; that thread keeps its reader until it ends.
 //!
+//! # Images
+//!
+//! The transfer of an image resumes after a break. The log is kept meanwhile, and at `log_bytes_max` commands and timers
+//! wait for the receiver. An import has no time limit, because a stuck one looks like a long one. If commands wait for a
+//! member whose import never ends, or whose sources are all stuck, stop that member.
+//!
 //! # Comparisons
 //!
 //! - The members compare their checksums at most every five seconds. They pause a hundred times as long as a checksum takes,

@@ -39,6 +39,10 @@
 //! # }
 //! ```
 //!
+//! A cluster needs no Cargo feature. Its members' directories have other paths after each start, so store no absolute paths. The
+//! files are copied through memory, so keep them small. A crash stops tasks only at an `.await`. A cut does not delay or reorder
+//! messages, and the connections of a restore, an observer or your own gRPC services still pass.
+//!
 //! Time is real and threads are scheduled by the system, so two runs of a test can differ. With the feature `simulation`,
 //! `simulate` runs the same test in virtual time, with power failures and a seed that replays it. Do not pause tokio's clock.
 

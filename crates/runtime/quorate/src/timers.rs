@@ -2,7 +2,7 @@
 //!
 //! A state machine must not read a clock, and the clocks of two members cannot be compared. So [`Timers`] has a clock of its
 //! own, which only a [`Tick`] in the log advances. The leader measures the ticks with its monotonic clock.
-//! `docs/library/timers.md` builds a scheduler on them.
+//! `docs/library/timers.md` has a complete example.
 //!
 //! # Why no timer fires early
 //!

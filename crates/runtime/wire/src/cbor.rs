@@ -29,6 +29,13 @@ const AMBIGUOUS: &str =
 /// Values may be nested 128 levels deep. As in JSON, `Some(None)` and `Some(())` are decoded as `None`, so a value that
 /// holds one is [unreadable](crate::Unreadable).
 ///
+/// Two more kinds of value are unreadable, so store a `String` instead:
+///
+/// - `IpAddr` or another type with a compact form, inside `flatten`, `tag` or `untagged`;
+/// - text above 4 096 bytes in a type that uses `deserialize_str`, such as `Url`.
+///
+/// A `Vec<u8>` takes up to twice its length. `Bytes` has no such cost, and neither has `wire_by_serde!`.
+///
 /// The bytes differ from those of [`wire_by_serde!`](crate::wire_by_serde), so a type with stored data cannot change from
 /// one macro to the other.
 ///

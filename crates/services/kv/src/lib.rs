@@ -19,6 +19,10 @@
 //! Reads and writes are linearizable, and a write of a [`Client`] is applied once, however often it had
 //! to be sent. [`Client::at`] chooses a weaker [`Level`], and [`spaces`] has the key spaces, of which the available ones
 //! accept writes without a majority.
+//!
+//! `quorate_kv::start` runs the store in a group of your node, and `quorate_kv::routes` returns its gRPC service. Every
+//! `Member` then needs a `client` address, to which followers redirect. `crates/services/kv/examples/embedded.rs` is a whole
+//! program.
 
 pub mod backup;
 pub mod client;

@@ -34,6 +34,8 @@ pub struct Network {
     /// behind NAT.
     pub listen: Option<String>,
     /// TLS between members. Either all members use it, or none.
+    ///
+    /// The certificates' files may be replaced at any time. A joining member announces the name in its own certificate.
     pub tls: Option<PeerTls>,
     /// Whether the cluster exists already, and will [add](crate::replica::AsLeader::change_members) this node. Applies only to a
     /// node with a new data directory.

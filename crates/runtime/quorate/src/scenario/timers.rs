@@ -57,6 +57,17 @@ impl<S: StateMachine> ReplicaScenario<S> {
     /// Whenever a leader's state has timers, it may submit a tick that is early, on time, late, past several deadlines, or stale.
     /// The leader may not have seen the latest timers yet, so an older one can fire before a shorter new one. A run has at most
     /// [two ticks](ReplicaScenario::ticks). Each multiplies the states, the more so the more timers are set.
+    ///
+    /// The checker's ticks together return every list of keys that a leader's tick can return.
+    ///
+    /// The checker does not reach:
+    ///
+    /// - runs with more ticks than the limit. An early tick counts too, although it fires nothing;
+    /// - every value of `remaining`. Of the times that have the same effect on the present timers, it tries only the first
+    ///   and the last;
+    /// - every order of timers that different ticks start, if that order needs a time in between. The ticks are chosen for
+    ///   the timers that are set already, as the verdict says. To check another order, prepare the initial state with
+    ///   `tick_after`.
     #[must_use]
     pub fn timers<K: Ord + 'static>(
         mut self,

@@ -31,6 +31,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire, Response: Wire>> ReplicaScenari
     ///
     /// Until a version takes effect that the old program lacks, it must decode each command without loss, and give the same
     /// responses. If both have [snapshots](StateMachine::snapshots), each must load that of the other and get its own state.
+    ///
+    /// The commands, queries and responses of both programs need `Wire`.
     #[must_use]
     pub fn upgrading_from<Old>(mut self, genesis: Old) -> Self
     where

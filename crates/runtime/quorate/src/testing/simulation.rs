@@ -31,6 +31,37 @@ use std::time::Duration;
 /// locale and Cargo's search path for libraries have no influence. A run's output is shown at its end. After a minute of real
 /// time, a notice names the file in which you can follow it.
 ///
+/// Draw the test's own choices with `rand::random`, so that each seed tries others. The scheduler is faster with `opt-level = 2`
+/// in `[profile.dev.package.quorate-lockstep]`.
+///
+/// | variable | effect |
+/// |---|---|
+/// | `QUORATE_SEED=17` | Runs only this seed. |
+/// | `QUORATE_SEEDS=1000` | Runs this many seeds, from 1 or from `QUORATE_SEED`. |
+/// | `QUORATE_REPEAT=1` | Runs each seed twice, and fails at the first step that differs. |
+/// | `QUORATE_TRACE=FILE` | Writes the time, thread and system call of each step of the last seed. |
+///
+/// # What a power failure loses
+///
+/// The simulation promises what POSIX promises, which is less than most file systems give:
+///
+/// - A write that was not synced is lost, kept or torn at a sector of 512 bytes, in any order. A file can also keep its new length
+///   and have zeros in place of the data.
+/// - A file that was created, renamed or removed may return to its old state, unless its directory was synced. Syncing a file does
+///   not make its name durable.
+///
+/// After `lose_power`, `restart` fails with `SyncLost` if a store returns below its last sync, even if another member could repair
+/// it. A store is synced before its log is cut, so make the log short, write until it is cut, and run many seeds.
+/// `examples/sqlite/tests/sqlite/power.rs` does so: empty the function `sync` in that example, and
+/// `cargo test -p replicated-sqlite rows_survive_power_failures` fails.
+///
+/// # Limits
+///
+/// - The simulation uses `ptrace`, so no debugger can attach. It needs no root. Call `simulate` on the test's own thread.
+/// - Computing takes no virtual time, so bound a workload by its operations.
+/// - Threads switch only at system calls, so races between atomic operations are not explored.
+/// - The network has only IPv4 and `localhost`, and reaches no server outside the test. Faults do not affect UDP.
+/// - A system call that is not simulated, such as `select` or `timerfd_create`, fails the test and is named.
 /// - A connection belongs to a member if the start function has opened it, or a task or thread that it has started. The test's
 ///   own connections are never cut.
 /// - The temporary directory is new for each seed, and is in memory if `/dev/shm` has 1 GiB. `ClusterOptions::parent_dir` must

@@ -23,6 +23,7 @@ fn embedding_guide_quotes_the_current_examples() {
     let manifest = read("examples/inventory/Cargo.toml");
     // The guide omits the command `failover`.
     let (manifest, _) = manifest.split_once("\n# Only for the command").unwrap();
+    let modules = "mod failover;\n#[cfg(test)]\nmod tests;\n\n";
     let failover = r#"    if number == "failover" {
         return failover::run().await;
     }
@@ -38,9 +39,23 @@ axum"#;
         "examples/inventory/tests/replicated.rs",
     ] {
         let code = read(file).replace("wire_by_serde", "wire_by_cbor");
-        let code = code.replace("mod failover;\n\n", "").replace(failover, "");
+        let code = code.replace(modules, "").replace(failover, "");
         assert_quoted(page, "rust", &code);
     }
+}
+
+/// The example's own tests run the quoted code.
+#[test]
+fn embedding_guide_quotes_the_grpc_example() {
+    let page = "docs/library/embedding.md";
+    let file = |name: &str| read(&format!("examples/inventory-grpc/{name}"));
+    let manifest = file("Cargo.toml");
+    let (_, rest) = manifest.split_once("development dependencies.\n").unwrap();
+    let (dependencies, _) = rest.split_once("\n[dev-dependencies]").unwrap();
+    assert_quoted(page, "toml", &format!("[dependencies]\n{dependencies}"));
+    assert_quoted(page, "protobuf", &file("proto/shop.proto"));
+    assert_quoted(page, "rust", &file("build.rs"));
+    assert_quoted(page, "rust", &file("src/grpc.rs"));
 }
 
 /// The example's own tests run the quoted code.

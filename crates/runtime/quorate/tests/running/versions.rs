@@ -254,7 +254,9 @@ impl<Q: Release> Service<Q> {
 fn manual_quotes_the_current_code() {
     let words = |text: &str| text.split_whitespace().collect::<String>();
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = std::fs::read_to_string(package.join("../../../docs/library/versions.md")).unwrap();
+    let read = |path: &str| std::fs::read_to_string(package.join(path)).unwrap();
+    let page = read("../../../docs/library/versions.md")
+        + &read("../../../docs/library/version-details.md");
     let blocks = page.split("```rust\n").skip(1);
     let blocks = Vec::from_iter(blocks.filter_map(|block| block.split("```").next()));
     let files = [

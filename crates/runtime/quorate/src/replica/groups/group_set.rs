@@ -33,6 +33,12 @@ const NAME_BYTES_MAX: usize = 1024;
 /// Requests to the replica of a removed group fail with `Stopped`; on other members they may succeed for a moment. A message
 /// for an unknown or removed group is dropped and counted in `PeerStats::unknown_group`, with at most one warning a second.
 ///
+/// - The groups may use any protocol. A change of the members fails if one uses Multi-Paxos or ZAB, whose members are fixed.
+/// - If a `StoredReplica` decides the cluster's members, pass its `log()` as the first replica. Keep a group's store or
+///   other files in `NewGroup::dir`.
+/// - After `RequestError::Unknown`, repeat `create` or `remove`, and take `Exists` or `Missing` for success.
+/// - A command in your own group and a `create` are two steps, so make the second one repeatable.
+///
 /// ```
 /// use quorate::replica::GroupSet;
 /// use quorate::{GroupId, Index, Node, NodeId, NodeOptions, Replica, StateMachine, Tuning};

@@ -79,6 +79,17 @@ impl<S: Store> StoredReplica<S> {
     /// empty. They compare their [backups](StoreOptions::from_backup), but cannot compare data that has no notes. Afterwards,
     /// a member with an empty or [damaged](Damaged) store fetches an image from another one.
     ///
+    /// | at a start | result |
+    /// |---|---|
+    /// | The store is empty, or older than the beginning of the log. | The member fetches an image, and takes no part until then. Without other members it stops. |
+    /// | The stores of all members are lost. | The group waits. Begin a new cluster with a backup. Or, if the log reaches back to a backup, `import` that on one stopped member to keep the later commands. |
+    /// | The store has commands that the group's log lacks, after a rollback of all logs. | The replica stops. Begin a new cluster with that store, or give its commands up and start with an empty one. |
+    /// | The store belongs to another group or cluster. | The start fails with `StoreStartError::Foreign`. |
+    /// | The group has run as a `Replica` before. | The start fails. Begin a new group with the old state as its data. |
+    ///
+    /// A store that is ahead of the group's log is not always recognised at its start. `checksum` reveals the remaining
+    /// cases.
+    ///
     /// Reads the store's notes and the end of the log, so it blocks; must be called within a tokio runtime.
     ///
     /// # Errors

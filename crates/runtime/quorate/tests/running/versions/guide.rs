@@ -1,4 +1,4 @@
-//! The tests of an upgrade that `docs/library/versions.md` quotes.
+//! The tests of an upgrade that `docs/library/versions.md` and its reference page quote.
 
 use super::new::{Command, Queue};
 use super::old::Queue as Old;
