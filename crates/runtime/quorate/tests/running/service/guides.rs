@@ -5,6 +5,7 @@ mod leadership;
 mod observers;
 mod simulation;
 mod testing;
+mod timers;
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -19,6 +20,7 @@ fn guides_quote_the_current_code() {
         ("groups", "observers"),
         ("testing", "simulation"),
         ("testing", "testing"),
+        ("timers", "timers"),
     ] {
         let code = words(&read(format!("tests/running/service/guides/{module}.rs")));
         // These adapt the workspace's tests to the machine, and are not for users.
