@@ -11,20 +11,6 @@
 //!
 //! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
-//!
-//! # Metrics and readiness
-//!
-//! The library logs through `tracing`, and returns plain values for any metrics framework: see `Replica::status`, `lag` and
-//! `findings`, and `Node::log`, `memory` and `transport`. Give your subscriber a writer that neither blocks nor panics, such
-//! as `tracing_appender::non_blocking`. Otherwise a full volume or a stalled reader of the log stops the member.
-//!
-//! A panic in one of the library's tasks does not end the process. The node then has the critical finding `task_failed`, and
-//! you should restart the process.
-//!
-//! For a readiness check, call `Replica::ready` with `Duration::ZERO` once it has succeeded. A known leader is not enough,
-//! because a member that has not caught up knows it too. The call also fails if the member no longer counts towards the
-//! majority, as when its disk hangs. The node probes its disk and links only after the first such call, or after
-//! `Node::start_probes`.
 
 mod attachments;
 mod checked_log;
