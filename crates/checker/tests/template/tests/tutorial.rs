@@ -7,7 +7,7 @@ mod model;
 #[path = "../../../../runtime/quorate/examples/primary_backup/register.rs"]
 mod register;
 
-use quorate::checking::{Checks, Settings, Verdict};
+use quorate::checking::{Checks, Settings, Table, Verdict};
 use quorate::{BytesMut, Wire};
 use register::Command;
 
@@ -26,4 +26,19 @@ fn a_node_that_stays_down_stops_the_starter_crate_and_the_tutorial() {
     let runs = checks.run(&Settings::default()).unwrap();
     let verdicts = runs[..2].iter().map(|run| run.findings[0].verdict);
     assert_eq!(Vec::from_iter(verdicts), [Verdict::Violated; 2]);
+}
+
+#[test]
+fn the_tutorial_shows_the_counterexample_that_the_checker_prints() {
+    let settings = Settings {
+        threads: 1,
+        ..Settings::default()
+    };
+    let checks = Checks::new("primary-backup").safety(model::scenario(2));
+    let printed = Table(&checks.run(&settings).unwrap()).to_string();
+    let page = std::fs::read_to_string("../../../../docs/checker/tutorial.md").unwrap();
+    let (_, shown) = page.split_once("```text\n...\n").unwrap();
+    let (shown, _) = shown.split_once("...\n").unwrap();
+    assert!(shown.starts_with("violated: "), "{shown}");
+    assert!(printed.contains(shown), "{printed}");
 }

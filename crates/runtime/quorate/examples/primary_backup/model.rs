@@ -1,23 +1,24 @@
 //! The model: client requests and properties.
 
 use crate::register::{Command, Config, Held, Output, Register};
-use quorate::NodeId;
-use quorate::checking::simulator::{self, Random};
-use quorate::checking::{Bounds, Fairness, Pattern, Scenario, State};
+use quorate::checking::{Bounds, Fairness, Pattern, Scenario, SimulatedModel, State};
 
-/// The configuration of each node.
-fn configured(copies: usize) -> impl Fn(NodeId, &[NodeId]) -> Config {
-    move |me, nodes| Config {
+type Model = Scenario<Register>;
+
+const KEPT: &str = "a later primary has every acknowledged write";
+const ACKNOWLEDGED: &str = "what the primary has on its disk is acknowledged";
+
+fn three_nodes(name: &str, copies: usize) -> Model {
+    Model::new(name, 3, move |me, nodes| Config {
         me,
         nodes: nodes.to_vec(),
         copies,
-    }
+    })
 }
 
-/// Three nodes; a client writes to any of them, and an operator promotes one that need not be the
-/// right one, at a moment that need not be the right one.
-pub fn scenario(copies: usize) -> Scenario<Register> {
-    Scenario::<Register>::new("three nodes", 3, configured(copies))
+/// Safety: a client writes to any node, and an operator promotes any node, each at any moment.
+pub fn scenario(copies: usize) -> Model {
+    three_nodes("three nodes", copies)
         .bounds(Bounds {
             in_flight: 2,
             unsynced: 1,
@@ -25,9 +26,7 @@ pub fn scenario(copies: usize) -> Scenario<Register> {
         })
         .client([Command::Write(5)])
         .client([Command::Promote])
-        .always(KEPT, |state| {
-            acknowledged(state).all(|safe| state.machines().all(|node| !lacks(&node.held, safe)))
-        })
+        .always(KEPT, keeps_writes)
         .sometimes("a write is acknowledged in the first view", |state| {
             acknowledged(state).any(|held| held.view == 0 && held.value == 5)
         })
@@ -36,62 +35,48 @@ pub fn scenario(copies: usize) -> Scenario<Register> {
         })
 }
 
-/// Liveness: a write that the primary has on its disk is acknowledged, although nodes crash and messages are lost,
-/// since the primary repeats what is not confirmed.
-pub fn progress(copies: usize) -> Scenario<Register> {
-    Scenario::<Register>::new("a write, a crash and a loss", 3, configured(copies))
+/// Liveness: the primary repeats a write until it can acknowledge it, despite a crash and a lost message.
+pub fn progress(copies: usize) -> Model {
+    three_nodes("a write, a crash and a loss", copies)
         .bounds(Bounds {
-            in_flight: 6, // what is beyond is cut off, not lost
+            in_flight: 6, // A liveness search cuts off the runs with more.
             unsynced: 1,
             ..Bounds::default()
         })
         .client([Command::Write(5)])
         .losses(1)
-        .leads_to(ACKNOWLEDGED, is_written, |state| {
-            acknowledged(state).next().is_some()
-        })
+        .leads_to(
+            ACKNOWLEDGED,
+            |state| state.nodes().any(|node| node.durable().write > 0),
+            |state| acknowledged(state).next().is_some(),
+        )
         .with_liveness(|liveness| {
             liveness.without("repeating", ACKNOWLEDGED, Pattern::timers(), Fairness::None)
         })
 }
 
-/// Whether a write is on some disk; the first to have it is the primary's.
-fn is_written(state: &State<Scenario<Register>>) -> bool {
-    state.nodes().any(|node| node.durable().write > 0)
-}
-
-const ACKNOWLEDGED: &str = "what the primary has on its disk is acknowledged";
-
-/// The same nodes in virtual time, for much longer: many writes, now and then a promotion.
-pub fn simulation(copies: usize) -> simulator::Scenario<Register> {
-    let ask = |random: &mut Random| match random.below(10) {
+/// Simulation: far more requests than a search can cover.
+pub fn simulation(copies: usize) -> SimulatedModel<Model> {
+    let requests = (1..=400).map(|number| match number % 10 {
         0 => Command::Promote,
         1 | 2 => Command::Read,
-        _ => Command::Write(random.below(100) as u32),
-    };
-    simulator::Scenario::<Register>::new(3, configured(copies))
-        .client(ask)
-        .client(ask)
-        .always(KEPT, |view, told| {
-            let mut safe = told.iter().filter_map(|(_, output)| written(output));
-            safe.all(|safe| view.machines().all(|(_, node)| !lacks(&node.held, safe)))
-        })
+        _ => Command::Write(number),
+    });
+    let model = three_nodes("many requests", copies).client(requests);
+    SimulatedModel::new(model.always(KEPT, keeps_writes))
 }
 
-const KEPT: &str = "a later primary has every acknowledged write";
-
-fn lacks(ours: &Held, safe: &Held) -> bool {
-    ours.view > safe.view && ours.write < safe.write
-}
-
-fn written(output: &Output) -> Option<&Held> {
-    match output {
-        Output::Written(held) => Some(held),
-        _ => None,
-    }
+fn keeps_writes(state: &State<Model>) -> bool {
+    acknowledged(state).all(|safe| {
+        let lacks = |ours: Held| ours.view > safe.view && ours.write < safe.write;
+        !state.machines().any(|node| lacks(node.held))
+    })
 }
 
 /// The writes acknowledged so far.
-fn acknowledged(state: &State<Scenario<Register>>) -> impl Iterator<Item = &Held> {
-    state.clients().outputs().filter_map(written)
+fn acknowledged(state: &State<Model>) -> impl Iterator<Item = &Held> {
+    state.clients().outputs().filter_map(|output| match output {
+        Output::Written(held) => Some(held),
+        _ => None,
+    })
 }
