@@ -1,7 +1,23 @@
 //! The model checker, the simulator, the prover, and their command line.
 //!
-//! A [`Scenario`] checks a [protocol](crate::protocol), a [`ReplicaScenario`] a [state machine](crate::StateMachine), and an
-//! [`ActorScenario`] a stateright actor. [`check_in_test`] runs one in a test, and [`command_line`] makes a program of it.
+//! | To | Use |
+//! |---|---|
+//! | describe the nodes, clients and properties of a [protocol](crate::protocol) | [`Scenario`] with its [`Bounds`] and [`Symmetry`]; or implement [`Protocol`], with [`Property`] and [`Request`] |
+//! | check a [state machine](crate::StateMachine) over Raft | [`ReplicaScenario`], with [`Answers`], [`Answer`] and [`Callers`] |
+//! | read a state in a property or a client | [`State`], [`History`], [`Seen`], [`ClientView`] |
+//! | assume fairness, or an order of timers | [`Pattern`], [`Fairness`] |
+//! | simulate a scenario with many requests | [`SimulatedModel`] |
+//! | check a crate that was not written for Quorate | [`adapter`] |
+//! | check a stateright model | [`ModelScenario`], [`ActorScenario`] |
+//! | prove rules, and test that a machine follows them | [`proof`], [`link`](mod@link) |
+//! | make a program with `check`, `explore` and `simulate` | [`Checks`] for each [`Scope`], and [`command_line`]; or add [`commands`] to your own command line |
+//! | check in a test | [`check_in_test`], [`check_in_test_within`], [`check_model_in_test`] |
+//! | run checks from code, and read the results | [`Checks::run`], [`Settings`], [`Engine`], [`passed`], [`Run`], [`Finding`], [`Verdict`], [`Evidence`], [`CheckError`] |
+//! | write reports | [`Table`], [`Markdown`], [`junit()`], [`write_report`], [`write_diagrams`] |
+//! | run one safety search or the explorer directly | [`check()`], [`explore()`], [`Options`], [`Search`], [`Report`], [`Counterexample`] |
+//! | extend the checker | [`Task`], and the crates [`model`] and [`simulator`] |
+//!
+//! Begin with [`Scenario`], which serves every engine. [`simulator::Scenario`] is another type, for simulations alone.
 
 pub use crate::scenario::{Answer, Answers, Callers, ReplicaScenario};
 pub use quorate_lite::checking::*;

@@ -91,3 +91,32 @@ fn tutorial_quotes_the_current_example() {
     assert!(main.contains(lints));
     assert_quoted(page, "rust", &main.replace(lints, ""));
 }
+
+#[test]
+fn tables_of_checking_have_every_name_of_the_module() {
+    let words = |text: &str| -> Vec<String> {
+        let words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+        words.map(str::to_owned).collect()
+    };
+    let lite = read("verification/lite/src/lib.rs");
+    let (_, lite) = lite.split_once("pub mod checking {").unwrap();
+    let (lite, _) = lite.split_once("\n}\n").unwrap();
+    let full = read("crates/runtime/quorate/src/checking.rs");
+    let (lite_table, lite_exports) = lite.split_once("pub use").unwrap();
+    let (full_table, full_exports) = full.split_once("pub use").unwrap();
+    let paths = [
+        "pub", "use", "self", "as", "crate", "scenario", "actors", "checking",
+    ];
+    for (table, exports) in [
+        (lite_table, lite_exports),
+        (full_table, lite_exports),
+        (full_table, full_exports),
+    ] {
+        let mut missing = words(exports);
+        missing.retain(|name| !name.is_empty() && !name.starts_with("quorate_"));
+        missing.retain(|name| !paths.contains(&name.as_str()));
+        let has = |name, end| table.contains(&format!("[`{name}{end}`]"));
+        let missing = Vec::from_iter(missing.iter().filter(|it| !has(*it, "") && !has(*it, "()")));
+        assert!(missing.is_empty(), "the table lacks {missing:?}");
+    }
+}
