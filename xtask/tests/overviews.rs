@@ -71,12 +71,15 @@ fn assert_documented(file: &str, names: &[String]) {
 
 #[test]
 fn every_protocol_is_in_the_table_of_engines() {
-    let page = read("docs/checker/checking.md");
+    let page = read("docs/checker/built-in.md");
     let section = between(&page, "\n## What is checked\n", "\n## ");
     for entry in fs::read_dir(path("verification/protocols")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        let is_listed = section.contains(&format!("| `{name}` |"));
-        assert!(is_listed, "the table in checking.md lacks `{name}`");
+        let is_listed = section.lines().any(|row| {
+            let names = row.split('|').nth(1).unwrap_or_default();
+            names.contains(&format!("`{name}`"))
+        });
+        assert!(is_listed, "the table in built-in.md lacks `{name}`");
     }
 }
 

@@ -52,6 +52,30 @@ const NO_SEARCH_OF_SIMULATION: &str =
 ///
 /// `ready` is called with the address once it is bound; with port 0 it is the one that the system chose.
 ///
+/// # The page
+///
+/// - *Run until quiet* completes syncs, delivers the oldest messages and fires timers that were armed without a delay. It
+///   skips messages that would change nothing, and stops when none is left, an invariant is false, or 100 steps are taken.
+/// - In the table of nodes, lists are aligned by index and maps by key, up to 32 entries. The columns come from the
+///   machine's `Debug` output, or from the `View` of an adapter, down to three levels of structs. If you implement
+///   `Protocol::display_machine`, its line is shown instead.
+/// - A step beyond a bound names that bound. A message that arrives but is ignored by its receiver is marked *no effect*.
+/// - The list of properties begins with the violated invariants and the first three that the model declares. The
+///   `sometimes` properties and the other invariants follow. A playground or a simulated run has no *example* buttons, and
+///   lists a `sometimes` property only in the states where it is true.
+/// - In a window of up to 850 pixels, the parts of the page are stacked, and the steps are listed below the diagram.
+///
+/// A search ends early in these cases:
+///
+/// | cause | result |
+/// |---|---|
+/// | You click *Stop the search*, or select another configuration. | The page keeps the examples that it has received. |
+/// | The program has used three quarters of the memory, or a function of the model panics. | The page gives the reason. |
+/// | No page has polled the search for 8 seconds, because you closed or reloaded it. | The search is discarded. |
+///
+/// A search continues while its tab is in the background. If the browser suspends the tab, the search starts again when you
+/// return.
+///
 /// # Errors
 ///
 /// If the address cannot be bound.

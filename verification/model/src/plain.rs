@@ -37,6 +37,16 @@ impl<M> SharedModel for M where
 /// also evaluated one step outside `within_boundary`, and an `Eventually` property is decided on all fair behaviours,
 /// so a cycle is a counterexample too.
 ///
+/// The model and its states must be `Send` and `Sync`, the states also `Hash` and `Debug`, and the actions `Debug`. These
+/// limits apply:
+///
+/// - `within_boundary` is trusted even if it removes a whole kind of step.
+/// - Liveness is undecided if a bound cuts off every path from some state to the goal.
+/// - The search is breadth first and has no symmetry reduction.
+/// - Only a sample of the steps is tested for two results, and of the states for an incomplete `Hash`.
+/// - A panic in `init_states`, `within_boundary`, a liveness condition or a fairness selector leaves the properties
+///   undecided.
+///
 /// ```
 /// use quorate_model::{LivenessCheck, ModelScenario, Options};
 /// use stateright::Model;

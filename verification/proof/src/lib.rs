@@ -14,6 +14,25 @@
 //!
 //! The manual has a tutorial, `docs/checker/proving.md`.
 //!
+//! # Writing rules
+//!
+//! Formulas are built with `!`, `&`, `|`, `implies`, `equal`, `all([x], a)` and `exists([x], a)`.
+//!
+//! | you need | use |
+//! |---|---|
+//! | one value for each node, such as its term | `Rules::register` and `Action::set` |
+//! | ordered terms or ballots | `Rules::total_order` |
+//! | logs, without indices | `Rules::logs`, as in `verification/rules/src/zab.rs` |
+//! | several kinds of quorum, as in Flexible Paxos | `Rules::quorum_kind` for each, and `Rules::intersect` for each pair that shares a node |
+//! | several kinds of node | `Rules::nodes` for each |
+//! | a message without a sender | `Rules::anonymous_message` |
+//! | facts that never change | `Rules::fixed`, `constant`, `function` and `axiom` |
+//! | a fact that only invariants read | `Rules::history` |
+//! | a guard that safety does not need | `Action::unneeded_guard` |
+//!
+//! `insert` adds one fact, so a step cannot send a set, such as all votes of a node. Send a summary instead, as `reported`
+//! does in `verification/rules/src/paxos.rs`.
+//!
 //! # Verdicts
 //!
 //! The proof is an induction. Each *obligation* gets a z3 process of its own, and passes only if z3 answers `unsat` and

@@ -41,11 +41,19 @@ impl<H: Clone + Debug + PartialEq + Hash + Send + Sync + 'static> ModelHistory f
 /// |---|---|
 /// | `max_crashes` at the same time | the same in the safety check; that many in a whole run in the liveness check |
 /// | a duplicating, ordered or lossy network | the same |
-/// | messages in the initial network | requests of a client, never lost |
+/// | messages in the initial network | requests of a client, never lost; on an ordered network, those from actors are refused |
+/// | `save` is atomic with its handler | a crash before the sync undoes the handler, whose messages never leave |
+/// | a message to oneself can be duplicated | it arrives only once |
 /// | the state of a crashed actor | the state with which it will restart |
 ///
-/// The safety check also searches the model as it is, so it finds every violated invariant that stateright finds.
-/// [`ActorScenario::bounds`] limits the faults of a run instead. The result then says that the model was narrowed.
+/// The safety check also searches the model as it is, with at most 64 messages in flight, so it finds the violations that
+/// need the left column. Liveness is checked only for the right column. [`ActorScenario::bounds`] limits the faults of a
+/// run instead, and omits that second search. The result then says that the model was narrowed.
+///
+/// Fairness and coverage group messages by their outermost variant, so a wrapper such as `RegisterMsg::Internal` makes them
+/// one kind. The simulator injects only the faults that the model has.
+///
+/// The actor must be `Clone`, its timer `Copy`, the history `PartialEq`, and all types `Send` and `Sync`.
 pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelHistory = ()> {
     name: String,
     model: Arc<ActorModel<A, C, H>>,

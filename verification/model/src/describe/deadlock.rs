@@ -21,8 +21,9 @@ impl<P: Protocol> Property<P> {
     /// request to make. Messages in flight do not count, because the network may lose them all: a node that waits for an
     /// answer needs a timer. They do count on [links that lose nothing](Protocol::loses_messages).
     ///
-    /// A step that only a bound prevents counts as possible. A simulation evaluates this property after its last fault, if
-    /// the run has had no more crashes and duplicates than the bounds allow.
+    /// A fault is no way out of a deadlock. A step that only a bound prevents counts as possible, so reaching a bound is no
+    /// deadlock. A simulation evaluates this property after its last fault, if the run has had no more crashes and
+    /// duplicates than the bounds allow.
     pub fn no_deadlock(is_final: impl Fn(&State<P>, &P) -> bool + Send + Sync + 'static) -> Self {
         let loses = |protocol: &P| !protocol.is_ordered() || protocol.loses_messages();
         Self::deadlock(NO_DEADLOCK, loses, is_final)
@@ -32,7 +33,8 @@ impl<P: Protocol> Property<P> {
     /// delivery of a message would change anything.
     ///
     /// A search still loses the messages that exceed [`Bounds::in_flight`](crate::Bounds::in_flight) or
-    /// [`Protocol::copies`], and any message of a lossy ordered link. Raise these bounds if a counterexample needs a loss.
+    /// [`Protocol::copies`], and any message of a lossy ordered link. Raise these bounds if a counterexample needs a loss,
+    /// or use links without losses. The engine `actors` decides this property only on the model's own network.
     pub fn no_deadlock_without_losses(
         is_final: impl Fn(&State<P>, &P) -> bool + Send + Sync + 'static,
     ) -> Self {

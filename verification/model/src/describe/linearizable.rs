@@ -16,7 +16,8 @@ use std::cell::Cell;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The calls of `execute` after which a search of the whole history gives up. The manual states the sum of all limits.
+/// The calls of `execute` after which a search of the whole history gives up. The documentation of `is_linearizable`
+/// states the sum of all limits.
 const CALLS_MAX: usize = 500_000;
 
 /// The first, exhaustive attempt gets this many calls. That decides most short histories, and most extensions of an earlier order.
@@ -46,8 +47,16 @@ impl<M: Machine> History<M> {
     /// may have overlooked a wrong answer. Remove notifications with [`History::without_outputs`] first, and declare
     /// refusals and timeouts with [`History::ending_requests`]. [`History::check_linearizable`] gives the reason for a failure.
     ///
-    /// In a long history, such as that of a simulated run, the search also tries `execute` with requests out of their order, to
-    /// see which answers an object would give.
+    /// A repeated or late answer is ignored if it fits no open request on any node, so it should name its request.
+    ///
+    /// The search can follow a simulated run with a hundred requests, and passes only if it has found an order and has executed
+    /// it. It is fastest for registers and maps, and if each answer names its request. In a long history it also calls `execute`
+    /// with requests out of their order, or twice, to see which answers an object would give.
+    ///
+    /// A search that finds neither an order nor a proof that there is none gives up after about two million calls of `execute`,
+    /// or five million with [`History::check_linearizable_hashed`]. The result is then undecided, which is a failure too. Dozens
+    /// of overlapping requests with equal answers can cause that. If a run is still undecided after the simulator has shortened
+    /// it, the protocol may be correct: let each answer name its request, write distinct values, or use fewer requests.
     ///
     /// # Panics
     ///

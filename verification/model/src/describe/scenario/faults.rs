@@ -60,7 +60,8 @@ impl<M: Machine> Scenario<M> {
     ///
     /// Only simulations have clocks. For a search, state the resulting order with [`Scenario::timer_waits_for`]. Without
     /// that, a simulation with an invariant that no search has is undecided unless its faults and its requests last three
-    /// times as long as each timer that is neither periodic nor [omitted](Scenario::omit).
+    /// times as long as each timer that is neither periodic nor [omitted](Scenario::omit). Its own runs must then also
+    /// reach every `sometimes` property and premise.
     ///
     /// # Panics
     ///
@@ -86,6 +87,16 @@ impl<M: Machine> Scenario<M> {
     /// durations justify it. A simulation is undecided unless its faults and its requests last three times as long as these
     /// timers, and its own runs reach every `sometimes` property and premise. A search is undecided if it arms no timer of a
     /// named kind, unless [`Scenario::omit`] names it.
+    ///
+    /// In a liveness search, a timer need not fire while those that it waits for are armed again and again.
+    ///
+    /// Timers that no pattern names may outlast a simulated run, and the verdict names them. A pattern without a name stands
+    /// for its longest timer that is not *periodic*, or else for its shortest one. A timer is periodic if its timeout arms it
+    /// again.
+    ///
+    /// Each simulation is judged alone. So the number of requests is not checked if you add several, and nothing checks that
+    /// your load has the search's properties. These rules also cannot see a duration that a machine counts in several timeouts,
+    /// or an unnamed lease whose timers are periodic. So keep a `sometimes` property that needs a lease to expire.
     ///
     /// # Panics
     ///
