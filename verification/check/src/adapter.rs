@@ -108,6 +108,9 @@ impl<C: Core> Machine for Adapter<C> {
     type Durable = C::Disk;
     type Output = C::Output;
 
+    // A step of a clone takes the cached core, which the original must then rebuild from all its inputs.
+    const ALLOWS_TRIALS: bool = false;
+
     fn apply(disk: &mut C::Disk, record: &C::Disk) {
         disk.clone_from(record);
     }

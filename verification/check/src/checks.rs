@@ -109,6 +109,12 @@ pub trait Task {
     #[doc(hidden)]
     fn set_step_budget(&mut self, _steps: u64) {}
 
+    /// The number of aimed runs among a simulation's `runs` planned ones, whose first seed is `seed`.
+    #[doc(hidden)]
+    fn aimed_runs(&self, _seed: u64, _runs: u64) -> u64 {
+        0
+    }
+
     /// Limits the time in which a simulation's [`Task::replay`] shortens a run.
     #[doc(hidden)]
     fn set_replay_timeout(&mut self, _timeout: Option<Duration>) {}
@@ -355,9 +361,10 @@ impl Checks {
     }
 
     /// After its planned seeds, each simulation continues until it has taken about this many steps, or made a thousandth as
-    /// many runs. Half of the budget is for [scrambled runs](quorate_simulator#scrambled-runs).
+    /// many runs. Half of the budget is for [aimed runs](quorate_simulator#aimed-runs), and a quarter for other
+    /// [scrambled runs](quorate_simulator#scrambled-runs).
     ///
-    /// By default, the commands `check` and `simulate` have a budget of four million steps, and [`Checks::run`] has none.
+    /// By default, the commands `check` and `simulate` have a budget of six million steps, and [`Checks::run`] has none.
     #[must_use]
     pub fn step_budget(mut self, steps: u64) -> Self {
         self.step_budget = Some(steps);

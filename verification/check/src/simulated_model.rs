@@ -5,6 +5,7 @@
 
 mod faults;
 mod late_client;
+mod requests;
 mod tracked;
 mod vacuity;
 
@@ -19,15 +20,13 @@ use quorate_model::{
 };
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{
-    Counts, Goal, Happened, Plan, Random, Subject, Time, TimerOrder, View, Violation, Wake,
+    Counts, Goal, Happened, Plan, Random, Subject, Time, TimerOrder, Trials, View, Violation, Wake,
     draw_core,
 };
 use std::sync::Arc;
 
 /// Longest time between two requests once faults are over.
 const THINK_CALM: Time = Time::millis(20);
-/// Of so many requests that clients draw, one may be optional.
-const OPTIONAL: u64 = 10;
 /// Times that clients try to make a request after the last fault, at least: nodes must serve, not only recover.
 const TRIES_CALM: u32 = 20;
 /// The goal of an *eventually always* property must last this long, while clients pause, before a run ends.
@@ -36,8 +35,6 @@ const LASTING: Time = Time::seconds(2);
 const NAP: Time = Time::seconds(3);
 /// Shortest time between two requests: they arrive in the order in which they are made.
 const APART: Time = Time(500);
-/// Longest time between two requests that are made together.
-const TOGETHER: Time = Time::millis(2);
 /// An `Eq` may omit a field that a property reads. So a node that seems unchanged is still copied into the state after
 /// its first such events, and then after one in this many.
 const REFRESH: u64 = 16;
@@ -439,43 +436,6 @@ impl<P: Protocol> SimulatedModel<P> {
         }
         Ok(())
     }
-
-    /// Draws one of the requests that clients may make.
-    fn draw(&mut self, random: &mut Random) -> Option<Request<P::Machine>> {
-        let (offered, latest) = &mut self.offered;
-        self.state.call(latest, |state| {
-            offered.clear();
-            self.protocol.requests(state, offered);
-            if let Some(late) = &self.late_client {
-                offered.retain(|request| request.client != late.number);
-                offered
-                    .iter()
-                    .for_each(|request| late.assert_distinct(request));
-            }
-        });
-        let spares = random.below(OPTIONAL) == 0 && self.calm.is_none();
-        // First a client, so that one with much to choose from is not heard more often.
-        let client = draw_client(
-            offered.iter().map(|request| request.client).collect(),
-            random,
-        )?;
-        let mut requests = Vec::from_iter(offered.iter().filter(|one| one.client == client));
-        while !requests.is_empty() {
-            let drawn = random.below(requests.len() as u64) as usize;
-            let request = requests.swap_remove(drawn);
-            if (self.is_optional)(&self.state, &self.protocol, request) == spares {
-                return Some(request.clone());
-            }
-        }
-        None
-    }
-}
-
-/// Draws one of the distinct `clients`.
-fn draw_client(mut clients: Vec<u8>, random: &mut Random) -> Option<u8> {
-    clients.sort_unstable();
-    clients.dedup();
-    random.pick(&clients)
 }
 
 impl<P: Protocol> Subject for SimulatedModel<P> {
@@ -495,49 +455,17 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
     }
 
     fn wake(&mut self, client: usize, now: Time, random: &mut Random) -> Wake<P::Machine> {
-        if client > 0 {
-            return self.wake_late_client(random);
-        }
-        if now < self.next && self.calm.is_none() {
-            return Wake {
-                ask: None,
-                again: Some(NAP.min(self.next - now)),
-            };
-        }
-        if self.calm >= Some(TRIES_CALM)
-            && self.promises.open().is_none()
-            && self.promises.lasting().is_some()
-        {
-            self.has_lasted = now - *self.satisfied_since.get_or_insert(now) >= LASTING;
-            return Wake {
-                ask: None,
-                again: Some(THINK_CALM),
-            };
-        }
-        self.calm = self.calm.map(|tries| tries.saturating_add(1));
-        let ask = self.draw(random).and_then(|request| {
-            let mut nodes = self.protocol.nodes().iter();
-            let node = nodes.position(|node| *node == request.node)?;
-            let clients = self.state.clients_mut();
-            self.protocol.requested(clients, &request);
-            self.requests += 1;
-            Some((node, request.command))
-        });
-        // Half of the requests come together, so that nodes work on several.
-        let think = match self.calm {
-            _ if random.percent(50) => TOGETHER,
-            Some(_) => self.think.min(THINK_CALM),
-            None => self.think,
-        };
-        let again = APART + Time(random.below(think.0));
-        if ask.is_none() && self.calm.is_none() {
-            self.idle = self.idle + again;
-        }
-        self.next = now + again;
-        Wake {
-            ask,
-            again: Some(NAP.min(again)),
-        }
+        self.wake_client(client, now, random, None)
+    }
+
+    fn wake_aimed(
+        &mut self,
+        client: usize,
+        now: Time,
+        random: &mut Random,
+        trials: &mut Trials<'_, P::Machine>,
+    ) -> Wake<P::Machine> {
+        self.wake_client(client, now, random, Some(trials))
     }
 
     fn told(

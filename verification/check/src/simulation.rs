@@ -25,7 +25,7 @@ use quorate_model::{
 };
 use quorate_simulator::{
     Campaign, ENCODED, Limits, Plan, Random, RunReport, Simulated, Subject, UNBOUNDED_CRASHES,
-    campaign,
+    campaign, is_aimed,
 };
 use std::any::Any;
 use std::sync::Arc;
@@ -34,6 +34,8 @@ use std::time::{Duration, Instant};
 
 /// How long faults are injected in each run, in virtual seconds.
 pub(crate) const SECONDS: u64 = 20;
+/// One in this many planned runs of a named simulation is aimed, because it has no budget of steps by default.
+const AIMED_ONE_IN: u64 = 4;
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -167,7 +169,9 @@ impl SimulationTask {
         runs: u64,
         settings: &Settings,
     ) -> Result<(Campaign, bool), Abandoned> {
-        let budget = StepBudget::new(self.step_budget, self.shard);
+        let aimed = self.aimed_runs(settings.seed, settings.runs);
+        let budget = StepBudget::new(self.step_budget, self.shard).with_aimed_runs(aimed);
+        let with_aimed = runs + self.shard.seeds(0, aimed).1;
         let watchdog = watchdog(settings);
         let (runner, activities) = (Arc::clone(&self.runner), Arc::clone(&watchdog.activities));
         let watched = move |plan: &Plan| {
@@ -192,8 +196,8 @@ impl SimulationTask {
                 let period = (elapsed.as_millis() / PROGRESS_INTERVAL.as_millis()) as u64;
                 let is_due = reported.fetch_max(period, Ordering::Relaxed) < period;
                 if let Some(listener) = settings.progress.as_ref().filter(|_| is_due) {
-                    let text = match done <= runs {
-                        true => format!("{done} of {runs} runs"),
+                    let text = match done <= with_aimed {
+                        true => format!("{done} of {with_aimed} runs"),
                         false => format!("{done} runs, within the budget of steps"),
                     };
                     listener(&Progress { text, elapsed });
@@ -202,7 +206,7 @@ impl SimulationTask {
             let mut all = campaign(&watched, limits, &progress);
             let planned = Limits {
                 seed: settings.seed,
-                runs: settings.runs,
+                runs: settings.runs - aimed,
                 ..limits
             };
             let is_spent = all.runs == runs
@@ -311,6 +315,15 @@ impl Task for SimulationTask {
         self.link.is_some()
     }
 
+    /// A mutant keeps all its ordinary seeds, and a link has its own number of runs.
+    fn aimed_runs(&self, seed: u64, runs: u64) -> u64 {
+        let is_plain = self.name.is_some() && !self.is_mutant && self.link.is_none();
+        match is_plain && !is_aimed(seed) {
+            true => runs / AIMED_ONE_IN,
+            false => 0,
+        }
+    }
+
     fn simulation(&self) -> Option<Simulation<'_>> {
         Some(Simulation {
             name: self.name,
@@ -399,12 +412,14 @@ impl Task for SimulationTask {
         if settings.threads == 0 {
             return Err(CheckError::NoThreads);
         }
-        let (seed, runs) = match &self.link {
+        let aimed = self.aimed_runs(settings.seed, settings.runs);
+        let (seed, ordinary) = match &self.link {
             Some(link) => (settings.seed, (link.runs)(settings.runs)),
-            None => self.shard.seeds(settings.seed, settings.runs),
+            None => self.shard.seeds(settings.seed, settings.runs - aimed),
         };
+        let runs = ordinary + self.shard.seeds(0, aimed).1;
         let begun = Instant::now();
-        let ((campaign, is_spent), stuck) = match self.campaign(seed, runs, settings) {
+        let ((campaign, is_spent), stuck) = match self.campaign(seed, ordinary, settings) {
             Ok(campaign) => (campaign, None),
             Err(Abandoned::Panicked(text)) => return Err(CheckError::Worker(text)),
             Err(Abandoned::Stuck(_, reason)) => (Default::default(), reason),

@@ -58,8 +58,8 @@ fn simulated_runs(scope: ScopeName) -> u64 {
 fn simulated_steps(scope: ScopeName) -> u64 {
     match scope {
         ScopeName::Quick => StepBudget::DEFAULT,
-        ScopeName::Ci => 4 * StepBudget::DEFAULT,
-        ScopeName::Deep => 250 * StepBudget::DEFAULT,
+        ScopeName::Ci => 16_000_000,
+        ScopeName::Deep => 1_000_000_000,
     }
 }
 
@@ -136,8 +136,8 @@ pub struct CheckArgs {
     #[arg(long, value_name = "I/N", conflicts_with = "replay")]
     shard: Option<Shard>,
 
-    /// After the scope's seeds, continue each simulation until it has taken about this many steps, half of them in scrambled
-    /// runs. By default 4000000 in the scope quick, and 0 for Quorate's own protocols.
+    /// After the scope's seeds, continue each simulation until it has taken about this many steps, half of them in aimed
+    /// runs and a quarter in other scrambled runs. By default 6000000 in the scope quick, and 0 for Quorate's own protocols.
     #[arg(long, value_name = "STEPS", conflicts_with = "replay")]
     step_budget: Option<u64>,
 

@@ -21,8 +21,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate_check::{Checks, REQUESTS, Shard, StepBudget, Task, file_stem, seed_counterexample};
 use quorate_model::{Counterexample, Trace, Watchdog};
 use quorate_simulator::{
-    Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, Runner, Time, campaign, clock_advice,
-    minimise, scrambled_seed,
+    Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, Runner, Time, aimed_seed, campaign,
+    clock_advice, minimise, scrambled_seed,
 };
 use serde_json::Value;
 
@@ -65,14 +65,19 @@ pub struct SimulateArgs {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     runs: Option<u64>,
 
-    /// After the planned seeds, continue until about this many steps are taken, half of them in scrambled runs. By default
-    /// 4000000, and 0 with --runs or for Quorate's own protocols.
+    /// After the planned seeds, continue until about this many steps are taken, half of them in aimed runs and a quarter in
+    /// other scrambled runs. By default 6000000, and 0 with --runs or for Quorate's own protocols.
     #[arg(long, value_name = "STEPS", conflicts_with_all = ["only", "until", "log"])]
     step_budget: Option<u64>,
 
-    /// Make only scrambled runs, in which messages, syncs, timers and faults all take about equally long.
+    /// Make only scrambled runs, in which messages, syncs, timers and faults all take about equally long. Two thirds of the
+    /// --step-budget go to aimed runs.
     #[arg(long)]
     scrambled: bool,
+
+    /// Make only aimed runs, whose partitions, repeated messages and requests react to the steps of the nodes.
+    #[arg(long, conflicts_with = "scrambled")]
+    aimed: bool,
 
     /// Run only part I of N of the seeds, as in 2/4.
     #[arg(long, value_name = "I/N", conflicts_with_all = ["only", "until", "log"])]
@@ -143,6 +148,7 @@ Examples:
   {program} simulate
   {program} simulate --step-budget 100000000 --timeout 600
   {program} simulate --scrambled --runs 10000
+  {program} simulate --aimed --runs 10000
   {program} simulate --seed 17 --runs 1
   {program} simulate --list
 
@@ -279,9 +285,10 @@ impl SimulateArgs {
     }
 
     fn first_seed(&self) -> u64 {
-        match self.scrambled {
-            true => scrambled_seed(self.seed),
-            false => self.seed,
+        match (self.aimed, self.scrambled) {
+            (true, _) => aimed_seed(self.seed),
+            (false, true) => scrambled_seed(self.seed),
+            (false, false) => self.seed,
         }
     }
 
@@ -289,10 +296,14 @@ impl SimulateArgs {
         let is_exact = self.runs.is_some() || simulated.task.is_linked();
         let steps = self.step_budget.or(is_exact.then_some(0));
         let steps = steps.or(simulated.protocol.own_step_budget());
-        StepBudget::new(
+        let budget = StepBudget::new(
             steps.unwrap_or(StepBudget::DEFAULT),
             self.shard.unwrap_or_default(),
-        )
+        );
+        match is_exact || self.step_budget.is_some() {
+            true => budget,
+            false => budget.with_aimed_runs(simulated.task.aimed_runs(self.first_seed(), RUNS)),
+        }
     }
 
     fn plan(&self) -> Plan {

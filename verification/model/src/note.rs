@@ -140,6 +140,8 @@ sentences! {
         FaultsLeftOut { kinds: String } = "faults left out: {kinds}",
         /// A simulation has run its planned seeds, but not all those of its budget.
         BudgetLeft = "the time limit has cut the budget of steps short",
+        /// A trial step on a clone has changed the original machine, which has ended its run.
+        SharedState = "aimed runs end early, because the clones of a machine share state",
         /// A safety search on ordered links has not followed every overfull network.
         OverfullCutOff = "runs beyond the bound on messages in flight are cut off",
         /// A step of a liveness search has left the bounds.

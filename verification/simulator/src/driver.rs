@@ -6,7 +6,7 @@
 
 use crate::durations::TimerLog;
 use crate::encoding::{ENCODED, Encoding};
-use crate::scramble::Tempo;
+use crate::scramble::{Aim, Tempo};
 use crate::{Random, Violation};
 use quorate_machine::{Allowance, Effects, Machine};
 
@@ -84,6 +84,11 @@ impl<M: Machine> Driver<M> {
             encoded: 0,
             deeds: Default::default(),
         }
+    }
+
+    /// Present if the run is aimed.
+    pub(crate) fn aim(&self) -> Option<Aim> {
+        self.tempo?.aim
     }
 
     pub(crate) fn count(&mut self, deed: Deed) {

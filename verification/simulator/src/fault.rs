@@ -114,9 +114,11 @@ pub enum Fault {
     Duplication(u64),
     /// The scale of the added delay, on every link: at least half of the delays are shorter.
     Delay(Time),
-    /// One message in a hundred is kept, and arrives again when the fault ends.
+    /// One message in a hundred is kept, and arrives again when the fault ends. In an [aimed run](crate#aimed-runs), messages of
+    /// the last six seconds arrive again for as long as the fault lasts.
     Replay,
-    /// True for the nodes of one side.
+    /// True for the nodes of one side. In an [aimed run](crate#aimed-runs) the list is empty, and the sides change with
+    /// the steps of the nodes.
     Partition(Vec<bool>),
     /// The node, and whether its incoming (`true`) or outgoing (`false`) messages are lost.
     OneWay(usize, bool),
@@ -196,6 +198,9 @@ impl fmt::Display for Fault {
             Fault::Duplication(percent) => write!(f, "{percent} % of all messages are duplicated"),
             Fault::Delay(by) => write!(f, "messages are delayed by {by:?} and more"),
             Fault::Replay => f.write_str("old messages are replayed when this fault ends"),
+            Fault::Partition(side) if side.is_empty() => {
+                f.write_str("partitions come and go after the steps of nodes")
+            }
             Fault::Partition(side) => {
                 let of = |wanted| {
                     let nodes = (1..).zip(side).filter(move |(_, on)| **on == wanted);
@@ -258,7 +263,12 @@ impl fmt::Display for Injected {
             until,
             fault,
         } = self;
-        write!(f, "#{number} from {from} to {until}: {fault}")
+        write!(f, "#{number} from {from} to {until}: ")?;
+        match (fault, from) {
+            // That of an aimed run begins with the run. The text of the others is part of their logs' digests.
+            (Fault::Replay, Time(0)) => f.write_str("old messages arrive again"),
+            _ => fault.fmt(f),
+        }
     }
 }
 

@@ -31,6 +31,19 @@
 //! | [`SlowDisk`](fault::Kind::SlowDisk) | Every sync is slow. |
 //! | [`Jump`](fault::Kind::Jump) | In most runs, clocks jump back and forth all the time. The timers of a node keep their order. |
 //!
+//! # Aimed runs
+//!
+//! The seeds of [`aimed_seed`] have scrambled runs with fast messages and disks, timeouts that take seconds, and few of the
+//! faults above. Instead, these runs react to the steps of the nodes:
+//!
+//! | kind | in an aimed run |
+//! |---|---|
+//! | [`Partition`](fault::Kind::Partition) | The sides often change just after a node has sent, written or output something. The network heals at least every six seconds. |
+//! | [`Replay`](fault::Kind::Replay) | A message of the last six seconds arrives again if it would change its receiver. |
+//!
+//! The requests of a [`Scenario`] or a simulated model also prefer a node that they would change. The simulator finds that out
+//! by a step on a clone of the machine, whose effects and panics it discards. It makes fewer such trials if the machine is large.
+//!
 //! # The driver
 //!
 //! The production driver calls some methods of a machine only if its log is large, a value is long, or something is slow.
@@ -131,6 +144,7 @@ mod subject;
 #[cfg(test)]
 mod tests;
 mod time;
+mod trial;
 mod world;
 
 #[doc(hidden)]
@@ -157,9 +171,9 @@ pub use run::{Plan, Runner, run, run_encoded};
 #[doc(hidden)]
 pub use run::{UNBOUNDED_CRASHES, run_measured, run_subject};
 pub use scenario::Scenario;
-pub use scramble::scrambled_seed;
 #[doc(hidden)]
-pub use scramble::{SCRAMBLED, is_scrambled};
+pub use scramble::{AIMED, SCRAMBLED, is_aimed, is_scrambled};
+pub use scramble::{aimed_seed, scrambled_seed};
 pub use simulated::Simulated;
 #[doc(hidden)]
 pub use stated::draw_core;
@@ -167,4 +181,6 @@ pub use stated::draw_core;
 pub use subject::{Goal, GoalKind};
 pub use subject::{Happened, Subject, View, Violation, Wake};
 pub use time::Time;
+#[doc(hidden)]
+pub use trial::Trials;
 pub use world::PROGRESS;

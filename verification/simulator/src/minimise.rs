@@ -10,7 +10,7 @@ use crate::journal::Keep;
 use crate::quiet::quietly;
 use crate::report::RunReport;
 use crate::run::{Plan, Runner};
-use crate::scramble::is_scrambled;
+use crate::scramble::{is_aimed, is_scrambled};
 use crate::{Time, Violation};
 use quorate_model::NO_PANIC;
 
@@ -23,6 +23,8 @@ const SCRAMBLED_RUNS_MIN: usize = 50;
 
 const NEEDS_JUMP: &str = "this run fails only if its clocks jump; if the protocol assumes that they do not, use \
                           `drifting(percent)` or `without_faults([Kind::Jump])`";
+const PACED_BY_JUMPS: &str = "jumping clocks set the pace of this run, so it takes another course without them, but the bug \
+                              may need no jump; only a protocol that relies on clocks, as a lease does, should state `drifting(percent)`";
 const NEEDS_DRIFT: &str = "this run fails only if its clocks drift, so that one timer can overtake another; if the protocol \
                            assumes less drift, use `drifting(percent)` or `without_faults([Kind::Drift])`";
 
@@ -62,8 +64,14 @@ pub fn minimise(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> O
 pub fn clock_advice(runner: &Runner, plan: &Plan) -> Option<&'static str> {
     let advice = || {
         let mut search = Search::new(runner, plan, usize::MAX)?;
-        let mut kinds = [(Kind::Jump, NEEDS_JUMP), (Kind::Drift, NEEDS_DRIFT)].into_iter();
-        kinds.find_map(|(kind, advice)| (!search.without_kind(kind)).then_some(advice))
+        if !search.without_kind(Kind::Jump) {
+            return Some(match is_scrambled(plan.seed) {
+                true => PACED_BY_JUMPS,
+                false => NEEDS_JUMP,
+            });
+        }
+        // Any change of timing gives an aimed run other partitions, so its passing would say nothing about drift.
+        (!is_aimed(plan.seed) && !search.without_kind(Kind::Drift)).then_some(NEEDS_DRIFT)
     };
     quietly(advice).flatten()
 }

@@ -5,6 +5,7 @@ use crate::disk::Disk;
 use crate::driver::{Deed, Driver, TurnTime};
 use crate::journal::{Consequence, Journal};
 use crate::time::Moment;
+use crate::world::aimed::weight;
 use crate::{Random, Time};
 use quorate_machine::{
     Delays, Effects, Environment, Event, Host, Machine, NodeId, Retransmissions, StepLog, Ticks,
@@ -138,6 +139,8 @@ pub(crate) struct Collected<M: Machine> {
     /// Of the first of those that were sent, the numbers of the events that did it.
     pub(crate) sent_in: Vec<u64>,
     pub(crate) told: Vec<M::Output>,
+    /// The highest [`weight`] of the turn's steps, if the run is aimed.
+    pub(crate) weight: u64,
 }
 
 impl<M: Machine> Default for Collected<M> {
@@ -147,6 +150,7 @@ impl<M: Machine> Default for Collected<M> {
             sent: Vec::new(),
             sent_in: Vec::new(),
             told: Vec::new(),
+            weight: 0,
         }
     }
 }
@@ -168,6 +172,9 @@ pub(crate) struct NodeEnvironment<'a, M: Machine> {
 impl<M: Machine> Environment<M> for NodeEnvironment<'_, M> {
     fn effects(&mut self, effects: &Effects<M>) {
         self.disk.begin_step();
+        if self.driver.aim().is_some() {
+            self.turn.weight = self.turn.weight.max(weight(effects));
+        }
         if !effects.denied().is_empty() {
             let id = self.id;
             self.driver.count(Deed::Denial);

@@ -6,9 +6,10 @@ use crate::encoding::Encoding;
 use crate::fault::{self, Fault, Injected, Kind};
 use crate::journal::{Journal, Keep};
 use crate::report::{Failure, RunReport, progress_counter};
-use crate::scramble::{SCRAMBLED, Tempo, is_scrambled};
+use crate::scramble::{AIMED, SCRAMBLED, Tempo, is_aimed, is_scrambled};
 use crate::stated::Stated;
 use crate::subject::{Subject, Violation};
+use crate::trial::SHARED;
 use crate::world::{Streams, World};
 use crate::{Random, Time};
 use quorate_machine::Machine;
@@ -28,7 +29,8 @@ pub const UNBOUNDED_CRASHES: &str = "`crashes: 0` bounds only searches; to exclu
 /// The parameters of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The seed of every random choice. It also says whether the run is [scrambled](crate#scrambled-runs).
+    /// The seed of every random choice. It also says whether the run is [scrambled](crate#scrambled-runs) or
+    /// [aimed](crate#aimed-runs).
     pub seed: u64,
     /// How long faults are injected, in virtual seconds.
     pub seconds: u64,
@@ -134,7 +136,8 @@ pub fn run_measured<S: Subject>(
     let ids = subject.nodes().to_vec();
     let nodes = ids.len();
     let script = subject.scripted_faults();
-    let tempo = (is_scrambled(plan.seed) && script.is_none()).then(|| Tempo::draw(&mut stream(10)));
+    let tempo = (is_scrambled(plan.seed) && script.is_none())
+        .then(|| Tempo::draw(&mut stream(10), is_aimed(plan.seed)));
     let (stated, is_scripted) = (Stated::of(&subject, stream(8)), script.is_some());
     let faults = plan.faults(nodes, script, tempo, &stated, &|kind| {
         subject.tolerates(kind)
@@ -154,7 +157,14 @@ pub fn run_measured<S: Subject>(
         driver.timers = Some(TimerLog::new(plan.end(), has_jumps, is_drift_stated));
     }
     let journal = Journal::new(plan.keep);
-    let mut world = World::new(subject, faults.clone(), streams, journal, driver);
+    let mut world = World::new(
+        subject,
+        faults.clone(),
+        streams,
+        stream(12),
+        journal,
+        driver,
+    );
     let end = plan.end();
     // A machine that panics has a failure like any other.
     let outcome = catch_unwind(AssertUnwindSafe(|| world.run(end, &stated)));
@@ -182,6 +192,8 @@ pub fn run_measured<S: Subject>(
     }
     coverage.extend(world.driver.coverage());
     coverage.extend(tempo.map(|_| (SCRAMBLED, 1)));
+    coverage.extend(world.driver.aim().map(|_| (AIMED, 1)));
+    coverage.extend(world.aimed.trials.is_spoiled.then_some((SHARED, 1)));
     if world.has_settled {
         for name in world.subject.judged_liveness() {
             coverage.push((progress_counter(name), 1));

@@ -4,7 +4,7 @@ mod model;
 
 use crate::fault::Kind;
 use crate::subject::{Happened, Subject, View, Violation, Wake};
-use crate::{Plan, Random, Time};
+use crate::{Plan, Random, Time, Trials};
 use quorate_machine::{Machine, NodeId};
 use quorate_model::{Request, RunModel};
 use std::sync::Arc;
@@ -147,6 +147,34 @@ impl<M: Machine> Scenario<M> {
         self.eventually.push((name, Box::new(condition)));
         self
     }
+
+    /// Sends the next command of `client` to a random node. With `trials`, it prefers a node that the command would change.
+    fn request(
+        &mut self,
+        client: usize,
+        random: &mut Random,
+        trials: Option<&mut Trials<'_, M>>,
+    ) -> Wake<M> {
+        let mut node = random.below(self.ids.len() as u64) as usize;
+        self.asked += 1;
+        let command = (self.clients[client])(random);
+        if let Some(trials) = trials {
+            let mut nodes = (node..self.ids.len()).chain(0..node);
+            let changed = nodes.find(|node| trials.accepts(*node, &self.configs[*node], &command));
+            node = changed.unwrap_or(node);
+        }
+        if let Some(requests) = &mut self.requests {
+            requests.push(Request {
+                client: u8::try_from(client).unwrap_or(u8::MAX),
+                node: self.ids[node],
+                command: command.clone(),
+            });
+        }
+        Wake {
+            ask: Some((node, command)),
+            again: Some(Time(1 + random.below(2 * self.think.0))),
+        }
+    }
 }
 
 impl<M: Machine> Subject for Scenario<M> {
@@ -171,20 +199,17 @@ impl<M: Machine> Subject for Scenario<M> {
                 again: None,
             };
         }
-        let node = random.below(self.ids.len() as u64) as usize;
-        self.asked += 1;
-        let command = (self.clients[client])(random);
-        if let Some(requests) = &mut self.requests {
-            requests.push(Request {
-                client: u8::try_from(client).unwrap_or(u8::MAX),
-                node: self.ids[node],
-                command: command.clone(),
-            });
-        }
-        Wake {
-            ask: Some((node, command)),
-            again: Some(Time(1 + random.below(2 * self.think.0))),
-        }
+        self.request(client, random, None)
+    }
+
+    fn wake_aimed(
+        &mut self,
+        client: usize,
+        _: Time,
+        random: &mut Random,
+        trials: &mut Trials<'_, M>,
+    ) -> Wake<M> {
+        self.request(client, random, Some(trials))
     }
 
     fn told(&mut self, node: usize, _: Time, output: &M::Output) -> Result<(), Violation> {

@@ -6,6 +6,9 @@
 //! A scrambled run is only another list of faults: delays, slow disks and jumping clocks set its pace. So it does nothing
 //! that the subject does not [tolerate](crate::Subject::tolerates), and its failure is minimised like any other.
 //!
+//! An aimed run is a scrambled run with another pace: fast messages and disks, rare timeouts, and few faults apart from
+//! those that [react to steps](crate::world::aimed).
+//!
 //! `examples/bug-benchmark` measures the effect of the numbers in this file. A change to them changes every scrambled run.
 
 use crate::fault::{Fault, Injected, Kind, by_beginning, draw, numbered};
@@ -13,22 +16,33 @@ use crate::{Random, Time};
 
 /// The first scrambled seed. All are below 2^53, so that programs which read JSON numbers as floats keep them.
 const FIRST_SEED: u64 = 9_000_000_000_000_000;
-/// The number of scrambled seeds with which a campaign can begin. As many again follow them.
+/// The number of seeds of each kind with which a campaign can begin. As many again follow them.
 const SEEDS: u64 = 1_000_000_000_000;
+/// The first aimed seed, which follows the other scrambled ones.
+const FIRST_AIMED_SEED: u64 = FIRST_SEED + 2 * SEEDS;
 
-/// The name of the [coverage](crate::Subject::coverage) counter of scrambled runs.
+/// The name of the [coverage](crate::Subject::coverage) counter of scrambled runs, which include the aimed ones.
 pub const SCRAMBLED: &str = "scrambled runs";
+/// The name of the [coverage](crate::Subject::coverage) counter of aimed runs.
+pub const AIMED: &str = "aimed runs";
 
 /// The size of a [`Fault::Jump`] that stands for an [`ErraticClock`](crate::clock::ErraticClock). No ordinary run draws it.
 pub(crate) const ERRATIC: i64 = i64::MIN;
+/// The partition of an aimed run, whose sides are chosen while it is on. No other run draws it.
+pub(crate) const SHIFTING: Fault = Fault::Partition(Vec::new());
 
 // The limits of an ordinary run's faults, on which a subject may rely.
 const FAULT_MIN: Time = Time::millis(1);
-const FAULT_MAX: Time = Time::seconds(6);
+pub(crate) const FAULT_MAX: Time = Time::seconds(6);
 const SYNC_MAX: Time = Time::millis(500);
 
 /// The percentage of runs with erratic clocks. The others keep the proportions of the protocol's own timers.
 const ERRATIC_PERCENT: u64 = 85;
+
+/// An aimed run has each of [`FAULTS`] this many times less often.
+const AIMED_RARER: u64 = 6;
+/// The time between two partitions of an aimed run, in which all nodes can reach each other.
+const HEALED: Time = Time::millis(100);
 
 /// The faults that come and go: the percentage of runs that have the kind, and its longest pause and duration in units.
 ///
@@ -59,9 +73,22 @@ pub fn scrambled_seed(seed: u64) -> u64 {
     }
 }
 
-/// Whether the run of `seed` is scrambled.
+/// The seed of the [aimed run](crate#aimed-runs) that corresponds to `seed`. The seeds after it are aimed too.
+pub fn aimed_seed(seed: u64) -> u64 {
+    match is_aimed(seed) {
+        true => seed,
+        false => FIRST_AIMED_SEED + seed % SEEDS,
+    }
+}
+
+/// Whether the run of `seed` is scrambled, as aimed runs are too.
 pub fn is_scrambled(seed: u64) -> bool {
-    (FIRST_SEED..FIRST_SEED + 2 * SEEDS).contains(&seed)
+    (FIRST_SEED..FIRST_AIMED_SEED).contains(&seed) || is_aimed(seed)
+}
+
+/// Whether the run of `seed` is aimed.
+pub fn is_aimed(seed: u64) -> bool {
+    (FIRST_AIMED_SEED..FIRST_AIMED_SEED + 2 * SEEDS).contains(&seed)
 }
 
 /// The pace of a scrambled run. Times are in microseconds.
@@ -75,17 +102,42 @@ pub(crate) struct Tempo {
     stragglers: u64,
     /// The longest time for which a message is held back.
     held: u64,
+    /// Present if the run is aimed.
+    pub(crate) aim: Option<Aim>,
+}
+
+/// The density of the faults that [react to steps](crate::world::aimed).
+#[derive(Clone, Copy)]
+pub(crate) struct Aim {
+    /// The chance of a new partition, in halves of the usual one.
+    pub(crate) pace: u64,
+    /// The percentage of turns with an effect after which an old message is sought.
+    pub(crate) replay_percent: u64,
 }
 
 impl Tempo {
-    pub(crate) fn draw(random: &mut Random) -> Self {
+    pub(crate) fn draw(random: &mut Random, is_aimed: bool) -> Self {
         let unit = 5_000 << random.below(3);
+        if is_aimed {
+            return Tempo {
+                unit,
+                // Timeouts are rare, so that clients make several requests between two of them.
+                timer: 2_000_000 << random.below(3),
+                stragglers: 0,
+                held: 0,
+                aim: Some(Aim {
+                    pace: 1 << random.below(3),
+                    replay_percent: 15 << random.below(3),
+                }),
+            };
+        }
         let timer = (32 * unit) << random.below(3);
         Tempo {
             unit,
             timer,
             stragglers: random.pick(&[0, 0, 15, 30]).unwrap_or(0),
             held: (timer / 8) << random.below(5),
+            aim: None,
         }
     }
 
@@ -101,8 +153,16 @@ impl Tempo {
     pub(crate) fn schedule(self, random: &mut Random, nodes: usize, end: Time) -> Vec<Injected> {
         let lasting = self.lasting_faults(random, nodes).into_iter();
         let mut drawn = Vec::from_iter(lasting.map(|fault| (Time(0), end, fault)));
+        if self.aim.is_some() && nodes > 1 {
+            drawn.extend(aimed_faults(random, end));
+        }
         for (kind, share, pause, duration) in FAULTS {
             let scale = self.unit << random.below(4);
+            let share = match (self.aim, kind) {
+                (None, _) => share,
+                (Some(_), Kind::Partition | Kind::Replay) => 0,
+                (Some(_), _) => share / AIMED_RARER,
+            };
             if !random.percent(share) || (kind.needs_network() && nodes < 2) {
                 continue;
             }
@@ -119,15 +179,27 @@ impl Tempo {
     /// The faults that set the pace.
     fn lasting_faults(self, random: &mut Random, nodes: usize) -> Vec<Fault> {
         let (delay, sync) = match self.stragglers {
+            _ if self.aim.is_some() => (self.unit / 8, self.unit / 2),
             0 => (self.unit / 2, 16 * self.unit),
             _ => (self.unit / 20, 4 * self.unit),
         };
         let sync = (sync >> (2 * random.below(4))).min(SYNC_MAX.0);
         let mut faults = Vec::from_iter((nodes > 1).then_some(Fault::Delay(Time(delay))));
         faults.extend((0..nodes).map(|node| Fault::SlowDisk(node, Time(1 + random.below(sync)))));
-        if random.percent(ERRATIC_PERCENT) {
+        if random.percent(ERRATIC_PERCENT) || self.aim.is_some() {
             faults.extend((0..nodes).map(|node| Fault::Jump(node, ERRATIC)));
         }
         faults
     }
+}
+
+/// The faults that react to steps, until `end`. Each partition ends within the limit of an outage, however its sides change.
+fn aimed_faults(random: &mut Random, end: Time) -> Vec<(Time, Time, Fault)> {
+    let mut faults = vec![(Time(0), end, Fault::Replay)];
+    let (mut at, mut length) = (Time(0), Time(random.within(FAULT_MIN.0..=FAULT_MAX.0)));
+    while at < end {
+        faults.push((at, at + length, SHIFTING));
+        (at, length) = (at + length + HEALED, FAULT_MAX);
+    }
+    faults
 }

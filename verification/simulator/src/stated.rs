@@ -5,6 +5,7 @@
 
 use crate::fault::{Fault, Injected, Kind, by_beginning, numbered};
 use crate::report::counter;
+use crate::trial::SHARED;
 use crate::{Campaign, Random, Subject, Time};
 use quorate_machine::NodeId;
 use quorate_model::note::Note;
@@ -191,6 +192,11 @@ impl Campaign {
         }
         notes.extend((is_drawn && self.counts.total_faults() > 0).then_some(Note::FaultsEnd));
         notes.extend((self.counts.restored > 0).then_some(Note::OneLostDisk));
+        notes.extend(
+            self.coverage
+                .contains_key(SHARED)
+                .then_some(Note::SharedState),
+        );
         notes
     }
 

@@ -2,7 +2,7 @@
 
 use crate::fault::{Fault, Kind};
 use crate::node::Node;
-use crate::{Counts, Plan, Random, Time, TimerOrder};
+use crate::{Counts, Plan, Random, Time, TimerOrder, Trials};
 use quorate_machine::{Effects, Host, Machine, NodeId};
 use quorate_model::RunModel;
 use std::num::NonZeroU64;
@@ -33,6 +33,18 @@ pub trait Subject {
 
     /// Called when client number `client` wakes up; returns its next action.
     fn wake(&mut self, client: usize, now: Time, random: &mut Random) -> Wake<Self::Machine>;
+
+    /// Replaces [`Subject::wake`] during the faults of an aimed run, so that a request can go to a node that it would change.
+    #[doc(hidden)]
+    fn wake_aimed(
+        &mut self,
+        client: usize,
+        now: Time,
+        random: &mut Random,
+        _trials: &mut Trials<'_, Self::Machine>,
+    ) -> Wake<Self::Machine> {
+        self.wake(client, now, random)
+    }
 
     /// Called just before `node` steps a client's command. A command that is lost on its way never gets here.
     #[doc(hidden)]

@@ -5,11 +5,14 @@
 //! ticks, hands its records to the disk, and sends what is due. All effects pass through the same
 //! [`Gate`](quorate_machine::Gate). What a step releases is judged with the step, before the next event.
 
+pub(crate) mod aimed;
+mod clients;
 mod damage;
 mod faults;
 mod housekeeping;
 mod network;
 
+use self::aimed::Aimed;
 use self::damage::Damage;
 use self::network::LinkTimes;
 use crate::clock::Timeouts;
@@ -57,6 +60,7 @@ pub(crate) struct World<S: Subject> {
     failed: Vec<bool>,
     /// Messages that will come again.
     kept: Vec<Delivery<S::Machine>>,
+    pub(crate) aimed: Aimed<S::Machine>,
     /// When each link with limited bandwidth has sent what is queued on it, by sender and receiver.
     busy_until: LinkTimes,
     /// For each ordered link, the time at which its latest message arrives.
@@ -100,6 +104,7 @@ impl<S: Subject> World<S> {
         subject: S,
         faults: Vec<Injected>,
         random: Streams,
+        aimed: Random,
         journal: Journal,
         driver: Driver<S::Machine>,
     ) -> Self {
@@ -112,6 +117,7 @@ impl<S: Subject> World<S> {
             faults,
             active: Vec::new(),
             kept: Vec::new(),
+            aimed: Aimed::new(subject.nodes().len(), aimed),
             busy_until: LinkTimes::new(),
             latest_arrivals: LinkTimes::new(),
             random,
@@ -156,7 +162,7 @@ impl<S: Subject> World<S> {
         for node in 0..self.nodes.len() {
             self.judge_start(node)?;
         }
-        while !self.done {
+        while !self.done && !self.aimed.trials.is_spoiled {
             if self.calm.is_none() && self.queue.next_at().is_none_or(|at| at > end) {
                 self.now = end;
                 self.heal()?;
@@ -641,6 +647,10 @@ impl<S: Subject> World<S> {
         let mut sent = std::mem::take(&mut up.turn.sent);
         let mut sent_in = std::mem::take(&mut up.turn.sent_in);
         let more = up.is_restless();
+        let weight = std::mem::take(&mut up.turn.weight);
+        if weight > 0 {
+            self.shift_partition(node, weight);
+        }
         let mut previous = None;
         for ((to, message), sent_in) in sent.drain(..).zip(sent_in.drain(..)) {
             self.send(node, to, message, sent_in, &mut previous)?;
@@ -654,6 +664,10 @@ impl<S: Subject> World<S> {
             self.schedule_turn(node);
         }
         self.schedule_wake(node);
+        if weight > 0 {
+            // A trial can spoil the run, so nothing is judged after it.
+            self.replay_to(node);
+        }
         Ok(())
     }
 
@@ -749,31 +763,6 @@ impl<S: Subject> World<S> {
                 self.journal
                     .effect(state.id, || Consequence::Durable(format!("{record:?}")));
             }
-        }
-    }
-
-    fn client(&mut self, client: usize) {
-        let random = &mut self.random.clients;
-        let wake = self.subject.wake(client, self.now, random);
-        if let Some((node, command)) = wake.ask {
-            self.requests_missing += 1;
-            if let Some(log) = &mut self.driver.timers {
-                log.request(self.now);
-            }
-            let takes = Time(random.within(50..=500));
-            let lossy = |fault: &usize| match self.faults[*fault].fault {
-                Fault::Loss(percent) => random.percent(percent),
-                _ => false,
-            };
-            if self.active.iter().any(lossy) {
-                self.counts.lost += 1;
-            } else {
-                self.queue
-                    .push(self.now + takes, What::Command(node, client, command));
-            }
-        }
-        if let Some(again) = wake.again {
-            self.queue.push(self.now + again, What::Client(client));
         }
     }
 }

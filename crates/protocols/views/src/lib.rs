@@ -205,6 +205,8 @@ impl<M: Machine> Machine for Views<M> {
     type Durable = Durable<M>;
     type Output = Output<M>;
 
+    const ALLOWS_TRIALS: bool = M::ALLOWS_TRIALS;
+
     fn apply(durable: &mut Durable<M>, record: &Record<M>) {
         durable.fold(record);
     }

@@ -3,6 +3,7 @@
 //! `random` compares the engines with a naive search on random machines. The other modules have one test for each known
 //! way to get a wrong verdict or to lose a result.
 
+mod aimed;
 mod bounds;
 mod budget;
 mod clocks;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use quorate_check::{Engine, IDLE, REQUESTS, with_remedy};
 use quorate_model::note::Note;
 use quorate_simulator::fault::Kind;
-use quorate_simulator::{Campaign, Plan, RunReport, SCRAMBLED};
+use quorate_simulator::{AIMED, Campaign, Plan, RunReport, SCRAMBLED};
 use serde_json::{Value, json};
 
 use super::{Found, SimulateArgs, Simulated, command};
@@ -96,6 +96,7 @@ impl SimulateArgs {
             "planned_runs": planned,
             "timed_out": self.reached_timeout(found).is_some(),
             "scrambled_runs": campaign.coverage.get(SCRAMBLED).unwrap_or(&0),
+            "aimed_runs": campaign.coverage.get(AIMED).unwrap_or(&0),
             "liveness_properties": campaign.judged_liveness(),
             "faults_left_out": campaign.counts.left_out(),
             "never_reached": found.unreached(),
@@ -133,6 +134,9 @@ fn extent(campaign: &Campaign) -> String {
     }
     if !campaign.coverage.contains_key(SCRAMBLED) {
         text += "no run was scrambled; --scrambled and --step-budget make such runs, which find other bugs\n";
+    }
+    if !campaign.coverage.contains_key(AIMED) {
+        text += "no run was aimed; --aimed and --step-budget make such runs, which find bugs that need several partitions\n";
     }
     text
 }

@@ -112,25 +112,32 @@ fn simulate(line: &str, requests: usize, steps: Option<u64>) -> (Campaign, Strin
 #[test]
 fn planned_seeds_are_followed_by_those_of_the_budget() {
     for (options, own_budget, expected) in [
-        ("", Some(100_000), (RUNS_OF_FEW_REQUESTS + 50, 50)),
-        ("--runs 3", Some(40_000), (3, 0)),
-        ("--runs 3 --scrambled", None, (3, 3)),
-        ("--runs 3 --step-budget 40000", Some(0), (40, 20)),
-        ("--runs 3 --step-budget 40000 --scrambled", None, (40, 40)),
-        ("--shard 1/100", None, (40, 20)),
+        ("", Some(100_000), [RUNS_OF_FEW_REQUESTS + 75, 75, 50]),
+        ("--runs 3", Some(40_000), [3, 0, 0]),
+        ("--runs 3 --scrambled", None, [3, 3, 0]),
+        ("--runs 3 --aimed", None, [3, 3, 3]),
+        ("--runs 3 --step-budget 40000", Some(0), [40, 30, 20]),
+        (
+            "--runs 3 --step-budget 30000 --scrambled",
+            None,
+            [30, 30, 20],
+        ),
+        ("--runs 3 --step-budget 30000 --aimed", None, [30, 30, 30]),
+        ("--shard 1/100", None, [60, 45, 30]),
     ] {
         let (campaign, text) = simulate(&format!("simulate --seconds 1 {options}"), 1, own_budget);
-        let scrambled = campaign.coverage.get(quorate_simulator::SCRAMBLED);
-        assert_eq!(
-            (campaign.runs, *scrambled.unwrap_or(&0)),
-            expected,
-            "{options}"
+        let count = |name| *campaign.coverage.get(name).unwrap_or(&0);
+        let (scrambled, aimed) = (
+            count(quorate_simulator::SCRAMBLED),
+            count(quorate_simulator::AIMED),
         );
+        assert_eq!([campaign.runs, scrambled, aimed], expected, "{options}");
         assert_eq!(
             text.contains("no run was scrambled"),
-            expected.1 == 0,
+            scrambled == 0,
             "{text}"
         );
+        assert_eq!(text.contains("no run was aimed"), aimed == 0, "{text}");
     }
 }
 

@@ -119,6 +119,8 @@ impl<M: Ordering> Machine for Member<M> {
     type Durable = M::Durable;
     type Output = Output<M::Message>;
 
+    const ALLOWS_TRIALS: bool = M::ALLOWS_TRIALS;
+
     fn apply(durable: &mut M::Durable, record: &M::Record) {
         M::apply(durable, record);
     }

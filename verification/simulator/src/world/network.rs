@@ -6,6 +6,7 @@ use crate::driver::Deed;
 use crate::fault::Fault;
 use crate::node::INBOX_MAX;
 use crate::queue::{Delivery, What};
+use crate::scramble::FAULT_MAX;
 use crate::subject::Subject;
 use quorate_machine::{Machine, NodeId, Retransmissions};
 use std::collections::BTreeMap;
@@ -105,6 +106,12 @@ impl<S: Subject> World<S> {
         let Some(sent) = self.transmit(&delivery) else {
             return;
         };
+        self.keep_old(&delivery, sent);
+        let is_aimed = self.driver.aim().is_some();
+        let limited = |at: Time| match is_aimed {
+            true => at.min(sent + FAULT_MAX),
+            false => at,
+        };
         let random = &mut self.random.network;
         let mut arrival = sent + Time(random.within(100..=500));
         let (undelayed, mut again, mut echo) = (arrival, None, None);
@@ -129,6 +136,7 @@ impl<S: Subject> World<S> {
                 Fault::Clog(a, b) if (a, b) == (from, to) => {
                     arrival = arrival.max(injected.until + Time(random.below(50)));
                 }
+                Fault::Replay if is_aimed => {}
                 Fault::Replay if random.percent(1) && self.kept.len() < INBOX_MAX => {
                     self.kept.push(delivery.clone());
                 }
@@ -139,6 +147,7 @@ impl<S: Subject> World<S> {
                 _ => {}
             }
         }
+        arrival = limited(arrival);
         if arrival > undelayed {
             self.delayed_until = self.delayed_until.max(arrival);
         }
@@ -154,7 +163,8 @@ impl<S: Subject> World<S> {
             self.counts.duplicated += 1;
             let delay = echo.map_or(Time(0), |(tempo, scale)| tempo.delay(scale, random));
             let copy = What::Deliver(delivery.clone());
-            self.queue.push(arrival + Time(later) + delay, copy);
+            self.queue
+                .push(limited(arrival + Time(later) + delay), copy);
         }
         self.queue.push(arrival, What::Deliver(delivery));
     }

@@ -1,7 +1,10 @@
 //! Copies, identity and effects of an adapter, without an engine.
 
+use quorate_check::SimulatedModel;
 use quorate_check::adapter::{Adapter, ByDebug, Core, Input, Io};
 use quorate_machine::{Effects, Event, Machine, NodeId, Promise};
+use quorate_model::Scenario;
+use quorate_simulator::{Plan, aimed_seed, run};
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -98,6 +101,16 @@ fn copies_continue_independently_on_any_thread() {
     add(&mut copy, 20);
     std::thread::scope(|scope| _ = scope.spawn(|| add(&mut sent, 30)));
     assert_eq!([original, copy, sent].map(|one| *one.view()), [13, 23, 33]);
+}
+
+#[test]
+fn an_aimed_run_neither_tries_nor_replays_a_step_of_a_core() {
+    let report = run(&Plan::new(aimed_seed(0), 2), |_| {
+        let scenario = Scenario::<Adapter<Sum>>::new("sum", 1, |_, _| false);
+        SimulatedModel::new(scenario.never_crashing([NodeId(1)]).client([1; 5]))
+    });
+    assert_eq!(report.failure, None);
+    assert_eq!((STEPS.get(), report.steps), (5, 5));
 }
 
 #[test]

@@ -2,10 +2,13 @@
 
 use super::toy::{self, Config, Input, Timer, Toy, checks, counters, model};
 use quorate_check::{
-    Checks, Run, Settings, Shard, SimulatedModel, StepBudget, Table, assumptions, passed,
+    Checks, Entry, Run, Settings, Shard, SimulatedModel, StepBudget, Table, assumptions, passed,
 };
 use quorate_machine::Effects;
-use quorate_simulator::{Campaign, Limits, Plan, RunReport, SCRAMBLED, is_scrambled, run};
+use quorate_model::Scope;
+use quorate_simulator::{
+    AIMED, Campaign, Limits, Plan, RunReport, SCRAMBLED, Simulated, is_aimed, is_scrambled, run,
+};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -51,17 +54,20 @@ fn steps_end_the_runs_at_the_same_seed_with_any_number_of_threads() {
 
 #[test]
 fn short_runs_are_limited_by_their_number_and_there_is_no_budget_by_default() {
-    assert_eq!(counts(&toy::run(idle().step_budget(40_000)))[..2], [40, 20]);
+    assert_eq!(counts(&toy::run(idle().step_budget(40_000)))[..2], [40, 30]);
     assert_eq!(counts(&toy::run(idle()))[..2], [2, 0]);
 }
 
 #[test]
-fn both_kinds_of_runs_take_turns_in_a_large_budget() {
+fn all_kinds_of_runs_take_turns_in_a_large_budget() {
     let stop = AtomicBool::new(false);
     let report = run(&Plan::new(0, 1), |_| SimulatedModel::new(counters(1)));
     let runner = move |plan: &Plan| RunReport {
-        coverage: vec![(SCRAMBLED, is_scrambled(plan.seed).into())],
-        steps: 100_000,
+        coverage: vec![
+            (SCRAMBLED, is_scrambled(plan.seed).into()),
+            (AIMED, is_aimed(plan.seed).into()),
+        ],
+        steps: 50_000,
         ..report.clone()
     };
     let planned = Limits {
@@ -79,7 +85,37 @@ fn both_kinds_of_runs_take_turns_in_a_large_budget() {
     );
     let interrupt = |runs| stop.store(runs == 200, Ordering::Relaxed);
     assert!(!budget.spend(&mut all, &runner, planned, &interrupt));
-    assert_eq!((all.runs, all.coverage[SCRAMBLED]), (200, 100));
+    let counted = [SCRAMBLED, AIMED].map(|name| all.coverage[name]);
+    assert_eq!((all.runs, counted), (200, [150, 100]));
+}
+
+#[test]
+fn a_quarter_of_the_planned_runs_of_an_entry_are_aimed_in_every_shard() {
+    const ENTRY: Entry = Entry {
+        name: "toys",
+        promise: "",
+        tour: "",
+        configurations: |_| Vec::new(),
+        liveness: |_| Vec::new(),
+        simulations: &[Simulated {
+            name: "toy",
+            about: "toy",
+            is_mutant: false,
+            run: |plan| run(plan, |_| SimulatedModel::new(counters(1))),
+        }],
+        refinement: None,
+    };
+    for (shard, expected) in [("1/1", [16, 4]), ("2/4", [4, 1])] {
+        let shard: Shard = shard.parse().expect("a shard");
+        let mut checks = shard.select(vec![ENTRY.checks(Scope::Quick, |_| true)]);
+        let runs = checks.remove(0).run_all(&Settings {
+            runs: 16,
+            ..toy::settings()
+        });
+        assert!(passed(&runs), "{}", Table(&runs));
+        let counted = ["runs", "reached: aimed runs"].map(|name| runs[0].count(name));
+        assert_eq!(counted, expected.map(Some));
+    }
 }
 
 #[test]
