@@ -9,15 +9,7 @@ use quorate::checking::{Checks, Protocol, SimulatedModel};
 pub const COMMANDS: u16 = 100;
 
 /// The bugs that `table` misses from seed 0, each with a configuration.
-pub const KNOWN_MISSES: &[(&str, &str)] = &[
-    ("old-reply-counted", "paper"),
-    ("old-reply-counted", "ticks"),
-    ("snapshot-truncates", "paper"),
-    ("snapshot-truncates", "ticks"),
-    ("change-before-commit", "paper"),
-    ("change-before-commit", "ticks"),
-    ("changes-overlap", "paper"),
-];
+pub const KNOWN_MISSES: &[(&str, &str)] = &[("change-before-commit", "ticks")];
 
 /// The workload of `docs/checker/existing-crates.md`: the commands last for the 20 seconds of faults.
 pub fn simulated<P: Protocol>(scenario: P) -> SimulatedModel<P> {

@@ -19,8 +19,10 @@ fn expect(arguments: &str, status: i32, part: &str) -> String {
 #[test]
 fn omnipaxos_is_safe_on_ordered_links() {
     expect("simulate omnipaxos --runs 50", 0, "an entry is decided");
-    let arguments = "simulate omnipaxos --scrambled --runs 50";
-    expect(arguments, 0, "an entry is decided");
+    for kind in ["--scrambled", "--aimed"] {
+        let arguments = format!("simulate omnipaxos {kind} --runs 50");
+        expect(&arguments, 0, "an entry is decided");
+    }
 }
 
 #[test]
@@ -45,6 +47,7 @@ fn raft_is_safe_and_decides_again() {
     let property = "commands are decided again after the last fault";
     expect("simulate raft --runs 50", 0, property);
     expect("simulate raft --scrambled --runs 50", 0, property);
+    expect("simulate raft --aimed --runs 50", 0, property);
 }
 
 #[test]
