@@ -8,6 +8,7 @@
 
 mod background;
 mod lassos;
+pub(crate) mod look;
 mod menu;
 mod nodes;
 mod polled;
@@ -24,12 +25,12 @@ pub use recorded::RecordedRun;
 pub(crate) use search::Searched;
 pub(crate) use server::{Answer, answer, content, path};
 
+use self::look::Look;
 use self::nodes::Nodes;
 use self::polled::Polled;
 use self::settle::Settle;
 use crate::search::actors::{ActorNetwork, QuorateProtocol};
 use crate::system::any::AnyProtocol;
-use crate::system::look::Look;
 use crate::{Bound, Counterexample, Cycle, Expectation, Protocol, System, Tuning};
 use serde::Serialize;
 use stateright::Model;

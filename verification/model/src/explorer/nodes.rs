@@ -5,6 +5,7 @@ use super::{AnyAction, AnySystem, Heading, Lasso, Route, Searching, Subject, Vie
 use super::{MAIN_INVARIANTS_MAX, impossible, lassos, search};
 use crate::report::trace::COPY;
 use crate::search::actors::{ActorNetwork, QuorateProtocol};
+use crate::search::state_text::violation;
 use crate::system::any::AnyProtocol;
 use crate::system::record::PathStep;
 use crate::system::step::lose;
@@ -113,7 +114,7 @@ impl Subject for Nodes {
         }
         path.push((at, None));
         let mut trace = Trace::new(system.protocol(), &path);
-        trace.reason = view.now.violation().filter(|_| !beyond);
+        trace.reason = violation(&view.now.properties).filter(|_| !beyond);
         // A search finds this property one step early, in the state in which a crash would lose records.
         let mut properties = view.now.properties.iter_mut();
         if let Some(property) = properties.find(|property| property.name == CRASH_LOSES) {

@@ -3,7 +3,8 @@
 use super::{Explorable, Group, Heading, Kind, Route};
 use super::{Searched, Searching, Subject, View, impossible};
 use crate::Expectation;
-use crate::system::look::{Choice, Judged, Look, NodeLook};
+use crate::explorer::look::{Choice, Look, NodeLook};
+use crate::search::state_text::Judged;
 use crate::text::line;
 
 /// A run after whose last step an invariant is false.

@@ -5,9 +5,10 @@ mod walk;
 use self::walk::{Walk, guarded, offers};
 use super::trace::trace;
 use super::{ModelScenario, SharedModel, liveness, replay, safety};
+use crate::explorer::look::{Choice, Look, NodeLook};
 use crate::explorer::{Background, Group, Heading, Kind, Lasso, MAIN_INVARIANTS_MAX, Route};
 use crate::explorer::{Searched, Searching, Subject, View, impossible, of_liveness};
-use crate::system::look::{Choice, Judged, Look, NodeLook};
+use crate::search::state_text::Judged;
 use crate::text::{line, split};
 use crate::{
     CheckError, Counterexample, Expectation, Explorable, NO_FAILURE, Options, Replay, Stop, Trace,

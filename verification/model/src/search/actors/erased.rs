@@ -3,6 +3,7 @@
 use super::{ActorNetwork, ActorState, ActorSystem};
 use crate::hash::fixed_hash;
 use crate::search::check::{Example, Watched};
+use crate::search::state_text::violation;
 use crate::system::erased::Part;
 use crate::system::properties::{self, Judge};
 use crate::text::Spelling;
@@ -217,16 +218,17 @@ impl<P: Protocol> Typed for ActorSystem<P> {
 
     fn describe_state(&self, of: &Part, in_full: bool) -> Result<String, fmt::Error> {
         let view = state::<P>(of).view();
-        let look = self.system.outline(view);
-        let mut text = format!("configuration: {}\n", self.system.protocol().name());
-        if let Some(violation) = look.violation() {
+        let protocol = self.system.protocol();
+        let mut text = format!("configuration: {}\n", protocol.name());
+        if let Some(violation) = violation(&self.system.judged(view)) {
             writeln!(text, "{violation}\n")?;
         }
-        for node in &look.nodes {
-            writeln!(text, "{}: {}", node.name, node.line)?;
+        for (index, id) in protocol.nodes().iter().enumerate() {
+            writeln!(text, "{id}: {}", self.system.line(index, view))?;
         }
-        if !look.clients.is_empty() {
-            writeln!(text, "clients: {}", look.clients)?;
+        let clients = protocol.display_clients(view.clients());
+        if !clients.is_empty() {
+            writeln!(text, "clients: {clients}")?;
         }
         for sent in view.network() {
             writeln!(
@@ -238,14 +240,10 @@ impl<P: Protocol> Typed for ActorSystem<P> {
         for sentence in self.system.limitations(view) {
             writeln!(text, "{sentence}")?;
         }
-        for (node, id) in view
-            .nodes()
-            .zip(self.system.protocol().nodes())
-            .filter(|_| in_full)
-        {
+        for (node, id) in view.nodes().zip(protocol.nodes()).filter(|_| in_full) {
             writeln!(text, "\n{id}{IN_FULL}{node:?}")?;
         }
-        Ok(Spelling(self.system.protocol().spellings()).of(&text))
+        Ok(Spelling(protocol.spellings()).of(&text))
     }
 
     fn draw(&self, path: Steps) -> Option<String> {

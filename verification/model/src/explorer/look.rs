@@ -1,20 +1,21 @@
-//! A state as the explorers show it: the fields of each node, and the steps that may come next.
+//! A state as the explorer shows it: the fields of each node, and the steps that may come next.
 
+use crate::search::state_text::Judged;
 use crate::system::record::describe;
 use crate::system::state::{Node, State};
 use crate::system::step::{Action, node_index};
 use crate::text::{Field, Spelling, fields, line};
-use crate::{Expectation, Protocol, System};
+use crate::{Protocol, System};
 use serde::Serialize;
 use stateright::Model;
 use std::mem::discriminant;
 
-/// What there is to see of a state.
+/// The data from which the page displays a state.
 #[derive(Default, Serialize)]
 pub(crate) struct Look {
     pub(crate) nodes: Vec<NodeLook>,
     pub(crate) clients: String,
-    /// The steps that may come next, but for faults.
+    /// The steps that may come next, except for faults.
     pub(crate) choices: Vec<Choice>,
     /// The bounds that keep clients from further requests, with their limits.
     pub(crate) exhausted: Vec<String>,
@@ -51,7 +52,7 @@ pub(crate) struct Choice {
     pub(crate) not: Option<String>,
     /// The bound that keeps a search from taking it.
     pub(crate) bound: Option<String>,
-    /// What may happen to the message instead.
+    /// The faults that may happen to the message instead of its delivery.
     pub(crate) faults: Vec<Fault>,
 }
 
@@ -63,17 +64,6 @@ pub(crate) struct Fault {
     pub(crate) step: String,
     /// The bound that keeps a search from injecting it.
     pub(crate) bound: Option<String>,
-}
-
-/// A property in one state.
-#[derive(Serialize)]
-pub(crate) struct Judged {
-    pub(crate) name: String,
-    pub(crate) expectation: Expectation,
-    /// Whether its condition is true here.
-    pub(crate) holds: bool,
-    /// Why it is false, if the property says so.
-    pub(crate) reason: Option<String>,
 }
 
 impl NodeLook {
@@ -102,62 +92,25 @@ impl Look {
         self.clients = spell(&self.clients);
         self
     }
-
-    /// The first property that is violated here, and why.
-    pub(crate) fn violation(&self) -> Option<String> {
-        let mut always = self
-            .properties
-            .iter()
-            .filter(|property| property.expectation == Expectation::Always);
-        let violated = always.find(|property| !property.holds)?;
-        Some(match &violated.reason {
-            Some(reason) => format!("Violated: “{}”. {reason}", violated.name),
-            None => format!("Violated: “{}”", violated.name),
-        })
-    }
 }
 
 impl<P: Protocol> System<P> {
     pub(crate) fn look(&self, state: &State<P>) -> Look {
-        let mut look = self.outline(state);
-        for (index, node) in look.nodes.iter_mut().enumerate() {
-            self.add_fields(node, index, state);
+        let protocol = self.protocol();
+        let nodes = protocol.nodes().iter().enumerate().map(|(index, id)| {
+            let mut node = NodeLook::part(&id.to_string(), &self.line(index, state));
+            self.add_fields(&mut node, index, state);
             node.faults = self.node_faults(index, state);
-        }
-        let exhausted = self.protocol().exhausted(state).into_iter();
+            node
+        });
+        let exhausted = protocol.exhausted(state).into_iter();
         Look {
+            nodes: nodes.collect(),
+            clients: protocol.display_clients(state.clients()),
             choices: self.choices(state),
             exhausted: exhausted.map(|name| self.bound(name)).collect(),
-            ..look
+            properties: self.judged(state),
         }
-    }
-
-    /// Only the lines of the nodes, the clients and the properties.
-    pub(crate) fn outline(&self, state: &State<P>) -> Look {
-        let protocol = self.protocol();
-        let nodes = protocol.nodes().iter().enumerate();
-        let properties = self.slots.iter().map(|slot| &slot.property);
-        Look {
-            nodes: nodes
-                .map(|(index, id)| NodeLook::part(&id.to_string(), &self.line(index, state)))
-                .collect(),
-            clients: protocol.display_clients(state.clients()),
-            properties: properties
-                .map(|property| Judged {
-                    name: property.name.to_owned(),
-                    expectation: property.expectation,
-                    holds: property.holds(state, protocol),
-                    reason: self.reason(property.name(), state),
-                })
-                .collect(),
-            ..Look::default()
-        }
-    }
-
-    /// The machine with which a node that is down would recover.
-    fn recovered(&self, index: usize, state: &State<P>) -> Option<P::Machine> {
-        let next = self.successor(state, &Action::Recover(index))?;
-        next.nodes[index].machine().cloned()
     }
 
     fn add_fields(&self, look: &mut NodeLook, index: usize, state: &State<P>) {
@@ -194,49 +147,14 @@ impl<P: Protocol> System<P> {
         }
     }
 
-    fn line(&self, index: usize, state: &State<P>) -> String {
-        let display_machine = |machine| {
-            let machine_line = self.protocol().display_machine(machine);
-            match self.protocol().application(machine) {
-                Some(state) => format!("{state} · {machine_line}"),
-                None => machine_line,
-            }
-        };
-        let recovered;
-        match &*state.nodes[index] {
-            Node::Up(up) => {
-                let machine = display_machine(&up.machine);
-                match up.unsynced.iter().map(Vec::len).sum() {
-                    0 => machine,
-                    1 => format!("{machine} · 1 record not durable"),
-                    records => format!("{machine} · {records} records not durable"),
-                }
-            }
-            Node::Down { durable } => {
-                recovered = self.recovered(index, state);
-                match &recovered {
-                    Some(machine) => format!("down, recovers as: {}", display_machine(machine)),
-                    None => format!("down, its disk: {}", fields(&format!("{durable:?}"))),
-                }
-            }
-            Node::Lost { durable, .. } => {
-                format!(
-                    "has lost its disk, and has learned: {}",
-                    fields(&format!("{durable:?}"))
-                )
-            }
-            Node::Failed { reason, .. } => format!("broke a rule: {reason}"),
-        }
-    }
-
-    /// Every step but faults, whatever the bounds. The usual course of events comes first, timers last.
+    /// Every step except faults, regardless of the bounds. The steps of a normal run come first, and timers last.
     fn choices(&self, state: &State<P>) -> Vec<Choice> {
         let mut actions = Vec::new();
         self.unbounded_actions(state, &mut actions);
         if actions.is_empty() {
             return Vec::new();
         }
-        // Messages to a node that is down are no actions.
+        // A message to a node that is down has no action, but the page lists it too.
         actions.retain(|action| !matches!(action, Action::Deliver(_)));
         actions.extend(state.network.iter().cloned().map(Action::Deliver));
         let order = |action: &Action<P::Machine>| match action {

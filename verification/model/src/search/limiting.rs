@@ -2,6 +2,7 @@
 
 use crate::system::BUSY;
 use crate::system::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, SCRIPTS, UNNAMED_BOUND};
+use crate::system::record::describe;
 use crate::{Action, Protocol, State, System};
 
 impl<P: Protocol> System<P> {
@@ -60,7 +61,7 @@ impl<P: Protocol> System<P> {
             let step = match action {
                 Action::Crash(_) => "crashes".to_owned(),
                 Action::Duplicate(_) => "duplicates".to_owned(),
-                _ => super::record::describe(self.protocol(), &action),
+                _ => describe(self.protocol(), &action),
             };
             match groups.iter_mut().find(|(other, _)| *other == bound) {
                 Some((_, steps)) if steps.contains(&step) => {}
