@@ -35,7 +35,7 @@ use crate::system::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, UNNAMED_BOUND, U
 use crate::system::recent::Recent;
 use crate::system::record::PathStep;
 use crate::system::state::{Node, State};
-use crate::system::step::{Action, Played, node_index};
+use crate::system::step::{Action, TurnOutcome, node_index};
 use crate::{Bounds, Expectation, Protocol, Request, Trace};
 use quorate_machine::{Machine, NodeId};
 use stateright::{Model, Path};
@@ -186,24 +186,27 @@ impl<P: Protocol> System<P> {
             return Some((step::lose(state, envelope), ShapeId::LOSS));
         }
         let index = action.node(&*self.protocol)?;
-        let play = || self.play_counted(state, index, action);
+        let compute = || self.counted_turn(state, index, action);
         let node = &state.nodes[index];
-        let played = (self.recent).get_or_play(node, &state.clients, action, play)?;
-        Some((step::apply(&*self.protocol, state, &played)?, played.shape))
+        let outcome = (self.recent).get_or_compute(node, &state.clients, action, compute)?;
+        Some((
+            step::apply(&*self.protocol, state, &outcome)?,
+            outcome.shape,
+        ))
     }
 
-    /// [`System::play`], with the shape of the turn if the system counts its steps.
-    pub(crate) fn play_counted(
+    /// [`System::checked_turn`], with the shape of the turn if the system counts its steps.
+    pub(crate) fn counted_turn(
         &self,
         state: &State<P>,
         index: usize,
         action: &Action<P::Machine>,
-    ) -> Option<Played<P>> {
-        let mut played = self.play(state, index, action)?;
+    ) -> Option<TurnOutcome<P>> {
+        let mut outcome = self.checked_turn(state, index, action)?;
         if let Some(tally) = &self.tally {
-            played.shape = tally.shape(&Shape::outline(&played));
+            outcome.shape = tally.shape(&Shape::outline(&outcome));
         }
-        Some(played)
+        Some(outcome)
     }
 
     /// Whether `path` begins in the initial state, and each of its steps is offered and leads to the next state. A step in

@@ -103,12 +103,12 @@ fn has_effect<P: Protocol>(state: &State<P>, protocol: &P, action: &Action<P::Ma
     // The step reads private fields. A search must learn from the accessors that the result depends on these parts.
     let (clients, mut network) = (state.clients(), Vec::from_iter(state.network()));
     network.retain(|_| protocol.keeps_delivered());
-    let played = step::play(protocol, &Parts::unshared(), state, action, &mut ());
-    played.is_some_and(|played| {
+    let outcome = step::take_turn(protocol, &Parts::unshared(), state, action, &mut ());
+    outcome.is_some_and(|outcome| {
         // On an ordered link, even a message that is ignored makes way for the next one.
         protocol.is_ordered()
-            || *played.after.0 != *played.before.0
-            || *played.after.1 != *clients
-            || played.sent.iter().any(|sent| !network.contains(&&**sent))
+            || *outcome.after.0 != *outcome.before.0
+            || *outcome.after.1 != *clients
+            || outcome.sent.iter().any(|sent| !network.contains(&&**sent))
     })
 }

@@ -114,7 +114,7 @@ impl Queue {
             return;
         };
         let mut armed = Armed(Vec::new());
-        step::play(system.protocol(), &system.parts, state, action, &mut armed);
+        step::take_turn(system.protocol(), &system.parts, state, action, &mut armed);
         for (timer, is_due) in armed.0 {
             let fires = text(system, &Action::Timeout(node, timer));
             self.0.retain(|other| *other != fires);

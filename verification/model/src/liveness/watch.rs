@@ -18,7 +18,7 @@ pub(crate) struct Watch {
     pub(crate) limits: Watchdog,
     pub(crate) initial_rss_bytes: Option<u64>,
     pub(crate) peak_rss_bytes: Cell<Option<u64>>,
-    told: RefCell<(Duration, usize)>,
+    reported: RefCell<(Duration, usize)>,
     /// The depth for progress reports, if the search knows it.
     pub(crate) depth: Cell<usize>,
     /// States and edges.
@@ -34,7 +34,7 @@ impl Watch {
             limits,
             initial_rss_bytes: rss,
             peak_rss_bytes: Cell::new(rss),
-            told: RefCell::new((Duration::ZERO, 0)),
+            reported: RefCell::new((Duration::ZERO, 0)),
             depth: Cell::new(0),
             found: Cell::default(),
             stopped: Cell::new(None),
@@ -51,19 +51,19 @@ impl Watch {
         self.peak_rss_bytes.set(self.peak_rss_bytes.get().max(rss));
         self.found.set((found.states, found.edges));
         let elapsed = self.began.elapsed();
-        let mut told = self.told.borrow_mut();
-        if elapsed - told.0 >= PROGRESS_INTERVAL {
-            let seconds = (elapsed - told.0).as_secs_f64();
+        let mut reported = self.reported.borrow_mut();
+        if elapsed - reported.0 >= PROGRESS_INTERVAL {
+            let seconds = (elapsed - reported.0).as_secs_f64();
             let progress = Progress {
                 shortening: false,
                 states: found.edges,
                 unique: found.states,
-                rate: found.edges.saturating_sub(told.1) as f64 / seconds,
+                rate: found.edges.saturating_sub(reported.1) as f64 / seconds,
                 depth: self.depth.get(),
                 rss_bytes: rss,
                 elapsed,
             };
-            *told = (elapsed, found.edges);
+            *reported = (elapsed, found.edges);
             if let Some(listener) = &mut options.progress {
                 listener(&progress);
             }

@@ -53,7 +53,7 @@ fn is_earlier_request(steps: &[PathStep<AnyProtocol>]) -> bool {
 fn arms_timer((before, action): &PathStep<AnyProtocol>, protocol: &AnyProtocol) -> bool {
     let mut armed = Armed::default();
     if let Some(action) = action {
-        step::play(protocol, &Parts::default(), before, action, &mut armed);
+        step::take_turn(protocol, &Parts::default(), before, action, &mut armed);
     }
     !armed.0.is_empty()
 }
@@ -70,7 +70,7 @@ fn client((_, action): &PathStep<AnyProtocol>) -> Option<u8> {
 struct Outputs(Vec<String>);
 
 impl Observer<AnyMachine> for Outputs {
-    fn told(&mut self, output: &<AnyMachine as Machine>::Output) {
+    fn emitted(&mut self, output: &<AnyMachine as Machine>::Output) {
         self.0.push(format!("{output:?}"));
     }
 }
@@ -92,7 +92,7 @@ fn fails_if_lost(
             return false;
         }
         let (mut original, mut outputs) = (Outputs::default(), Outputs::default());
-        step::play(protocol, &parts, &path[index].0, action, &mut original);
+        step::take_turn(protocol, &parts, &path[index].0, action, &mut original);
         let next = step::successor(protocol, &parts, &state, action, &mut outputs);
         if outputs != original {
             return false;

@@ -146,7 +146,7 @@ impl<'a> Walker<'a> {
             let durable = initial.nodes[node].durable_handle();
             down.nodes[node] = Cached::new(Node::Down { durable });
             let start = Action::Recover(node);
-            step::play(self.protocol, &self.parts, &down, &start, &mut armed);
+            step::take_turn(self.protocol, &self.parts, &down, &start, &mut armed);
             clocks.update(&mut deadlines, initial, node, armed, 0);
         }
         deadlines
@@ -507,18 +507,18 @@ impl<'a> Walker<'a> {
             Action::Lose(message) => (step::lose(&at.state, message), Vec::new()),
             _ => {
                 let mut armed = Armed::default();
-                let played =
-                    step::play(self.protocol, &self.parts, &at.state, &action, &mut armed)?;
-                let next = match step::apply(self.protocol, &at.state, &played) {
+                let outcome =
+                    step::take_turn(self.protocol, &self.parts, &at.state, &action, &mut armed)?;
+                let next = match step::apply(self.protocol, &at.state, &outcome) {
                     Some(next) => next,
                     // The state has no deadlines, so it misses that a timer is restarted.
                     None if self.clocks.is_some() && !armed.0.is_empty() => at.state.clone(),
                     None => return None,
                 };
                 if let Some(clocks) = self.clocks {
-                    clocks.update(&mut at.deadlines, &next, played.node, armed, step.at);
+                    clocks.update(&mut at.deadlines, &next, outcome.node, armed, step.at);
                 }
-                (next, played.sent)
+                (next, outcome.sent)
             }
         };
         if let Action::Deliver(gone) | Action::Lose(gone) = &action {

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 /// should spend little time on measuring its memory.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(25);
-/// How often progress is told.
+/// How often progress is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A step that takes longer than this is taken for an endless loop.
@@ -427,18 +427,18 @@ impl Plan<'_> {
         let workers = running.workers();
         let mut peak_rss_bytes = initial_rss_bytes;
         let mut stopped = None;
-        let mut told = (Duration::ZERO, 0);
+        let mut reported = (Duration::ZERO, 0);
         while !workers.iter().all(JoinHandle::is_finished) {
             thread::sleep((began.elapsed() / 20).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
             let rss = rss_bytes();
             peak_rss_bytes = peak_rss_bytes.max(rss);
-            let progress = self.progress(&*running, began, told, rss);
+            let progress = self.progress(&*running, began, reported, rss);
             stopped = stopped.or_else(|| self.limit(&progress));
             if stopped.is_some() {
                 running.system().set_stopped(true);
             }
-            if progress.elapsed - told.0 >= PROGRESS_INTERVAL {
-                told = (progress.elapsed, progress.states);
+            if progress.elapsed - reported.0 >= PROGRESS_INTERVAL {
+                reported = (progress.elapsed, progress.states);
                 self.tell(&*running, options, &progress);
             }
         }
@@ -447,7 +447,7 @@ impl Plan<'_> {
                 .join()
                 .map_err(|payload| CheckError::Worker(panic_text(&*payload)))?;
         }
-        let last = self.progress(&*running, began, told, rss_bytes());
+        let last = self.progress(&*running, began, reported, rss_bytes());
         self.tell(&*running, options, &last);
         if last.unique == 0 {
             return Err(CheckError::NothingExplored);

@@ -123,7 +123,7 @@ impl<P: Protocol> System<P> {
             return;
         };
         let mut arming = Arming(Vec::new());
-        step::play(
+        step::take_turn(
             self.protocol(),
             &Parts::default(),
             state,

@@ -6,7 +6,7 @@
 
 use crate::hash::fixed_hash;
 use crate::system::record::describe;
-use crate::system::step::Played;
+use crate::system::step::TurnOutcome;
 use crate::watchdog::Activities;
 use crate::{Action, Cached, Node, Protocol, State, System, system::step};
 use quorate_machine::Machine;
@@ -83,35 +83,38 @@ impl Repeated {
 
 impl<P: Protocol> System<P> {
     /// The turn of the node at index `node`, which fails if the turn has two results.
-    pub(crate) fn play(
+    pub(crate) fn checked_turn(
         &self,
         state: &State<P>,
         node: usize,
         action: &Action<P::Machine>,
-    ) -> Option<Played<P>> {
-        let play = || step::play(self.protocol(), &self.parts, state, action, &mut ());
+    ) -> Option<TurnOutcome<P>> {
+        let take_turn = || step::take_turn(self.protocol(), &self.parts, state, action, &mut ());
         let key = fixed_hash(&(&state.nodes[node], action));
-        let (mut played, result) = match self.repeated.result(key) {
-            Some(result) => (play()?, result),
+        let (mut outcome, result) = match self.repeated.result(key) {
+            Some(result) => (take_turn()?, result),
             None => {
                 let (protocol, action) = (Arc::clone(&self.protocol), action.clone());
                 let describe = move || format!("the step `{}`", describe(&*protocol, &action));
                 let _activity = self.repeated.activities.begin(Box::new(describe));
-                let first = play()?;
+                let first = take_turn()?;
                 if first.after.0.has_failed() {
                     return Some(first);
                 }
-                let again = || self.difference(&first, &play()?);
+                let again = || self.difference(&first, &take_turn()?);
                 let audit = || self.audit_values(state, &first);
                 let result = self.repeated.test(key, &again, &audit);
                 (first, result)
             }
         };
         if let Err(reason) = result {
-            played.after = (self.failed(&played.before.0, reason), state.clients.clone());
-            played.sent.clear();
+            outcome.after = (
+                self.failed(&outcome.before.0, reason),
+                state.clients.clone(),
+            );
+            outcome.sent.clear();
         }
-        Some(played)
+        Some(outcome)
     }
 
     /// The initial state, in which a node has failed if it starts in two ways.
@@ -125,7 +128,7 @@ impl<P: Protocol> System<P> {
                 break;
             }
             let id = self.protocol.nodes()[node];
-            let played = |state: &State<P>| Played {
+            let outcome = |state: &State<P>| TurnOutcome {
                 action: Action::Recover(node),
                 node,
                 shape: Default::default(),
@@ -133,7 +136,7 @@ impl<P: Protocol> System<P> {
                 after: (state.nodes[node].clone(), first.clients.clone()),
                 sent: Vec::from_iter(state.network.iter().filter(|one| one.from == id).cloned()),
             };
-            let again = || self.difference(&played(&first), &played(&start()));
+            let again = || self.difference(&outcome(&first), &outcome(&start()));
             let key = fixed_hash(&node);
             let known = self.repeated.result(key);
             if let Err(reason) = known.unwrap_or_else(|| self.repeated.test(key, &again, &|| None))
@@ -151,9 +154,9 @@ impl<P: Protocol> System<P> {
     }
 
     /// Both results in words, if they differ.
-    fn difference(&self, one: &Played<P>, other: &Played<P>) -> Option<String> {
-        let in_network = |played: &Played<P>| {
-            let mut sent = played.sent.clone();
+    fn difference(&self, one: &TurnOutcome<P>, other: &TurnOutcome<P>) -> Option<String> {
+        let in_network = |outcome: &TurnOutcome<P>| {
+            let mut sent = outcome.sent.clone();
             crate::system::links::sort(&mut sent, self.protocol.is_ordered());
             sent
         };
@@ -161,10 +164,10 @@ impl<P: Protocol> System<P> {
         if one.after == other.after && has_same_messages {
             return None;
         }
-        let parts = |played: &Played<P>| {
-            let mut parts = node_parts(&played.after.0);
-            parts.push(format!("sends {:?}", played.sent));
-            parts.push(format!("clients {:?}", played.after.1));
+        let parts = |outcome: &TurnOutcome<P>| {
+            let mut parts = node_parts(&outcome.after.0);
+            parts.push(format!("sends {:?}", outcome.sent));
+            parts.push(format!("clients {:?}", outcome.after.1));
             parts
         };
         Some(two_results(&parts(one), &parts(other)))

@@ -10,7 +10,7 @@
 use crate::hash::{fixed_hash, text_hash};
 use crate::system::any::{clone_difference, is_erased_empty};
 use crate::system::pool::Parts;
-use crate::system::step::Played;
+use crate::system::step::TurnOutcome;
 use crate::system::step::{self, Observer};
 use crate::{Node, Protocol, State, System};
 use quorate_machine::{Machine, NodeId};
@@ -42,7 +42,7 @@ impl<M: Machine> Observer<M> for Clones {
         self.test(message);
     }
 
-    fn told(&mut self, output: &M::Output) {
+    fn emitted(&mut self, output: &M::Output) {
         self.test(output);
     }
 }
@@ -50,18 +50,18 @@ impl<M: Machine> Observer<M> for Clones {
 impl<P: Protocol> System<P> {
     /// Takes the turn `shared` again without the pool, and returns the reason why the search's copies of its values are
     /// wrong, if they are. Records whether the pool has replaced a value with one that prints differently.
-    pub(crate) fn audit_values(&self, state: &State<P>, shared: &Played<P>) -> Option<String> {
+    pub(crate) fn audit_values(&self, state: &State<P>, shared: &TurnOutcome<P>) -> Option<String> {
         let (before, mut clones) = (&shared.before.0, Clones(None));
         let (protocol, parts) = (self.protocol(), Parts::unshared());
-        let real = step::play(protocol, &parts, state, &shared.action, &mut clones)?;
+        let real = step::take_turn(protocol, &parts, state, &shared.action, &mut clones)?;
         clones.test_node(before);
         clones.test_node(&real.after.0);
         clones.test(&*real.after.1);
         // The gate of a node is left out, because it prints counters that it rightly does not compare.
-        let text = |played: &Played<P>| {
-            let (node, clients) = &played.after;
+        let text = |outcome: &TurnOutcome<P>| {
+            let (node, clients) = &outcome.after;
             let unsynced = node.up().map(|up| &up.unsynced);
-            let sent = played.sent.iter().map(|one| text_hash(one));
+            let sent = outcome.sent.iter().map(|one| text_hash(one));
             let sent = sent.fold(0, u64::wrapping_add);
             let durable = Some(node.durable()).filter(|durable| !is_erased_empty(*durable));
             text_hash(&(node.machine(), unsynced, durable, clients, sent))

@@ -6,8 +6,7 @@ use crate::system::damage::DAMAGED_RECORDS;
 use crate::system::pool::Parts;
 use crate::system::protocol::LOST_DISKS;
 use crate::system::sorting::sort_few;
-use crate::system::step::Observer;
-use crate::system::step::Played;
+use crate::system::step::{Observer, TurnOutcome};
 use crate::{Bounds, Cached, Envelope, Property, Protocol, Request, State, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use std::sync::Arc;
@@ -305,13 +304,20 @@ impl<'a, M: Machine, P: Protocol<Machine = M>> TurnLog<'a, P> {
     }
 
     /// The turn with the monitor's memory after its events.
-    pub(crate) fn follow(mut self, parts: &Parts<P>, mut played: Played<P>) -> Played<P> {
-        if !self.is_on || played.after.0.has_failed() {
-            return played;
+    pub(crate) fn follow(
+        mut self,
+        parts: &Parts<P>,
+        mut outcome: TurnOutcome<P>,
+    ) -> TurnOutcome<P> {
+        if !self.is_on || outcome.after.0.has_failed() {
+            return outcome;
         }
         self.order();
-        let (mut clients, disk) = (P::Clients::clone(&played.after.1), played.after.0.durable());
-        let (before, records) = (played.before.0.durable(), &self.records[..]);
+        let (mut clients, disk) = (
+            P::Clients::clone(&outcome.after.1),
+            outcome.after.0.durable(),
+        );
+        let (before, records) = (outcome.before.0.durable(), &self.records[..]);
         let synced = (!records.is_empty()).then_some(Observed::Synced { before, records });
         let events = self.events.iter().map(|event| match event {
             Logged::Stepped(machine) => Observed::Stepped(machine),
@@ -322,8 +328,8 @@ impl<'a, M: Machine, P: Protocol<Machine = M>> TurnLog<'a, P> {
             self.protocol
                 .notify_monitor(&mut clients, self.node, disk, event);
         }
-        played.after.1 = parts.clients.share(clients);
-        played
+        outcome.after.1 = parts.clients.share(clients);
+        outcome
     }
 
     fn log(&mut self, event: impl FnOnce() -> Logged<M>) {
@@ -363,9 +369,9 @@ impl<M: Machine, P: Protocol<Machine = M>> Observer<M> for TurnLog<'_, P> {
         self.next.sent(to, message);
     }
 
-    fn told(&mut self, output: &M::Output) {
+    fn emitted(&mut self, output: &M::Output) {
         self.log(|| Logged::Output(output.clone()));
-        self.next.told(output);
+        self.next.emitted(output);
     }
 
     fn durable(&mut self, record: &M::Record) {

@@ -5,14 +5,14 @@
 
 use crate::hash::fixed_hash;
 use crate::system::state::Node;
-use crate::system::step::Played;
+use crate::system::step::TurnOutcome;
 use crate::{Action, Cached, Protocol};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Under three megabytes when all are in use.
 const SLOTS: usize = 1 << 14;
 
-type Slot<P> = Mutex<Option<Arc<Played<P>>>>;
+type Slot<P> = Mutex<Option<Arc<TurnOutcome<P>>>>;
 
 /// Turns by their hashes; a new one replaces the one in its slot.
 pub(crate) struct Recent<P: Protocol>(Vec<Slot<P>>);
@@ -22,28 +22,28 @@ impl<P: Protocol> Recent<P> {
         Recent((0..SLOTS).map(|_| Mutex::new(None)).collect())
     }
 
-    /// The cached turn, or the one that `play` makes.
-    pub(crate) fn get_or_play(
+    /// The cached turn, or the one that `compute` makes.
+    pub(crate) fn get_or_compute(
         &self,
         node: &Cached<Node<P::Machine>>,
         clients: &Cached<P::Clients>,
         action: &Action<P::Machine>,
-        play: impl FnOnce() -> Option<Played<P>>,
-    ) -> Option<Arc<Played<P>>> {
+        compute: impl FnOnce() -> Option<TurnOutcome<P>>,
+    ) -> Option<Arc<TurnOutcome<P>>> {
         if !action.is_local() {
-            return play().map(Arc::new);
+            return compute().map(Arc::new);
         }
         let slot = &self.0[fixed_hash(&(node, clients, action)) as usize % SLOTS];
         let lock = || slot.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(played) = &*lock()
-            && played.before.0.is(node)
-            && played.before.1.is(clients)
-            && played.action == *action
+        if let Some(outcome) = &*lock()
+            && outcome.before.0.is(node)
+            && outcome.before.1.is(clients)
+            && outcome.action == *action
         {
-            return Some(played.clone());
+            return Some(outcome.clone());
         }
-        let played = Arc::new(play()?);
-        *lock() = Some(played.clone());
-        Some(played)
+        let outcome = Arc::new(compute()?);
+        *lock() = Some(outcome.clone());
+        Some(outcome)
     }
 }

@@ -79,7 +79,7 @@ impl Trace {
             Action::Crash(node) => unsynced(&before.nodes[*node]),
             _ => Vec::new(),
         };
-        let (node, what) = tell(protocol, action, lost);
+        let (node, what) = node_and_cause(protocol, action, lost);
         TraceStep {
             at: None,
             node,
@@ -136,7 +136,7 @@ impl ApplicationStep {
 
 /// An action in a line.
 pub(crate) fn describe<P: Protocol>(protocol: &P, action: &Action<P::Machine>) -> String {
-    let (node, what) = tell(protocol, action, Vec::new());
+    let (node, what) = node_and_cause(protocol, action, Vec::new());
     TraceStep {
         at: None,
         node,
@@ -154,7 +154,7 @@ fn unsynced<M: Machine>(node: &Node<M>) -> Vec<String> {
     records.map(|record| format!("{record:?}")).collect()
 }
 
-fn tell<P: Protocol>(
+fn node_and_cause<P: Protocol>(
     protocol: &P,
     action: &Action<P::Machine>,
     lost: Vec<String>,
@@ -334,7 +334,7 @@ impl<P: Protocol> Observer<P::Machine> for Recorder<'_, P> {
             message: format!("{message:?}"),
         });
     }
-    fn told(&mut self, output: &<P::Machine as Machine>::Output) {
+    fn emitted(&mut self, output: &<P::Machine as Machine>::Output) {
         let before = self.clients.clone();
         self.protocol.output(&mut self.clients, self.node, output);
         if !self.protocol.shows_output(output) {

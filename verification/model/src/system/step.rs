@@ -95,7 +95,7 @@ pub(crate) type Local<P> = (
 );
 
 /// One turn of a node.
-pub(crate) struct Played<P: Protocol> {
+pub(crate) struct TurnOutcome<P: Protocol> {
     pub(crate) action: Action<P::Machine>,
     /// The index of the node.
     pub(crate) node: usize,
@@ -106,7 +106,7 @@ pub(crate) struct Played<P: Protocol> {
     pub(crate) sent: Vec<Cached<Envelope<P::Machine>>>,
 }
 
-impl<P: Protocol> Played<P> {
+impl<P: Protocol> TurnOutcome<P> {
     /// Whether the turn sends nothing, and leaves the node and the clients as they are.
     pub(crate) fn is_idle(&self) -> bool {
         self.sent.is_empty() && self.after == self.before
@@ -138,7 +138,7 @@ pub(crate) trait Observer<M: Machine> {
     fn persisted(&mut self, _record: &M::Record) {}
     fn armed(&mut self, _timer: &M::Timer, _ticks: &Ticks) {}
     fn sent(&mut self, _to: NodeId, _message: &M::Message) {}
-    fn told(&mut self, _output: &M::Output) {}
+    fn emitted(&mut self, _output: &M::Output) {}
     fn durable(&mut self, _record: &M::Record) {}
     fn failed(&mut self, _reason: &str) {}
 }
@@ -182,11 +182,11 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
         let mut log = TurnLog::new(protocol, node, &mut unobserved);
         let mut turn = Turn::new(protocol, parts, &state, node, &mut log);
         let started = turn.start(disk);
-        let played = turn.end(node, &Action::Recover(node), started);
-        let played = log.follow(parts, played);
-        (state.nodes[node], state.clients) = played.after;
-        send(protocol, &mut state.network, &played.sent);
-        sent[node] = played.sent;
+        let outcome = turn.end(node, &Action::Recover(node), started);
+        let outcome = log.follow(parts, outcome);
+        (state.nodes[node], state.clients) = outcome.after;
+        send(protocol, &mut state.network, &outcome.sent);
+        sent[node] = outcome.sent;
     }
     (state, sent)
 }
@@ -202,8 +202,8 @@ pub(crate) fn successor<P: Protocol>(
     if let Action::Lose(envelope) = action {
         return Some(lose(before, envelope));
     }
-    let played = play(protocol, parts, before, action, observer)?;
-    apply(protocol, before, &played)
+    let outcome = take_turn(protocol, parts, before, action, observer)?;
+    apply(protocol, before, &outcome)
 }
 
 /// The state after the network has lost a message.
@@ -214,21 +214,21 @@ pub(crate) fn lose<P: Protocol>(before: &State<P>, envelope: &InFlight<P>) -> St
 }
 
 /// The turn of the node that takes `action`; `None` if the action is not possible.
-pub(crate) fn play<P: Protocol>(
+pub(crate) fn take_turn<P: Protocol>(
     protocol: &P,
     parts: &Parts<P>,
     before: &State<P>,
     action: &Action<P::Machine>,
     observer: &mut dyn Observer<P::Machine>,
-) -> Option<Played<P>> {
+) -> Option<TurnOutcome<P>> {
     let node = action.node(protocol)?;
     parts.comparing(|| {
         let mut log = TurnLog::new(protocol, node, observer);
         let mut turn = Turn::new(protocol, parts, before, node, &mut log);
-        let after = turn.play(&before.nodes[node], action)?;
+        let after = turn.execute(&before.nodes[node], action)?;
         let after = turn.judge(&before.nodes[node], after);
-        let played = turn.end(node, action, after);
-        Some(log.follow(parts, played))
+        let outcome = turn.end(node, action, after);
+        Some(log.follow(parts, outcome))
     })
 }
 
@@ -236,9 +236,9 @@ pub(crate) fn play<P: Protocol>(
 pub(crate) fn apply<P: Protocol>(
     protocol: &P,
     before: &State<P>,
-    played: &Played<P>,
+    outcome: &TurnOutcome<P>,
 ) -> Option<State<P>> {
-    let Played { action, sent, .. } = played;
+    let TurnOutcome { action, sent, .. } = outcome;
 
     // A message whose delivery changes nothing stays in the network, instead of making a state that
     // differs only by its absence. Whatever that state can do, this one can do too: its network is
@@ -249,20 +249,20 @@ pub(crate) fn apply<P: Protocol>(
         Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
         _ => false,
     };
-    if played.is_idle() && !is_consumed() {
+    if outcome.is_idle() && !is_consumed() {
         return None;
     }
 
     let nodes = before.nodes.iter().enumerate();
     let nodes = nodes.map(|(at, node)| {
-        if at == played.node {
-            &played.after.0
+        if at == outcome.node {
+            &outcome.after.0
         } else {
             node
         }
     });
     let nodes = Box::from_iter(nodes.cloned());
-    let (ids, closed) = (protocol.nodes(), closed(protocol, played));
+    let (ids, closed) = (protocol.nodes(), closed(protocol, outcome));
     let survives = |envelope: &&InFlight<P>| {
         let receiver = ids.iter().position(|id| *id == envelope.to);
         receiver.is_some_and(|node| !protocol.is_dead(&envelope.message, nodes[node].durable()))
@@ -279,21 +279,21 @@ pub(crate) fn apply<P: Protocol>(
     Some(State {
         nodes,
         network,
-        clients: played.after.1.clone(),
+        clients: outcome.after.1.clone(),
         spent: spent_after(protocol, before.spent, action),
     })
 }
 
 /// The connections that a turn closes.
-pub(crate) fn closed<P: Protocol>(protocol: &P, played: &Played<P>) -> Option<Closed> {
+pub(crate) fn closed<P: Protocol>(protocol: &P, outcome: &TurnOutcome<P>) -> Option<Closed> {
     let id = |index: &usize| node_id(protocol, *index);
-    match &played.action {
+    match &outcome.action {
         Action::Request(request) => (protocol.disk_fault(request))
             .filter(|fault| matches!(fault, DiskFault::RepairFromAll))
             .map(|_| Closed::All(request.node)),
         Action::Readmit { node, by } => Some(Closed::Link(id(node), id(by))),
         // A node that returns has new connections to all others.
-        Action::Restore { node, .. } if !played.after.0.is_lost() => Some(Closed::All(id(node))),
+        Action::Restore { node, .. } if !outcome.after.0.is_lost() => Some(Closed::All(id(node))),
         _ => None,
     }
 }
@@ -387,7 +387,12 @@ impl<'a, P: Protocol> Turn<'a, P> {
     }
 
     /// The result of the turn, in shared parts.
-    fn end(self, node: usize, action: &Action<P::Machine>, after: Node<P::Machine>) -> Played<P> {
+    fn end(
+        self,
+        node: usize,
+        action: &Action<P::Machine>,
+        after: Node<P::Machine>,
+    ) -> TurnOutcome<P> {
         let (parts, before, from) = (self.parts, self.before, self.id);
         let clients = self.clients.map_or_else(
             || before.clients.clone(),
@@ -398,7 +403,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
         for (to, message) in self.sent {
             sent.push(parts.envelopes.share(Envelope { from, to, message }));
         }
-        Played {
+        TurnOutcome {
             action: action.clone(),
             node,
             shape: Default::default(),
@@ -409,7 +414,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
     }
 
     /// The node after `action`; `None` if the action is not possible.
-    fn play(
+    fn execute(
         &mut self,
         node: &Node<P::Machine>,
         action: &Action<P::Machine>,
@@ -474,7 +479,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
                 Node::Lost {
                     durable, answered, ..
                 },
-            ) => Some(self.learn(durable, answered, *from)),
+            ) => Some(self.restore_from(durable, answered, *from)),
             _ => None,
         }
     }
@@ -516,7 +521,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
                 durable,
             };
             turn.observer.stepped(&up.machine);
-            turn.rest(up, None)
+            turn.step_until_idle(up, None)
         })
     }
 
@@ -533,7 +538,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
     }
 
     /// Takes over what another node's disk has.
-    fn learn(
+    fn restore_from(
         &mut self,
         durable: &Cached<<P::Machine as Machine>::Durable>,
         answered: &[u8],
@@ -567,7 +572,9 @@ impl<'a, P: Protocol> Turn<'a, P> {
 
     /// Hands the node an event.
     fn event(&mut self, up: Up<P::Machine>, event: Event<P::Machine>) -> Node<P::Machine> {
-        self.guarded(up.durable.clone(), |turn| turn.rest(up, Some(event)))
+        self.guarded(up.durable.clone(), |turn| {
+            turn.step_until_idle(up, Some(event))
+        })
     }
 
     /// Makes the oldest unsynced batch durable, and releases what waited for it.
@@ -582,7 +589,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             up.durable = turn.parts.durables.share(durable);
             let mut env = turn.environment(&mut up.timers, &mut up.unsynced);
             up.host.synced(records.len() as u64, &mut env);
-            turn.rest(up, None)
+            turn.step_until_idle(up, None)
         })
     }
 
@@ -590,9 +597,9 @@ impl<'a, P: Protocol> Turn<'a, P> {
     fn guarded(
         &mut self,
         durable: Cached<<P::Machine as Machine>::Durable>,
-        play: impl FnOnce(&mut Self) -> Result<Up<P::Machine>, String>,
+        run: impl FnOnce(&mut Self) -> Result<Up<P::Machine>, String>,
     ) -> Node<P::Machine> {
-        let outcome = catch_unwind(AssertUnwindSafe(|| play(self)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(self)));
         let reason = match outcome {
             Ok(Ok(up)) => return Node::Up(up),
             Ok(Err(reason)) => reason,
@@ -612,7 +619,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
     ///
     /// Its own messages come first, within the same transition, so that no state in between needs to be kept. The driver
     /// and the simulator may step other events before them, so the verdict names this assumption.
-    fn rest(
+    fn step_until_idle(
         &mut self,
         mut up: Up<P::Machine>,
         event: Option<Event<P::Machine>>,
@@ -695,7 +702,7 @@ impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
 
     fn output(&mut self, output: <P::Machine as Machine>::Output) {
         let turn = &mut *self.turn;
-        turn.observer.told(&output);
+        turn.observer.emitted(&output);
         let clients = turn
             .clients
             .get_or_insert_with(|| turn.before.clients().clone());

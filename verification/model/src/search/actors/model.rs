@@ -4,7 +4,7 @@ use super::ActorNetwork;
 use super::clients::{Chosen, Clients};
 use super::step::Step;
 use crate::system::coverage::{Shape, ShapeId};
-use crate::system::step::Played;
+use crate::system::step::TurnOutcome;
 use crate::{Action, Cached, Protocol, State, System};
 use quorate_actors::{AsActor, NodeMessage, NodeTimer, Participant, Role};
 use quorate_machine::{Machine, NodeId};
@@ -132,7 +132,7 @@ impl<P: Protocol> Stepper<P> for Actors<P> {
         let shape = match (&system.tally, action.node(self.protocol())) {
             (Some(tally), Some(node)) => {
                 let local = |view: &State<P>| (view.nodes[node].clone(), view.clients.clone());
-                tally.shape(&Shape::outline(&Played::<P> {
+                tally.shape(&Shape::outline(&TurnOutcome::<P> {
                     action: action.clone(),
                     node,
                     shape: ShapeId::default(),

@@ -7,7 +7,7 @@ use super::clients::Chosen;
 use super::model::{Actors, ActorsAction, ActorsState};
 use super::{ActorNetwork, envelopes, view};
 use crate::system::pool::Parts;
-use crate::system::step::{Observer, crashes_after, node_index, play};
+use crate::system::step::{Observer, crashes_after, node_index, take_turn};
 use crate::{Action, Cached, Protocol, State};
 use quorate_actors::{NodeMessage, NodeState, NodeTimer, Role};
 use quorate_machine::{Machine, NodeId};
@@ -39,7 +39,7 @@ pub(super) struct Taken<P: Protocol> {
 struct Outputs<M: Machine>(Vec<NodeMessage<M>>);
 
 impl<M: Machine> Observer<M> for Outputs<M> {
-    fn told(&mut self, output: &M::Output) {
+    fn emitted(&mut self, output: &M::Output) {
         self.0.push(NodeMessage::Output(output.clone()));
     }
 }
@@ -109,7 +109,7 @@ impl<'a, P: Protocol> Step<'a, P> {
         view.network.extend(sent.iter().cloned());
         let mut made = Outputs(Vec::new());
         if step.log.is_some() {
-            play(protocol, &Parts::default(), view_before, action, &mut made);
+            take_turn(protocol, &Parts::default(), view_before, action, &mut made);
         }
         step.settle(&made.0);
         view::update(protocol, &mut view, before, &step.state);

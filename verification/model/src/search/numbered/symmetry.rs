@@ -2,7 +2,7 @@
 //!
 //! The checker cannot look into a machine, so it cannot rename the ids in one. But if a node reaches a state by some
 //! steps, the renamed state is the one that the renamed node reaches by the renamed steps. So each new turn of a node is
-//! played under every permutation, and the results are recorded as the images of the node, the clients and the messages
+//! computed under every permutation, and the results are recorded as the images of the node, the clients and the messages
 //! sent. If a part would get two different images, the protocol is not symmetric.
 //!
 //! A search keeps the states that it has really reached, and merges permutations only by their fingerprints. So each of its

@@ -113,11 +113,11 @@ impl Numbered {
         Some((index, Key(parts, input)))
     }
 
-    /// Plays a turn, also under every permutation, and adds all these turns to the table unless they can read other nodes.
+    /// Computes a turn, also under every permutation, and adds all these turns to the table unless they can read other nodes.
     #[cold]
     fn new_turn(&self, view: &View<'_>, index: usize, key: Key) -> Option<Cow<'_, Turn>> {
         let action = self.action(key.1);
-        let mut turns = vec![self.play(view, &self.load(view), index, key)?];
+        let mut turns = vec![self.compute_turn(view, &self.load(view), index, key)?];
         if self.group.is_reduced() && self.mirror(view, &mut turns).is_none() {
             let step = describe(self.system.protocol(), &action);
             self.refute(|| format!("other nodes do not react in the same way to `{step}`"));
@@ -143,33 +143,33 @@ impl Numbered {
         for by in 1..self.group.len() {
             let image = self.view_image(view, by)?;
             let (index, key) = self.key(&image, self.input_image(turns[0].key.1, by)?)?;
-            turns.push(self.play(&image, &self.load(&image), index, key)?);
+            turns.push(self.compute_turn(&image, &self.load(&image), index, key)?);
         }
         let results = turns.iter().map(|turn| (turn.node, &turn.sent[..]));
         self.record_results(&Vec::from_iter(results))?;
         self.record_clients(&Vec::from_iter(turns.iter().map(|turn| turn.clients)))
     }
 
-    fn play(&self, view: &View<'_>, state: &State, index: usize, key: Key) -> Option<Turn> {
+    fn compute_turn(&self, view: &View<'_>, state: &State, index: usize, key: Key) -> Option<Turn> {
         let (protocol, action) = (self.system.protocol(), self.action(key.1));
-        let played = self.system.play_counted(state, index, &action)?;
-        let (before, sent) = (view.nodes[index], played.sent.iter());
-        let node = match played.after.0.is(&before.value) {
+        let outcome = self.system.counted_turn(state, index, &action)?;
+        let (before, sent) = (view.nodes[index], outcome.sent.iter());
+        let node = match outcome.after.0.is(&before.value) {
             true => before,
-            false => self.number_node(index, &played.after.0),
+            false => self.number_node(index, &outcome.after.0),
         };
-        let clients = match played.after.1.is(&view.clients.value) {
+        let clients = match outcome.after.1.is(&view.clients.value) {
             true => view.clients,
-            false => self.number_clients(&played.after.1),
+            false => self.number_clients(&outcome.after.1),
         };
         Some(Turn {
             key,
             node: node.id,
             clients: clients.id,
             sent: sent.map(|one| self.number_message(one).id).collect(),
-            shape: played.shape,
-            closes: step::closed(protocol, &played),
-            is_idle: played.is_idle(),
+            shape: outcome.shape,
+            closes: step::closed(protocol, &outcome),
+            is_idle: outcome.is_idle(),
             is_fault: step::spent_after(protocol, Spent::default(), &action) != Spent::default(),
             changes_disk: node.facts.disk != before.facts.disk,
             sends_unbacked: false,

@@ -1,7 +1,7 @@
 //! The kinds of steps and messages, and the shape of a transition.
 
 use crate::hash::fixed_hash;
-use crate::system::step::Played;
+use crate::system::step::TurnOutcome;
 use crate::{Action, Protocol};
 use quorate_machine::{Machine, NodeId};
 use serde::{Deserialize, Serialize};
@@ -144,11 +144,11 @@ impl Shape {
         }
     }
 
-    pub(crate) fn outline<P: Protocol>(played: &Played<P>) -> Outline<'_> {
-        let (cause, value) = Cause::of(&played.action);
-        let batches = [&played.before.0, &played.after.0];
+    pub(crate) fn outline<P: Protocol>(outcome: &TurnOutcome<P>) -> Outline<'_> {
+        let (cause, value) = Cause::of(&outcome.action);
+        let batches = [&outcome.before.0, &outcome.after.0];
         let [before, after] = batches.map(|node| node.up().map_or(0, |up| up.unsynced.len()));
-        let sent = played.sent.iter();
+        let sent = outcome.sent.iter();
         let sent = sent.map(|envelope| (envelope.to, &envelope.message as &dyn Debug));
         Outline {
             cause,

@@ -68,7 +68,7 @@ impl Job {
             began,
             generated_now: 0,
             earlier_seconds: 0.0,
-            told: (Duration::ZERO, 0),
+            reported: (Duration::ZERO, 0),
             peak_rss_bytes: initial_rss_bytes,
             notes: Vec::new(),
         };
@@ -110,7 +110,7 @@ struct Searching<'a> {
     generated_now: usize,
     earlier_seconds: f64,
     /// The time and `generated_now` at the latest progress report.
-    told: (Duration, usize),
+    reported: (Duration, usize),
     peak_rss_bytes: Option<u64>,
     notes: Vec<Note>,
 }
@@ -468,11 +468,14 @@ impl Searching<'_> {
     fn tell(&mut self, interval: Duration) {
         let (elapsed, rss_bytes) = (self.began.elapsed(), rss_bytes());
         self.peak_rss_bytes = self.peak_rss_bytes.max(rss_bytes);
-        let (since, generated) = (elapsed - self.told.0, self.generated_now - self.told.1);
+        let (since, generated) = (
+            elapsed - self.reported.0,
+            self.generated_now - self.reported.1,
+        );
         if since < interval {
             return;
         }
-        self.told = (elapsed, self.generated_now);
+        self.reported = (elapsed, self.generated_now);
         let reached = &self.reached;
         self.job
             .tuning
