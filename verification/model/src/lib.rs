@@ -5,38 +5,49 @@
 //! the resulting [`System`] and returns a [`Report`], with a [`Trace`] for each violated property that reads as a list
 //! of steps or as a sequence diagram; [`explore`] serves a page to walk through the same system.
 //!
-//! A [`Scenario`] is the short way to a protocol: nodes, scripts of clients, properties, and nothing to
+//! A [`Scenario`] builds a protocol from nodes, scripts of clients and properties, with no trait to
 //! implement. A [`KnownBadDesign`] is a protocol with the property that it must break. The
 //! protocols of Quorate are in `verification/protocols`, each in a crate of its own.
 //!
 //! # The system
 //!
-//! The nodes play by the rules of the production driver: effects pass through the same
-//! [`Gate`](quorate_machine::Gate), and a node's messages to itself are stepped at once. What may
-//! happen, at any moment and in any order, is an [`Action`]:
+//! The nodes follow the rules of the production driver: effects pass through the same
+//! [`Gate`](quorate_machine::Gate), and a node's messages to itself are stepped at once. These
+//! [actions](Action) may happen at any moment and in any order:
 //!
 //! - **A client makes a request.** Clients are one value beside the nodes; they invoke and repeat operations, and
 //!   remember the outputs that they received.
 //! - **A message arrives**, any of those in flight: the network has no order, so every reordering is
 //!   explored. A duplicate arrives and stays in flight.
-//! - **A message is lost** by never arriving; that needs no action, since no property but the
-//!   built-in one about disks reads the network, and that one wants to see the message. Only when
+//! - **A message is lost** by never arriving. That needs no action, because normally only the built-in
+//!   property [`BACKED`] reads the network, and it must hold for lost messages too. Only when
 //!   the network holds more than its bound must it lose something, and then every choice is
 //!   explored. A search makes that choice within the sending step, and does not store or count the
-//!   overfull state. Nothing needs to be done either about a delivery that changes nothing: the message
-//!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
-//! - **A timer fires**, if it is armed. Ticks mean nothing here, so more orders are explored than
+//!   overfull state. A message whose delivery changes nothing stays in flight.
+//!   On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
+//! - **A timer fires**, if it is armed. Durations are ignored, so more orders are explored than
 //!   clocks allow. [`Scenario::timer_waits_for`] states an order on which a protocol relies.
-//! - **A sync completes**: the records of the oldest unsynced step become durable and what waited
-//!   for them is released. In production one sync may cover many steps; that is several of these
+//! - **A sync completes**: the records of the oldest unsynced step become durable, and the effects that waited
+//!   for them are released. In production one sync may cover many steps; that is several of these
 //!   with nothing in between.
 //! - **A node crashes**, loses its machine, its timers and its unsynced records, and **recovers**
 //!   from its disk. A crashed node *has* no machine here, so that no property can read a stale one.
 //! - **A disk is lost**, where [`Protocol::lost_disks`] allows it. All other nodes close their connections to the
-//!   node's earlier incarnation. Then it restores its state from each, one after the other and while everything else
-//!   goes on, before it starts again ([`Machine::restore`](quorate_machine::Machine::restore)).
+//!   node's earlier incarnation. Then it restores its state from each, one after the other and interleaved with all other
+//!   actions, before it starts again ([`Machine::restore`](quorate_machine::Machine::restore)).
 //! - **Records are damaged**, where [`Protocol::damaged_records`] allows it. The node stops until
 //!   [`Machine::repair`](quorate_machine::Machine::repair) has rebuilt its log from those of the others.
+//!
+//! # The safety search
+//!
+//! [`System`] defines the states and steps, but [`check`] decides a protocol's safety on a *numbered* form of it, in memory
+//! and on disk. Each distinct node, message and value of the clients gets a number, and a state is a short list of these
+//! numbers, as in SPIN's collapse compression. [`System`] computes a node's step once for each node, value of the clients and
+//! input, and the search then looks the result up in a table.
+//!
+//! Only the rules of the network are implemented a second time. A test compares both implementations on random machines,
+//! and every counterexample is replayed through [`System`]. `search/numbered.rs` describes the design. The liveness search,
+//! the explorer and the replay use [`System`] directly.
 //!
 //! # Relation to stateright
 //!
@@ -44,16 +55,16 @@
 //! module [`actors`] runs the same protocols in an `ActorModel`, and turns an `ActorModel` into a protocol. A
 //! [`ModelScenario`] checks a stateright `Model` of any kind as it is.
 //!
-//! Three features are avoided. `eventually` properties overlook cycles, so there are none: what must
+//! Three features of stateright are not used. `eventually` properties overlook cycles, so there are none: what must
 //! happen in the end is decided by a search for fair cycles ([`liveness`]). A depth limit is not sound
 //! in a depth-first search, so the bounds are part of the model. stateright's symmetry reduction works only depth
 //! first and needs every type to rename its ids, so [`Symmetry`] is implemented in the hash of a state instead.
 //!
 //! # What a result means
 //!
-//! [`Verdict::Holds`] means: in every state within the [`Bounds`] and in every state one step beyond them, but for hash
-//! collisions (see [`Cached`]). A `sometimes` property that is found shows that the bounds are wide enough for the
-//! thing it names. [`Report::complete`] tells whether the whole bounded space was explored.
+//! [`Verdict::Holds`] means that a property is true in every state within the [`Bounds`] and in every state one step beyond
+//! them, unless hashes collide (see [`Cached`]). A `sometimes` property that is found shows that the bounds are wide enough
+//! for the situation that it describes. [`Report::complete`] tells whether the whole bounded space was explored.
 //! If a bound makes a kind of step impossible, or a property's premise never holds, the verdict is
 //! [`Verdict::Undecided`], and [`PropertyReport::reason`] names the bound. [`check_covered`] also returns the
 //! [`Coverage`] of the search.
@@ -74,7 +85,7 @@
 //! | `watchdog` | the limits of time and memory |
 //! | `system` | [`Protocol`] and [`System`]: states, steps, coverage, and one type for all protocols |
 //! | `describe` | [`Scenario`] and its ready-made properties |
-//! | `search` | the safety search in memory, on disk and on the actor model; replay |
+//! | `search` | the safety search: numbered, in memory or on disk, or on the actor model; replay |
 //! | `liveness` | the search for fair cycles |
 //! | `explorer` | the web page |
 //! | `configuration` | lists of configurations, with all engines behind two traits |

@@ -2,6 +2,37 @@
 //!
 //! The trait and the model are one layer, because a protocol's functions read the model's states, and the states hold the
 //! protocol's values. [`any`] is part of it too: the tests of `Clone` and `Eq` within a step must see through its wrappers.
+//!
+//! # Files
+//!
+//! A *step* is a transition of the whole system. A *turn* is the part of a step that one node takes, without the change of the
+//! network. These files define the states and steps, and are best read in this order:
+//!
+//! | file | defines |
+//! |---|---|
+//! | [`protocol`] | what a model supplies: nodes, clients, bounds and properties |
+//! | [`state`] | a state |
+//! | this file | the actions that are possible in a state, and the effect of the bounds |
+//! | [`step`] | the state after an action |
+//! | [`links`] | the messages that can arrive or be lost next |
+//! | [`faults`] | nodes that never crash or stay down, and timers that wait for others |
+//! | `any/damage.rs` | damaged records and their repair; [`damage`] has the public names |
+//! | [`properties`] | the built-in properties |
+//! | [`liveness`], [`symmetry`] | the assumptions of fairness, and the interchangeable nodes |
+//!
+//! Damage is defined only in `any/damage.rs`, as requests that [`any::AnyProtocol`] adds. So the [`System`] of a protocol with
+//! its own types never damages a record.
+//!
+//! The other files add no actions:
+//!
+//! | purpose | files |
+//! |---|---|
+//! | type erasure, so that the engines are compiled once | the rest of [`any`], [`erased`] |
+//! | coverage, and the properties that a configuration declares | [`coverage`], [`declared`] |
+//! | caches, shared values and speed | [`cached`], [`pool`], [`recent`], [`sorting`] |
+//! | tests of a machine's determinism, `Clone`, `Eq` and `Hash`, which can make a node fail | [`determinism`], [`identity`] |
+//! | a protocol with a monitor in its states | [`monitor`] |
+//! | display of a path as a trace | [`record`] |
 
 pub(crate) mod any;
 pub(crate) mod cached;
@@ -55,7 +86,7 @@ pub struct System<P: Protocol> {
     pub(crate) repeated: Repeated,
     /// Present in a search that reports its coverage.
     pub(crate) tally: Option<Tally>,
-    /// Set to end a search: no state has successors any more, so the search drains what it holds.
+    /// Set to end a search. No state has successors then, so the search only empties its queue.
     stopped: AtomicBool,
     /// Whether a violation ends the search at once.
     pub(crate) stops_at_violation: bool,
@@ -64,17 +95,17 @@ pub struct System<P: Protocol> {
 /// The name in reports of the bound that [`Protocol::is_busy`] applies.
 pub(crate) const BUSY: &str = "waiting promises before a step";
 
-/// How often something may happen in a run.
+/// The bounds that apply when the actions of a state are listed.
 #[derive(Clone, Copy)]
 struct Limits {
     may_crash: bool,
     duplications: u8,
-    /// Whether the bounds count that say who takes an event: [`Protocol::fires`] and [`Protocol::is_busy`].
+    /// Whether [`Protocol::fires`] and [`Protocol::is_busy`] may withhold events from a node.
     events: bool,
 }
 
 impl Limits {
-    /// As often as can be counted.
+    /// No bounds, except that the counter of duplications must not overflow.
     const NONE: Limits = Limits {
         may_crash: true,
         duplications: u8::MAX,
@@ -120,8 +151,8 @@ impl<P: Protocol> System<P> {
         }
     }
 
-    /// The same, for a search that a violation ends. stateright alone goes on for up to 1500 states,
-    /// and each of them may panic with a message of its own.
+    /// Makes the first violation end the search at once. Otherwise stateright continues for up to 1500 states,
+    /// each of which may print a panic.
     pub(crate) fn stopping_at_violation(self) -> Self {
         System {
             stops_at_violation: true,
@@ -140,7 +171,7 @@ impl<P: Protocol> System<P> {
         properties.map(|p| (p.name, p.expectation)).collect()
     }
 
-    /// Why the property of that name is violated in `state`, if it says so.
+    /// The reason why the named property is violated in `state`, if the property gives one or panics.
     pub(crate) fn reason(&self, name: &str, state: &State<P>) -> Option<String> {
         let mut properties = self.slots.iter().map(|slot| &slot.property);
         let property = properties.find(|property| property.name == name)?;
@@ -148,7 +179,7 @@ impl<P: Protocol> System<P> {
         panic.or_else(|| property.reason(state, &self.protocol))
     }
 
-    /// A property that must always hold is violated.
+    /// Handles the violation of an invariant, which may end the search.
     pub(crate) fn violated(&self) {
         if self.stops_at_violation {
             self.stop();
@@ -176,7 +207,7 @@ impl<P: Protocol> System<P> {
         self.advance(state, action).map(|(next, _)| next)
     }
 
-    /// [`System::successor`] with the shape of the step.
+    /// Like [`System::successor`], but also returns the [`Shape`] under which coverage counts the step.
     pub(crate) fn advance(
         &self,
         state: &State<P>,
@@ -210,7 +241,7 @@ impl<P: Protocol> System<P> {
     }
 
     /// Whether `path` begins in the initial state, and each of its steps is offered and leads to the next state. A step in
-    /// which a node has failed is believed, because a machine that is not deterministic need not fail again.
+    /// which a node has failed is accepted without a test, because a machine that is not deterministic need not fail again.
     pub(crate) fn is_path(&self, path: &[PathStep<P>]) -> bool {
         let has_failed = |state: &State<P>| state.nodes().any(Node::has_failed);
         let is_step = |pair: &[PathStep<P>]| {
@@ -265,8 +296,8 @@ impl<P: Protocol> System<P> {
         exceeded.is_none() || self.violates_invariant(next)
     }
 
-    /// Whether `state` is visited only for the invariant that it violates. A search that a violation ends never expands
-    /// such a state, so it need not ask.
+    /// Whether `state` exceeds the bounds, and is visited only because it violates an invariant. A search that stops at a
+    /// violation never expands such a state, so the bounds are not evaluated for it.
     pub(crate) fn is_beyond(&self, state: &State<P>) -> bool {
         !self.stops_at_violation && self.exceeded(state).is_some()
     }
@@ -383,7 +414,7 @@ impl<P: Protocol> System<P> {
         busy
     }
 
-    /// Everything that may happen, whatever is spent of the bounds and however full the network is.
+    /// Adds all possible actions, regardless of earlier crashes and duplications and of the number of messages in flight.
     pub(crate) fn unbounded_actions(
         &self,
         state: &State<P>,
@@ -547,7 +578,8 @@ impl<P: Protocol> Model for System<P> {
         self.count_expansion(state, actions);
     }
 
-    /// A counting search applies the bounds here, where the shape of the step is known.
+    /// A search that reports coverage applies the bounds here and not in `within_boundary`, because it must know which kind of
+    /// step a bound has cut off.
     fn next_state(&self, last_state: &State<P>, action: Self::Action) -> Option<State<P>> {
         let (next, shape) = self.advance(last_state, &action)?;
         if self.tally.is_some() && !self.admits(&next, shape) {

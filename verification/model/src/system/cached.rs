@@ -54,7 +54,7 @@ impl<T> Cached<T> {
         }))
     }
 
-    /// The value, to be changed; without its hash from now on.
+    /// Mutable access to the value, which discards its hash.
     pub(crate) fn unhashed_mut(&mut self) -> &mut T
     where
         T: Clone,

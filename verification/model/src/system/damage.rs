@@ -13,7 +13,7 @@ pub const DAMAGED_RECORDS: &str = "damaged records";
 pub const DAMAGE_REQUESTS: [&str; 2] = ["DamageRecords", "RepairRecords"];
 
 /// The cases in which [`Machine::repair`](quorate_machine::Machine::repair) must complete once all nodes have answered.
-/// In other cases it may report a loss, and the node then stays out.
+/// In other cases it may report a loss, and the node then stays stopped.
 ///
 /// Damage is turned on by `Scenario::damaging_records`, or by overriding `damaged_records` and `repairs` of `Protocol`. A
 /// `SimulatedModel` takes the setting from its protocol, and any other subject of the simulator overrides
@@ -40,7 +40,7 @@ pub enum Repairs {
     FromAnyCopy,
 }
 
-/// A request that is no client's, but changes a node's disk. The node's timers stop, and its step is durable at once.
+/// A request that the checker makes to change a node's disk. The node's timers stop, and its step is durable at once.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

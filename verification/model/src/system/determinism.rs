@@ -82,7 +82,7 @@ impl Repeated {
 }
 
 impl<P: Protocol> System<P> {
-    /// The turn of the node at index `node`, which fails if the turn has two results.
+    /// Takes the turn of the node at index `node`. A new turn is repeated, and the node fails if the results differ.
     pub(crate) fn checked_turn(
         &self,
         state: &State<P>,
@@ -153,7 +153,7 @@ impl<P: Protocol> System<P> {
         self.parts.nodes.share(Node::Failed { durable, reason })
     }
 
-    /// Both results in words, if they differ.
+    /// A description of both results, if they differ.
     fn difference(&self, one: &TurnOutcome<P>, other: &TurnOutcome<P>) -> Option<String> {
         let in_network = |outcome: &TurnOutcome<P>| {
             let mut sent = outcome.sent.clone();

@@ -1,4 +1,4 @@
-//! The effect on searches of a protocol's statements about crashes and timers, and the notes that name them.
+//! A protocol's assumptions about crashes and timers: their effect on a search, and the notes that report them.
 
 use crate::note::{Note, Steps};
 use crate::system::liveness::Class;
@@ -41,7 +41,7 @@ pub(crate) fn awaited<'a, P: Protocol>(
     Some(others)
 }
 
-/// The notes on the nodes that never crash and on the timers that wait for others, and the protocol's own.
+/// The notes on the nodes that never crash and on the timers that wait for others, followed by [`Protocol::assumptions`].
 pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     let (crashing, stable) = crashing(protocol);
     let mut notes = Vec::new();
@@ -59,8 +59,8 @@ pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     notes
 }
 
-/// The notes on the nodes that restart, for a search whose properties depend on that. `unfair` has the nodes that need
-/// never restart, whatever the protocol states.
+/// The notes on the nodes that restart, for a search whose properties depend on that. `unfair` lists the nodes whose
+/// restart is not assumed, regardless of [`Protocol::nodes_staying_down`].
 pub(crate) fn restart_notes<P: Protocol>(
     protocol: &P,
     bounds: &Bounds,

@@ -5,7 +5,7 @@
 //! there a loss is a step, and every delivery removes its message.
 //!
 //! Within the bound on messages in flight, an ordered link loses only its oldest message, because a later one can still be
-//! lost when its turn comes. An overfull network cannot wait for that, so it loses messages from any position.
+//! lost once it is the oldest. An overfull network cannot wait for that, so it loses messages from any position.
 
 use crate::note::Note;
 use crate::system::sorting::sort_few;
@@ -23,7 +23,7 @@ fn is_same_link<M: Machine>(one: &Sent<M>, other: &Sent<M>) -> bool {
 }
 
 impl<P: Protocol> State<P> {
-    /// The messages that can arrive next: the oldest of each ordered link, or else all, equal ones once.
+    /// The messages that can arrive next: the oldest of each link if links are ordered, and otherwise each distinct message.
     pub(crate) fn deliverable(&self, protocol: &P) -> impl Iterator<Item = &Sent<P::Machine>> {
         let is_ordered = protocol.is_ordered();
         let groups = self.network.chunk_by(move |one, other| match is_ordered {
@@ -34,7 +34,7 @@ impl<P: Protocol> State<P> {
     }
 }
 
-/// Equal messages once.
+/// The messages without repetitions, in the order of their first occurrence.
 pub(crate) fn distinct<T: PartialEq>(messages: &[T]) -> impl Iterator<Item = &T> {
     let numbered = messages.iter().enumerate();
     numbered.filter_map(|(at, sent)| (!messages[..at].contains(sent)).then_some(sent))

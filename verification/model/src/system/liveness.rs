@@ -35,16 +35,16 @@ pub struct Liveness<P: Protocol> {
 
 pub(crate) type Condition<P> = Arc<dyn Fn(&State<P>, &P) -> bool + Send + Sync>;
 
-/// A property.
+/// A liveness property.
 pub(crate) struct Promise<P: Protocol> {
     pub(crate) name: String,
     pub(crate) form: Form,
     pub(crate) p: Condition<P>,
-    /// For *leads to*.
+    /// The second condition, which only *leads to* has.
     pub(crate) q: Option<Condition<P>>,
 }
 
-/// A property that fails if something else is assumed.
+/// The requirement that a property is violated under weaker fairness; see [`Liveness::without`].
 #[derive(Clone, Debug)]
 pub(crate) struct Without {
     pub(crate) label: String,
@@ -52,7 +52,7 @@ pub(crate) struct Without {
     pub(crate) assumed: Vec<(Pattern, Fairness)>,
 }
 
-/// When timers fire.
+/// The assumption about when timers fire.
 pub(crate) struct Timing<P: Protocol> {
     pub(crate) untimely: u8,
     pub(crate) due: Due<P>,
@@ -61,7 +61,7 @@ pub(crate) struct Timing<P: Protocol> {
 
 pub(crate) type Due<P> = Arc<dyn Fn(&Moment<'_, P>) -> bool + Send + Sync>;
 
-/// Which states are the same.
+/// An equivalence of states, by which the search merges them.
 pub(crate) struct Same<P: Protocol> {
     pub(crate) but_for: &'static str,
     pub(crate) digest: Digest<P>,
@@ -82,13 +82,13 @@ pub struct Moment<'a, P: Protocol> {
 }
 
 impl<P: Protocol> Moment<'_, P> {
-    /// Whether all that was sent to running nodes has arrived, and no disk is busy.
+    /// Whether all messages to running nodes have arrived, and no node has unsynced records.
     pub fn is_quiet(&self) -> bool {
         is_quiet(self.protocol, self.state)
     }
 }
 
-/// Whether all that was sent to running nodes has arrived, and no disk is busy.
+/// Whether all messages to running nodes have arrived, and no node has unsynced records.
 pub fn is_quiet<P: Protocol>(protocol: &P, state: &State<P>) -> bool {
     let nodes = || protocol.nodes().iter().zip(state.nodes());
     let awaited = state.network().any(|envelope| {
@@ -180,8 +180,8 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// Assumes this fairness of the classes that the pattern names; of two patterns that name a class the
-    /// later counts.
+    /// Assumes this fairness of the classes that the pattern names. If several patterns name a class, the
+    /// last one applies.
     #[must_use]
     pub fn fair(mut self, pattern: Pattern, fairness: Fairness) -> Self {
         self.assumed.retain(|(earlier, _)| *earlier != pattern);
@@ -231,7 +231,7 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// The messages whose deliveries the pattern names may be lost, however many.
+    /// Allows the loss of any number of the messages whose deliveries the pattern names.
     #[must_use]
     pub fn lossy(mut self, pattern: Pattern) -> Self {
         self.lossy.push(pattern);
@@ -313,7 +313,7 @@ impl<P: Protocol> Liveness<P> {
         assumed.chain(without).collect()
     }
 
-    /// The digest of what counts in a state.
+    /// The hash by which the search identifies a state. Equivalent states have the same one.
     pub(crate) fn digest(&self, protocol: &P, state: &State<P>) -> u128 {
         match &self.same {
             Some(same) => (same.digest)(protocol, state),
@@ -361,7 +361,7 @@ impl<P: Protocol> Liveness<P> {
     }
 }
 
-/// The last pattern that names a class counts.
+/// The fairness of a class is that of the last pattern that names it.
 pub(crate) fn fairness(assumed: &[(Pattern, Fairness)], class: &Class) -> Fairness {
     let mut latest = assumed.iter().rev();
     let found = latest.find(|(pattern, _)| pattern.matches(class));

@@ -2,7 +2,7 @@
 //!
 //! There are far fewer distinct nodes, messages and client histories than combinations of them: some
 //! thousands in millions of states. So every part that a transition makes is looked up here, and the
-//! states that a search holds share it. What was once made is kept until the search ends.
+//! states that a search holds share it. A part is kept until the search ends.
 //!
 //! A search knows a state only by the hashes of its parts, so the pool also makes sure that unequal parts have different
 //! hashes, even if their `Hash` omits a field.
@@ -19,7 +19,7 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Enough that workers seldom meet at one.
+/// The number of locks in a pool, which is high enough that workers seldom contend for one.
 const SHARDS: usize = 64;
 
 /// The parts of states of one system.
@@ -168,7 +168,7 @@ impl<T: Hash + Eq + Debug> Pool<T> {
     pub(crate) fn share(&self, value: T) -> Cached<T> {
         let mut hash = fixed_hash(&value);
         loop {
-            // The table inside takes the high and the low bits; these are neither.
+            // The middle bits select the shard, because its hash table uses the high and the low bits.
             let Some(shard) = self.shards.get((hash >> 32) as usize % SHARDS) else {
                 let hash = hash ^ text_hash(&value);
                 return Cached::with_hash(value, hash);

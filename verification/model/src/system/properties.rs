@@ -1,16 +1,16 @@
-//! Properties: the built-in ones, and how any of them reaches stateright.
+//! The built-in properties, and the conversion of all properties to those of stateright.
 //!
-//! stateright wants a property's condition as a plain function of model and state, and ours are
+//! stateright needs a property's condition as a plain function of model and state, and ours are
 //! closures. So the system keeps them in numbered slots, and the condition of slot `I` is a function
-//! of its own, [`check_slot`]`::<M, I>`, which looks there.
+//! of its own, [`check_slot`]`::<M, I>`, which evaluates that slot.
 //!
-//! The detour is worth more than closures. stateright stores a path whenever a property fails, or a
-//! `sometimes` property holds, and lets the last such state win, which makes paths long and copies a
-//! path for most states. A slot speaks up once, for the first state. That also keeps the search
-//! going: stateright gives up early when every property of a state has something to report.
+//! Slots have a second use. stateright stores a path whenever an invariant fails or a `sometimes` property
+//! holds, and keeps the last one, which makes paths long and copies a path for most states. A slot reports
+//! only the first such state. That also keeps the search running, because stateright stops early when all
+//! properties report the same state.
 //!
 //! For each state and each of its properties, stateright looks into a map that all threads share, which costs more than most
-//! conditions. So a search that ends at a violation shows it few slots: see [`System::watched`].
+//! conditions. So a search that ends at a violation gives it only a few slots; see [`System::watched`].
 
 use crate::reads::track_ambiguity;
 use crate::report::Expectation;
@@ -86,12 +86,11 @@ fn built_in<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Property<P>> {
         }));
     }
     all.push(Property::always_because(NO_FAILURE, no_failure));
-    // Said of the state before the crash, and by counting crashes: a flag of its own in every state
-    // would double the states.
+    // These properties use the state before the crash and the count of crashes, because a flag that records
+    // the event would double the number of states.
     let (crashing, stable) = crate::system::faults::crashing(protocol);
     if bounds.crashes > 0 && !crashing.is_empty() {
-        // Records that say nothing are those of a machine that never writes any. The nodes that never crash may be
-        // the only ones that write.
+        // No crash can lose records if the machine writes none, or if only the nodes that never crash write them.
         if protocol.has_records() && stable.is_empty() {
             let crashes = bounds.crashes;
             all.push(Property::sometimes(
@@ -161,8 +160,8 @@ impl<P: Protocol> Judge for System<P> {
 }
 
 impl<P: Protocol> System<P> {
-    /// The slots that stateright has to evaluate. If a violation ends the search, the first of several consecutive invariants stands
-    /// for all of them, and a `sometimes` property is left out once it has its example.
+    /// The slots that stateright has to evaluate. If a violation ends the search, the first of several consecutive invariants
+    /// evaluates all of them, and a `sometimes` property is left out once it has its example.
     pub(crate) fn watched(&self) -> Vec<usize> {
         let is_found = |slot: &Slot<P>| {
             slot.property.expectation == Expectation::Sometimes
@@ -186,7 +185,7 @@ impl<P: Protocol> System<P> {
             && is_invariant(slot)
     }
 
-    /// The slot that stands for this one.
+    /// The first of the slots that are evaluated together with this one.
     pub(crate) fn first_joined(&self, mut slot: usize) -> usize {
         while self.is_joined(slot) {
             slot -= 1;
@@ -194,7 +193,7 @@ impl<P: Protocol> System<P> {
         slot
     }
 
-    /// The slot of the invariant that `state` violates, among those that `slot` stands for.
+    /// The slot of the invariant that `state` violates, among those that are evaluated together with `slot`.
     pub(crate) fn culprit(&self, mut slot: usize, state: &State<P>) -> usize {
         while self.is_joined(slot + 1) && self.slots[slot].property.holds(state, &self.protocol) {
             slot += 1;
@@ -240,7 +239,7 @@ impl<P: Protocol> System<P> {
             return quiet;
         }
         let reports = self.is_decided_by(slot, state);
-        // Of two threads that find something at the same time, one reports.
+        // If two threads decide the property at the same time, only one of them reports it.
         let first = reports && !decided.swap(true, Ordering::Relaxed);
         if first && property.expectation == Expectation::Always {
             self.violated();

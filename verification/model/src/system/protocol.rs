@@ -15,7 +15,7 @@ pub(crate) const IN_FLIGHT: &str = "messages in flight";
 pub(crate) const UNSYNCED: &str = "unsynced batches a node";
 /// The name in reports of a bound that [`Protocol::within`] applies and [`Protocol::exceeded`] does not name.
 pub(crate) const UNNAMED_BOUND: &str = "the protocol's own bounds";
-/// The name in the explorer of the limit on requests that the scripts of a [`Scenario`](crate::Scenario) are.
+/// The scripts of a [`Scenario`](crate::Scenario) limit its requests. This is the name of that limit in the explorer.
 pub(crate) const SCRIPTS: &str = "the end of the clients' scripts";
 
 /// A protocol's model: its machine, its nodes, what its clients do, and what must hold.
@@ -23,7 +23,7 @@ pub(crate) const SCRIPTS: &str = "the end of the clients' scripts";
 /// Everything else (delivery in any order, loss, duplication, timers, the disk, crashes, recovery) is supplied by the
 /// checker.
 pub trait Protocol: Sized + Send + Sync + 'static {
-    /// The machine, the same that runs in production.
+    /// The state machine, which is the same code that runs in production.
     type Machine: Machine;
     /// All clients and the history of what they saw. It is part of the state but of no node: crashes
     /// do not touch it, and properties such as linearizability read it.
@@ -72,8 +72,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Disks that are lost in a run, of all nodes together. Their nodes return by
-    /// [`Machine::restore`]; in a protocol without it they stay out, as in production.
+    /// The number of disks that may be lost in a run, of all nodes together. Such a node rejoins through
+    /// [`Machine::restore`]. If the machine does not implement that, the node never restarts, as in production.
     fn lost_disks(&self) -> u8 {
         0
     }
@@ -105,8 +105,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         None
     }
 
-    /// The initial durable state of `node`: empty, unless a model begins at a state that takes long to reach, and that
-    /// it names.
+    /// The initial durable state of `node`: empty by default. Override it to begin in a state that would take many
+    /// steps to reach, and say so in the model's name or description.
     fn disk(&self, _node: NodeId) -> <Self::Machine as Machine>::Durable {
         Default::default()
     }
@@ -117,8 +117,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     }
 
     /// Whether delivering `message` to a node with this disk has no effect, now or ever: a response to a request of an
-    /// earlier term, say. Such a message is forgotten, so that states that differ in nothing but dead messages are one.
-    /// It must follow from the disk, which no crash takes back.
+    /// earlier term, say. Such a message is dropped, which merges states that differ only in dead messages.
+    /// The answer may depend only on the disk, because a crash can undo any other state.
     fn is_dead(
         &self,
         _message: &<Self::Machine as Machine>::Message,
@@ -165,13 +165,14 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         false
     }
 
-    /// The limits that the protocol has and the model that it was converted from has not.
+    /// For a protocol that was converted from another model, the limits that the conversion has added.
     #[doc(hidden)]
     fn narrowed(&self) -> Option<String> {
         None
     }
 
-    /// A further difference from that model, if the liveness search has met it. That search has no second one in the original.
+    /// A further difference from the original model, if the liveness search has met it. Unlike a safety search, that search is not
+    /// repeated on the original.
     #[doc(hidden)]
     fn narrowed_liveness(&self) -> Option<String> {
         None
@@ -246,8 +247,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether an armed timer of `node` may fire in `state`. It is a bound like any other, to be named
-    /// in [`Bounds::own`]: a liveness check counts a timer that is held back as cut off, unless
+    /// Whether an armed timer of `node` may fire in `state`. This is a bound, so list it
+    /// in [`Bounds::own`]. A liveness check counts a timer that is held back as cut off, unless
     /// [`Liveness::assume_held_back`] declares the rule an assumption.
     fn fires(
         &self,
@@ -258,27 +259,27 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         true
     }
 
-    /// Whether a running node takes no request, message or timer before its disk has done more of its work: a bound like any
-    /// other, to be named in [`Bounds::own`]. Unlike [`Protocol::within`] it cuts off no step, however much that does.
+    /// Whether a running node must sync before it handles another request, message or timer. This is a bound, so list it in
+    /// [`Bounds::own`]. Unlike [`Protocol::within`], it is tested before a step, so it never cuts off a step that writes much.
     fn is_busy(&self, _node: &Up<Self::Machine>) -> bool {
         false
     }
 
-    /// [`Protocol::is_busy`] for a shared node, which a protocol without types converts only once.
+    /// [`Protocol::is_busy`] for a shared node, so that a type-erased protocol can cache its conversion of the node.
     #[doc(hidden)]
     fn is_node_busy(&self, node: &Cached<Node<Self::Machine>>) -> bool {
         node.up().is_some_and(|up| self.is_busy(up))
     }
 
-    /// Whether the machine's records can hold anything.
+    /// Whether the machine can write data. A record type of size zero means that it never does.
     #[doc(hidden)]
     fn has_records(&self) -> bool {
         size_of::<<Self::Machine as Machine>::Record>() > 0
     }
 
-    /// Equal messages from one node to another that can be in flight together. With 1, one that is sent again while it
-    /// is in flight is the same message: that it arrives twice is what [`Bounds::duplications`] are for. Protocols that
-    /// repeat requests have far fewer states this way; one that counts arrivals needs more.
+    /// The number of equal messages from one node to another that can be in flight together. With 1, the default, sending a
+    /// message again while it is in flight adds nothing, and only [`Bounds::duplications`] let it arrive twice. This saves
+    /// many states in protocols that repeat requests. A protocol that counts arrivals needs a higher number.
     fn copies(&self) -> usize {
         1
     }
@@ -337,8 +338,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     /// The state of the application that a machine carries, in full; `None`, the default, if the machine itself is what is
     /// checked.
     ///
-    /// The author of an application knows its commands, answers and states, and need not know the protocol. So with an
-    /// application, a counterexample begins with these, and has the machine only as [`Protocol::display_machine`] says it.
+    /// The author of an application need not know the protocol. So if there is an application, a counterexample begins with its
+    /// commands, answers and states, and shows the machine only through [`Protocol::display_machine`].
     fn application(&self, _machine: &Self::Machine) -> Option<String> {
         None
     }
@@ -348,7 +349,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// `output` in a few words, if it answers a client of an [application](Protocol::application) that has no such answer yet.
+    /// A short description of `output`, if it is an answer of the [application](Protocol::application) that is new to its client.
     /// `clients` are those before the step.
     fn answer(
         &self,
@@ -370,7 +371,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         fields(&format!("{clients:?}"))
     }
 
-    /// The configuration in one or two sentences, for the explorer: who takes part, and what is worth a look. Empty by default.
+    /// The configuration in one or two sentences, for the explorer: its nodes and clients, and what to look for. Empty by default.
     fn about(&self) -> String {
         String::new()
     }
@@ -380,7 +381,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         &[]
     }
 
-    /// `request` in a few words, for counterexamples.
+    /// A short description of `request`, for counterexamples.
     fn label(&self, request: &Request<Self::Machine>) -> String {
         format!("{:?}", request.command)
     }
@@ -397,7 +398,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The names of the [own bounds](Bounds::own) that keep a client from a request in `state`.
+    /// The names of the [own bounds](Bounds::own) that prevent a further request in `state`.
     #[doc(hidden)]
     fn exhausted(&self, _state: &State<Self>) -> Vec<&'static str> {
         Vec::new()
@@ -427,8 +428,8 @@ pub struct Bounds {
     pub crashes: u8,
     /// Deliveries in a run that leave the message in the network, to be delivered again.
     pub duplications: u8,
-    /// Messages in flight. Beyond it the network must lose some, and every choice is explored: it
-    /// covers all runs in which, at any moment, at most so many of the messages in flight will ever
+    /// Messages in flight. Above this number the network must lose some, and every choice is explored. So a search
+    /// covers all runs in which, at any moment, at most this many of the messages in flight will ever
     /// be delivered. On [links without losses](Protocol::loses_messages), runs with more are cut off.
     pub in_flight: usize,
     /// Steps of a node whose records are not durable yet. Runs with more are cut off. A step with
@@ -493,11 +494,11 @@ enum Condition<P: Protocol> {
     Reasoned(Over<P, Result<(), String>>),
 }
 
-/// `Ok` if `holds`, or else the reason, which is made only then: for [`Property::always_because`].
+/// Turns a condition into a result for [`Property::always_because`]. `reason` is called only if `holds` is false.
 ///
 /// # Errors
 ///
-/// The reason.
+/// The result of `reason`, if `holds` is false.
 pub fn ensure(holds: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(reason()) }
 }
@@ -586,7 +587,7 @@ impl<P: Protocol> Property<P> {
         }
     }
 
-    /// [`Property::is_true`] for a search. A panic counts as the result that the search reports, so that it has a path.
+    /// [`Property::is_true`] for a search. A panic counts as a violation or an example, so that the search reports its path.
     pub(crate) fn holds(&self, state: &State<P>, protocol: &P) -> bool {
         let result = catch_unwind(AssertUnwindSafe(|| self.is_true(state, protocol)));
         result.unwrap_or(self.expectation == Expectation::Sometimes)
@@ -598,7 +599,7 @@ impl<P: Protocol> Property<P> {
         Some(format!("the property panicked: {}", panic_text(&*payload)))
     }
 
-    /// The same property of the protocol without its types.
+    /// Converts the property for the type-erased protocol.
     pub(crate) fn erased(self, protocol: &Arc<P>) -> Property<AnyProtocol> {
         fn erased<P: Protocol, T: 'static>(
             over: Over<P, T>,
@@ -646,7 +647,7 @@ impl<P: Protocol> Property<P> {
     }
 }
 
-/// Whether a node returns after it has lost its disk.
+/// Whether the machine implements [`Machine::restore`], so that a node can rejoin after it has lost its disk.
 pub(crate) fn restores<P: Protocol>(protocol: &P) -> bool {
     let empty = Default::default();
     let mut nodes = protocol.nodes().iter();

@@ -22,7 +22,7 @@ impl<P: Protocol> Recent<P> {
         Recent((0..SLOTS).map(|_| Mutex::new(None)).collect())
     }
 
-    /// The cached turn, or the one that `compute` makes.
+    /// The cached turn, or else the result of `compute`.
     pub(crate) fn get_or_compute(
         &self,
         node: &Cached<Node<P::Machine>>,

@@ -1,4 +1,4 @@
-//! A path played again, with everything written down that happens on it.
+//! Turns a path into a [`Trace`], by taking its steps again and recording their effects.
 
 use crate::Protocol;
 use crate::report::trace::{ApplicationStep, Effect, Trace, TraceStep, Underway, What};
@@ -12,7 +12,7 @@ use quorate_machine::{Machine, NodeId, Ticks};
 pub(crate) type PathStep<P> = (State<P>, Option<Action<<P as Protocol>::Machine>>);
 
 impl Trace {
-    /// Tells `path` by playing it again.
+    /// Builds the trace of `path` by taking its steps again.
     pub(crate) fn new<P: Protocol>(protocol: &P, path: &[PathStep<P>]) -> Self {
         let mut in_flight = InFlight::default();
         if let Some((start, _)) = path.first() {
@@ -56,7 +56,7 @@ impl Trace {
         }
     }
 
-    /// One step alone; it does not know when its message was sent.
+    /// Describes a single step. Its `sent_in` is 0, because only a whole path shows when a message was sent.
     pub(crate) fn step<P: Protocol>(
         protocol: &P,
         before: &State<P>,
@@ -107,7 +107,7 @@ fn now<P: Protocol>(protocol: &P, was: Option<&P::Machine>, is: &P::Machine) -> 
 }
 
 impl ApplicationStep {
-    /// A step of a node with these machines before and after it, if they differ.
+    /// The application's view of a step. `was` and `is` are the machines before and after it, and both `None` if they are equal.
     fn new<P: Protocol>(
         protocol: &P,
         clients: &P::Clients,
@@ -134,7 +134,7 @@ impl ApplicationStep {
     }
 }
 
-/// An action in a line.
+/// A one-line description of `action`: the headline of its step in a trace, without the effects.
 pub(crate) fn describe<P: Protocol>(protocol: &P, action: &Action<P::Machine>) -> String {
     let (node, what) = node_and_cause(protocol, action, Vec::new());
     TraceStep {
@@ -154,6 +154,7 @@ fn unsynced<M: Machine>(node: &Node<M>) -> Vec<String> {
     records.map(|record| format!("{record:?}")).collect()
 }
 
+/// The name of the node that `action` concerns, and the action as a trace shows it. `lost` has the records that a crash loses.
 fn node_and_cause<P: Protocol>(
     protocol: &P,
     action: &Action<P::Machine>,
@@ -198,7 +199,7 @@ fn node_and_cause<P: Protocol>(
     }
 }
 
-/// Finds the step in which a message was sent: of equal messages, the oldest.
+/// The messages in flight, with the steps that have sent them. A delivery or loss is matched with the oldest equal message.
 #[derive(Default)]
 struct InFlight(Vec<Sent>);
 
@@ -267,7 +268,7 @@ impl InFlight {
     }
 }
 
-/// Writes down what happens within a transition.
+/// Records the effects of a turn for a trace.
 struct Recorder<'a, P: Protocol> {
     protocol: &'a P,
     /// The node that takes the step.
@@ -323,7 +324,7 @@ impl<P: Protocol> Observer<P::Machine> for Recorder<'_, P> {
     }
     fn armed(&mut self, timer: &<P::Machine as Machine>::Timer, _: &Ticks) {
         let armed = Effect::Armed(format!("{timer:?}"));
-        // Armed twice in a step, a timer still fires once.
+        // A timer that is armed twice in a step still fires only once.
         if !self.effects.contains(&armed) {
             self.effects.push(armed);
         }

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 /// The nodes, the messages in flight, the clients, and the fault counts so far.
 ///
-/// Small, since a search holds many: one pointer per node and message, and everything that a step
-/// leaves alone is shared with the state before.
+/// A search holds many states, so a state has only one pointer for each node and message. The parts that a step
+/// does not change are shared with the previous state.
 pub struct State<P: Protocol> {
     pub(crate) nodes: Box<[Cached<Node<P::Machine>>]>,
-    /// A set, sorted by sender, receiver and hash, so that equal networks are equal lists and
+    /// The messages, sorted by sender, receiver and hash, so that equal networks are equal lists and
     /// offer equal actions in the same order. A path is kept as the indices of its actions. The messages of an
     /// ordered link are not sorted by hash, but oldest first.
     pub(crate) network: Vec<Cached<Envelope<P::Machine>>>,
@@ -36,7 +36,7 @@ pub enum Node<M: Machine> {
     /// A node that has lost its disk. Before it may restart, it asks all others twice: first to drop the messages of
     /// its earlier incarnation, then for their durable state.
     Lost {
-        /// The contents of its new disk: all that it has learned so far.
+        /// The contents of its new disk, as restored so far.
         durable: Cached<M::Durable>,
         /// Whether the first round is complete, so that the node is restoring its state.
         learns: bool,
@@ -187,7 +187,7 @@ impl<M: Machine> Node<M> {
         matches!(self, Node::Lost { .. })
     }
 
-    /// Whether it broke a rule.
+    /// Whether the node is [`Node::Failed`].
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self, Node::Failed { .. })
     }
@@ -221,13 +221,13 @@ impl<P: Protocol> State<P> {
         self.clients = Cached::unhashed(clients);
     }
 
-    /// The clients of a state that is not searched, to be changed.
+    /// Mutable access to the clients. This discards their hash, so use it only for a state that is not searched.
     pub fn clients_mut(&mut self) -> &mut P::Clients {
         note(Reads::CLIENTS);
         self.clients.unhashed_mut()
     }
 
-    /// Replaces the messages in flight from `node` by those that it sent last.
+    /// Replaces the messages in flight from `node` with `sent`.
     pub fn set_sent(&mut self, node: NodeId, sent: impl IntoIterator<Item = Envelope<P::Machine>>) {
         self.network.retain(|envelope| envelope.from != node);
         self.add_sent(sent);
@@ -269,7 +269,7 @@ impl<P: Protocol> State<P> {
         self.hashed_network().iter().map(|envelope| &**envelope)
     }
 
-    /// The clients and what they saw.
+    /// The clients, with their history.
     pub fn clients(&self) -> &P::Clients {
         self.hashed_clients()
     }
@@ -300,14 +300,14 @@ impl<P: Protocol> State<P> {
 }
 
 impl<M: Machine> Cached<Envelope<M>> {
-    /// The position of a message in a state's network.
+    /// The key by which an unordered network sorts its messages.
     #[inline]
     pub(crate) fn order(&self) -> (NodeId, NodeId, u64) {
         (self.from, self.to, self.cached_hash())
     }
 }
 
-// By hand, since deriving would ask the same of the protocol itself.
+// These traits are not derived, because that would require `P` to implement them too.
 
 impl<P: Protocol> Clone for State<P> {
     fn clone(&self) -> Self {
@@ -335,7 +335,7 @@ impl<P: Protocol> Eq for State<P> {}
 impl<P: Protocol> Hash for State<P> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         note(Reads::ALL);
-        // Both lists go with their lengths: an encoding that could be read in two ways would merge
+        // Both lists are hashed with their lengths, because an ambiguous encoding would merge
         // states that differ.
         self.nodes.hash(state);
         self.network.hash(state);

@@ -1,4 +1,5 @@
-//! One transition of the system: the node's side of the world, as the production driver plays it.
+//! One transition of the system. [`take_turn`] runs a node by the rules of the production driver, and [`apply`] then updates
+//! the network and the counts of faults.
 
 use crate::hash::fixed_hash;
 use crate::system::coverage::ShapeId;
@@ -13,7 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Messages that a node may send to itself within one transition. A machine that needs more would
+/// The number of messages that a node may send to itself within one transition. A machine that needs more would
 /// keep a production node busy for ever.
 const SELF_MESSAGES_MAX: usize = 256;
 
@@ -26,7 +27,7 @@ pub enum Action<M: Machine> {
     Deliver(Cached<Envelope<M>>),
     /// A message arrives and stays in the network.
     Duplicate(Cached<Envelope<M>>),
-    /// The network, over its bound, loses a message.
+    /// The network loses a message, because it exceeds its bound or because [losses are steps](Protocol::loses_messages).
     Lose(Cached<Envelope<M>>),
     /// An armed timer fires.
     Timeout(usize, M::Timer),
@@ -88,13 +89,13 @@ impl<M: Machine> Action<M> {
     }
 }
 
-/// The part of a state that most turns read and write.
+/// A node and the clients, which are all that most turns read and write.
 pub(crate) type Local<P> = (
     Cached<Node<<P as Protocol>::Machine>>,
     Cached<<P as Protocol>::Clients>,
 );
 
-/// One turn of a node.
+/// The effect of one action on a node and the clients, and the messages that the node has sent.
 pub(crate) struct TurnOutcome<P: Protocol> {
     pub(crate) action: Action<P::Machine>,
     /// The index of the node.
@@ -131,7 +132,7 @@ impl Closed {
     }
 }
 
-/// Is told what happens within a transition, to draw counterexamples. The search itself passes `()`.
+/// Receives the events within a turn, for example to draw a counterexample. The search itself passes `()`.
 pub(crate) trait Observer<M: Machine> {
     fn received_own(&mut self, _message: &M::Message) {}
     fn stepped(&mut self, _machine: &M) {}
@@ -151,7 +152,7 @@ type InFlight<P> = Cached<Envelope<<P as Protocol>::Machine>>;
 /// The messages that a node sends in one turn, in order.
 type Sent<P> = Vec<InFlight<P>>;
 
-/// The initial state: every node started on its disk.
+/// The initial state, in which each node that [is up](Protocol::is_up) has started from its disk.
 pub(crate) fn initial<P: Protocol>(protocol: &P, parts: &Parts<P>) -> State<P> {
     parts.comparing(|| start(protocol, parts).0)
 }
@@ -191,7 +192,7 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
     (state, sent)
 }
 
-/// The state after `action`; `None` if nothing worth exploring changes.
+/// The state after `action`; `None` if the action is impossible, or if [`apply`] finds that it changes nothing.
 pub(crate) fn successor<P: Protocol>(
     protocol: &P,
     parts: &Parts<P>,
@@ -213,7 +214,7 @@ pub(crate) fn lose<P: Protocol>(before: &State<P>, envelope: &InFlight<P>) -> St
     after
 }
 
-/// The turn of the node that takes `action`; `None` if the action is not possible.
+/// Runs the node that takes `action`; `None` if the action is not possible.
 pub(crate) fn take_turn<P: Protocol>(
     protocol: &P,
     parts: &Parts<P>,
@@ -232,7 +233,7 @@ pub(crate) fn take_turn<P: Protocol>(
     })
 }
 
-/// The state after a turn; `None` if nothing worth exploring changes.
+/// The state after a turn; `None` if the turn changes nothing and consumes no message.
 pub(crate) fn apply<P: Protocol>(
     protocol: &P,
     before: &State<P>,
@@ -241,9 +242,9 @@ pub(crate) fn apply<P: Protocol>(
     let TurnOutcome { action, sent, .. } = outcome;
 
     // A message whose delivery changes nothing stays in the network, instead of making a state that
-    // differs only by its absence. Whatever that state can do, this one can do too: its network is
-    // larger by one message, which may stay undelivered for ever, and which the network may lose
-    // when it is full. A property that needs an empty network must use `is_consumed`.
+    // differs only by its absence. No behaviour is lost, because the extra message may stay undelivered
+    // for ever, and a full network may lose it.
+    // A property that needs an empty network must use `is_consumed`.
     let is_consumed = || match action {
         Action::Deliver(_) if protocol.keeps_delivered() => false,
         Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
@@ -346,8 +347,8 @@ fn send<P: Protocol>(protocol: &P, network: &mut Vec<InFlight<P>>, sent: &[InFli
     for envelope in sent {
         let order = envelope.order();
         let position = network.partition_point(|other| other.order() < order);
-        // Beyond the bound, a message that is sent again while it is still in flight is not one more: that it
-        // arrives again is what a duplication is for, and that it is lost is always possible.
+        // The network keeps at most `Protocol::copies` equal messages. Dropping a further copy is a possible loss,
+        // and `Action::Duplicate` covers the runs in which it arrives.
         let equal = network[position..].iter();
         if equal.take_while(|other| *other == envelope).count() < protocol.copies() {
             network.insert(position, envelope.clone());
@@ -355,7 +356,7 @@ fn send<P: Protocol>(protocol: &P, network: &mut Vec<InFlight<P>>, sent: &[InFli
     }
 }
 
-/// What one node does in one transition.
+/// A turn in progress, with the messages and the changes of the clients so far.
 struct Turn<'a, P: Protocol> {
     protocol: &'a P,
     parts: &'a Parts<P>,
@@ -386,7 +387,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
         }
     }
 
-    /// The result of the turn, in shared parts.
+    /// Ends the turn, and replaces its results with the shared copies in the pools.
     fn end(
         self,
         node: usize,
@@ -398,7 +399,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             || before.clients.clone(),
             |clients| parts.clients.share(clients),
         );
-        // Not collected, which would keep the larger allocation of the messages.
+        // `collect` would reuse the larger allocation of the unshared messages, and caches would keep it.
         let mut sent = Vec::with_capacity(self.sent.len());
         for (to, message) in self.sent {
             sent.push(parts.envelopes.share(Envelope { from, to, message }));
@@ -484,7 +485,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
         }
     }
 
-    /// Asks the protocol whether the transition may have done what it did.
+    /// Checks the step with [`Protocol::stepped`], and returns a failed node if the protocol rejects it.
     fn judge(&mut self, before: &Node<P::Machine>, after: Node<P::Machine>) -> Node<P::Machine> {
         let (Some(was), Some(is)) = (before.machine(), after.machine()) else {
             return after;
@@ -525,7 +526,8 @@ impl<'a, P: Protocol> Turn<'a, P> {
         })
     }
 
-    /// Who has answered a node without memory, with `peer`; and whether it is all that have theirs.
+    /// Adds `peer` to the sorted list of peers that have answered a node without a disk. Also returns whether all nodes that
+    /// still have their disks have now answered.
     fn answered(&self, before: &[u8], peer: usize) -> (Vec<u8>, bool) {
         let mut answered = before.to_vec();
         answered.insert(
@@ -537,7 +539,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
         (answered, all)
     }
 
-    /// Takes over what another node's disk has.
+    /// Restores this node's durable state from the disk of the peer at index `from`. After the last peer, the node may restart.
     fn restore_from(
         &mut self,
         durable: &Cached<<P::Machine as Machine>::Durable>,
@@ -570,14 +572,14 @@ impl<'a, P: Protocol> Turn<'a, P> {
         }
     }
 
-    /// Hands the node an event.
+    /// Lets the node handle `event`, and then its messages to itself.
     fn event(&mut self, up: Up<P::Machine>, event: Event<P::Machine>) -> Node<P::Machine> {
         self.guarded(up.durable.clone(), |turn| {
             turn.step_until_idle(up, Some(event))
         })
     }
 
-    /// Makes the oldest unsynced batch durable, and releases what waited for it.
+    /// Makes the oldest unsynced batch durable, and releases the effects that waited for it.
     fn sync(&mut self, mut up: Up<P::Machine>) -> Node<P::Machine> {
         self.guarded(up.durable.clone(), |turn| {
             let records = up.unsynced.pop_front().unwrap_or_default();
@@ -606,7 +608,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             Err(payload) => format!("panicked: {}", panic_text(&*payload)),
         };
         self.observer.failed(&reason);
-        // Nothing that it left half done is to be judged.
+        // Discard the effects of the incomplete step, so that no property sees them.
         self.sent.clear();
         self.clients = None;
         Node::Failed {
@@ -615,9 +617,9 @@ impl<'a, P: Protocol> Turn<'a, P> {
         }
     }
 
-    /// Steps the machine through `event` and through its own messages that are due meanwhile.
+    /// Steps the machine through `event`, and then through its messages to itself until none is ready.
     ///
-    /// Its own messages come first, within the same transition, so that no state in between needs to be kept. The driver
+    /// These messages are handled within the same transition, so that no state in between needs to be kept. The driver
     /// and the simulator may step other events before them, so the verdict names this assumption.
     fn step_until_idle(
         &mut self,

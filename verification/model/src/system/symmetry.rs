@@ -101,7 +101,7 @@ impl<M: Machine> Symmetry<M> {
         }
     }
 
-    /// The same symmetry for the machine without its types.
+    /// Converts the symmetry for the type-erased machine.
     pub(crate) fn erased(self) -> Symmetry<AnyMachine> {
         let Symmetry {
             groups,
@@ -174,7 +174,7 @@ impl<M: Machine> Symmetry<M> {
         }
     }
 
-    /// The groups in words.
+    /// A description of the groups, for reports.
     pub(crate) fn described(&self) -> String {
         let groups = self.groups.iter().map(|group| {
             let names: Vec<String> = group.iter().map(NodeId::to_string).collect();

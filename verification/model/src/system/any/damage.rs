@@ -2,7 +2,7 @@
 //!
 //! The disk of an [`AnyMachine`] then also has a [`StepLog`]. Damage and repair are requests that replace it. A damaged
 //! node is [`Stopped`] until it is repaired. The protocol's properties see it as a node that is down, with the disk that it
-//! had before the damage, so they state what the repair has to bring back.
+//! had before the damage, so they define what the repair must restore.
 //!
 //! A repair reads all logs in one step. The simulator also covers answers that are given at different times.
 
@@ -42,7 +42,7 @@ pub(super) struct Stopped;
 pub(super) enum Change {
     Damage {
         steps: Range<usize>,
-        /// The number of steps that the node's outline covers, unless earlier damage has decided that.
+        /// The number of steps that the node's outline covers. This is ignored if the log is already damaged.
         outlined: usize,
         /// The records of the first of these steps, for traces.
         lost: Vec<AnyRecord>,
@@ -130,7 +130,7 @@ fn change_log(durable: &mut AnyDurable, change: impl FnOnce(&mut Log)) {
     durable.log = Some(AnyValue::new(log));
 }
 
-/// A record that is not the protocol's.
+/// A record that the checker adds to those of the protocol. `apply` is its effect on the disk.
 fn own_record(value: AnyValue, apply: fn(&mut AnyDurable, &AnyValue)) -> AnyRecord {
     let checkpoint = |_: &AnyValue| None;
     let function = RecordFunctions { apply, checkpoint };
@@ -172,7 +172,8 @@ pub(super) fn step(
     }
 }
 
-/// Takes over the effects of a start or step of `machine`. Each batch of records gets one more, which adds it to the log.
+/// Moves the effects of a start or step from `own` to `fx`. Each batch of records gets a final [`Written`] record, which adds
+/// the batch to the log.
 fn end_step(
     rules: &dyn Rules,
     machine: &AnyMachine,
@@ -182,7 +183,7 @@ fn end_step(
     let (records, ends) = (own.records().to_vec(), Vec::from_iter(own.batch_ends()));
     let (mut start, mut passed, mut repeated) = (0, 0, 0);
     own.split_records(|record| {
-        // The two records that replace one are passed again.
+        // `split_records` also calls this closure for the two replacements, which must not be counted.
         if repeated > 0 {
             repeated -= 1;
             return None;
@@ -291,7 +292,8 @@ impl<'a> Logs<'a> {
         })
     }
 
-    /// Damage to each step of `node`, with an exact outline and with one from just before that step.
+    /// Adds the possible damage to `node`: to each intact step, with a current outline and with one from just before that step,
+    /// and to the whole log if disks may be lost.
     fn damages(&self, node: usize, add: &mut impl FnMut(Change)) {
         let log = self.logs[node];
         let mut add = |steps: Range<usize>, outlined| {
@@ -332,7 +334,8 @@ impl<'a> Logs<'a> {
 }
 
 impl Damage {
-    /// The log of an initial disk. One that is not empty is written as by a repair, or else by a compaction.
+    /// The log of an initial disk. If the disk is not empty, the log has the records of [`Rules::compact`], in the form that a
+    /// repair writes if that yields the same disk.
     pub(super) fn initial_log(&self, id: NodeId, disk: &AnyDurable) -> AnyValue {
         let mut log = Log::default();
         if *disk == AnyDurable::default() {

@@ -1,4 +1,4 @@
-//! Classes of actions, of which fairness is stated, and patterns that name many of them at once.
+//! The classes of actions to which fairness applies, and patterns that select several classes.
 
 use crate::{Envelope, system::step::Action};
 use quorate_machine::{Machine, NodeId};
@@ -235,7 +235,7 @@ impl fmt::Display for Pattern {
     }
 }
 
-/// Tells the class of an action. The kind of a message is read off its debug text, once for each message.
+/// Finds the class of an action. The kind of a message or timer is parsed from its debug output, and cached.
 pub(crate) struct Classes<M: Machine> {
     nodes: Vec<NodeId>,
     kinds: RefCell<HashMap<u64, Arc<str>, ahash::RandomState>>,
@@ -292,8 +292,8 @@ impl<M: Machine> Classes<M> {
     }
 }
 
-/// The name of a value's variant: its debug text up to the first punctuation. What has no name is of one
-/// class, whatever its value.
+/// The name of a value's variant: its debug text up to the first punctuation. All values without a name, such as
+/// numbers, share the name `it`, and so belong to one class.
 fn name(value: &impl Debug) -> Arc<str> {
     let text = format!("{value:?}");
     let end = text.find(|c: char| !(c.is_alphanumeric() || c == '_'));
