@@ -95,53 +95,48 @@ impl<S: StateMachine> Observer<S> {
     }
 }
 
-impl<S: Store> StoredReplica<S> {
+/// Defines `wait_for` for a type with a store. These types have methods of the same names, but no common trait.
+macro_rules! wait_for_store {
+    ($(#[$doc:meta])* $type:ident) => {
+        impl<S: Store> $type<S> {
+            $(#[$doc])*
+            pub async fn wait_for<T: Send + 'static>(
+                &self,
+                mut find: impl FnMut(&S::Reader) -> Option<T> + Send + 'static,
+            ) -> Result<T, RequestError> {
+                while !self.is_past_start()? {
+                    pause_if_retryable(self.catch_up().await).await?;
+                }
+                loop {
+                    // The index is read first, so that a command which the reader lacks ends the wait below.
+                    let applied = self.store_status().applied;
+                    find = match self.query_local(lend(find)).await? {
+                        Ok(found) => return Ok(found),
+                        Err(find) => find,
+                    };
+                    self.changed(applied).await?;
+                }
+            }
+        }
+    };
+}
+
+wait_for_store! {
     /// See [`Replica::wait_for`]. `find` gets a reader, and runs on a blocking thread; its panic is that of the caller.
     ///
     /// # Errors
     ///
     /// As for [`StoredReplica::query_local`].
-    pub async fn wait_for<T: Send + 'static>(
-        &self,
-        mut find: impl FnMut(&S::Reader) -> Option<T> + Send + 'static,
-    ) -> Result<T, RequestError> {
-        while !self.is_past_start()? {
-            pause_if_retryable(self.catch_up().await).await?;
-        }
-        loop {
-            // The index is read first, so that a command which the reader lacks ends the wait below.
-            let (applied, found) = (self.store_status().applied, self.query_local(lend(find)));
-            find = match found.await? {
-                Ok(found) => return Ok(found),
-                Err(find) => find,
-            };
-            self.changed(applied).await?;
-        }
-    }
+    StoredReplica
 }
 
-impl<S: Store> StoredObserver<S> {
+wait_for_store! {
     /// See [`StoredReplica::wait_for`].
     ///
     /// # Errors
     ///
     /// As for [`StoredObserver::query_local`].
-    pub async fn wait_for<T: Send + 'static>(
-        &self,
-        mut find: impl FnMut(&S::Reader) -> Option<T> + Send + 'static,
-    ) -> Result<T, RequestError> {
-        while !self.is_past_start()? {
-            pause_if_retryable(self.catch_up().await).await?;
-        }
-        loop {
-            let (applied, found) = (self.store_status().applied, self.query_local(lend(find)));
-            find = match found.await? {
-                Ok(found) => return Ok(found),
-                Err(find) => find,
-            };
-            self.changed(applied).await?;
-        }
-    }
+    StoredObserver
 }
 
 /// Fails only if another attempt cannot succeed.

@@ -5,6 +5,7 @@ use crate::replica::outputs::Answer;
 use crate::replica::requests::relay::Relay;
 use crate::replica::requests::reminders::{self, Timer};
 use crate::replica::spans::{ReadProgress, ReadSpan, error_type};
+use crate::replica::stored::panic_text;
 use crate::replica::{Replica, RequestError, SubmitError, checked_length};
 use crate::{Index, NotReady, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
@@ -480,11 +481,7 @@ impl<S: StateMachine> Query<S> {
         }
         // A query has only shared access to the state, so a panic leaves it intact.
         let response = catch_unwind(AssertUnwindSafe(|| state.query(&self.query)));
-        let response = response.map_err(|panic| {
-            let literal = panic.downcast_ref::<&str>().map(|text| text.to_string());
-            let message = literal.or_else(|| panic.downcast_ref::<String>().cloned());
-            QueryError::Panicked(message.unwrap_or_else(|| "no message".to_owned()))
-        });
+        let response = response.map_err(|panic| QueryError::Panicked(panic_text(&*panic)));
         // An error means that the caller has gone.
         let _ = self
             .answer

@@ -83,7 +83,7 @@ impl std::fmt::Display for Failure {
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or(panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("no text").to_owned()
+    text.unwrap_or("no message").to_owned()
 }
 
 /// The changes of the notes for `update`. A store without [all answers](Store::stores_all_answers) must lose the older ones,
