@@ -423,8 +423,8 @@ impl Checks {
         self.protocol_as(make, |model| model)
     }
 
-    /// [`Checks::protocol`], whose searches get the configurations that `wrap` makes of the model.
-    pub(crate) fn protocol_as<P: Protocol, C: Configuration + LivenessCheck + 'static>(
+    /// [`Checks::protocol`], whose liveness search gets the configuration that `wrap` makes of the model.
+    pub(crate) fn protocol_as<P: Protocol, C: LivenessCheck + 'static>(
         self,
         make: impl Fn() -> P + Send + Sync + 'static,
         wrap: fn(P) -> C,
@@ -432,7 +432,7 @@ impl Checks {
         let model = make();
         let part = model.name().to_owned();
         let promises = !model.liveness().is_empty();
-        let checks = self.safety(wrap(model));
+        let checks = self.safety(model);
         let checks = match promises {
             true => checks.liveness(wrap(make())),
             false => checks,

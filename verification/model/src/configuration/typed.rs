@@ -1,70 +1,12 @@
 //! A configuration whose liveness search is compiled for its own types in every build.
 
 use crate::liveness::decide_typed;
-use crate::search::replay::replay_any;
-use crate::system::any::AnyProtocol;
-use crate::{Bound, CheckError, Configuration, Counterexample, Covered, Declared, Explorable};
-use crate::{LivenessCheck, LivenessReport, Options, Protocol, Replay, ReplayMismatch};
-use crate::{Report, Tuning};
-use std::sync::Arc;
+use crate::{Bound, CheckError, Counterexample, Covered, Declared, Explorable};
+use crate::{LivenessCheck, LivenessReport, Options, Protocol, Replay, ReplayMismatch, Tuning};
 
 /// A protocol with a long liveness search. Without this wrapper, an unoptimised build uses the slower one that all protocols
-/// share. The safety search is the same with and without it.
+/// share.
 pub struct Typed<P>(pub P);
-
-impl<P: Protocol> Configuration for Typed<P> {
-    fn title(&self) -> &str {
-        self.0.name()
-    }
-
-    fn limits(&self) -> Vec<Bound> {
-        Configuration::limits(&self.0)
-    }
-
-    fn description(&self) -> String {
-        self.0.about()
-    }
-
-    fn declared(&self) -> Declared {
-        Declared::of(&self.0)
-    }
-
-    fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
-        crate::check(self.0, options)
-    }
-
-    fn check_covered(
-        self: Box<Self>,
-        options: Options,
-        tuning: &Tuning,
-    ) -> Result<Covered<Report>, CheckError> {
-        crate::check_covered(self.0, options, tuning)
-    }
-
-    fn change_bound(&mut self, name: &str, limit: u64) -> bool {
-        self.0.set_bound(name, limit)
-    }
-
-    fn explorable(self: Box<Self>) -> Explorable {
-        Explorable::new(self.0)
-    }
-
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
-        crate::replay(self.0, counterexample)
-    }
-
-    fn replay_tuned(
-        self: Box<Self>,
-        counterexample: &Counterexample,
-        tuning: &Tuning,
-    ) -> Result<Replay, ReplayMismatch> {
-        replay_any(
-            AnyProtocol::shared(Arc::new(self.0)),
-            counterexample,
-            tuning,
-        )
-    }
-}
 
 impl<P: Protocol> LivenessCheck for Typed<P> {
     fn title(&self) -> &str {

@@ -3,7 +3,7 @@
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
-use quorate_model::{Configuration, LivenessCheck, Typed};
+use quorate_model::{LivenessCheck, Typed, boxed};
 use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which the checking tools find Raft's configurations and simulations.
@@ -11,11 +11,8 @@ pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "a command and two leaders",
+    configurations: |scope| boxed(crate::scope(scope)),
     // Raft has the largest searches. Wrapping a model in `Typed` compiles a faster liveness search, specialised for Raft.
-    configurations: |scope| {
-        let models = crate::scope(scope).into_iter();
-        Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn Configuration>))
-    },
     liveness: |scope| {
         let models = liveness::scope(scope).into_iter();
         Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn LivenessCheck>))

@@ -1,6 +1,6 @@
 //! Tests that symmetry reduction visits fewer states of Raft's models, but finds the same verdicts and traces.
 
-use quorate_model::{Configuration, Options, Tuning, Typed};
+use quorate_model::{Options, Tuning, check_covered};
 use quorate_verify_raft::{Limits, RaftModel};
 
 /// Checks that symmetry reduction changes no verdict or trace, and returns the factor by which it reduces the number of
@@ -13,8 +13,8 @@ fn reduction(limits: &Limits) -> f64 {
             threads: 1,
             ..Options::default()
         };
-        let model = Box::new(Typed(RaftModel::new("raft", limits.clone())));
-        model.check_covered(options, &tuning).expect("a result")
+        let model = RaftModel::new("raft", limits.clone());
+        check_covered(model, options, &tuning).expect("a result")
     });
     assert!(
         reduced.notes[0].starts_with("symmetry of"),

@@ -232,7 +232,7 @@ fn erased_engines_agree_with_typed_engines() {
         CASE.set(Some(case.clone()));
         let erased = run(ERASED.checks(Scope::Quick, |_| true));
         case.compare(&erased, Effort::Full);
-        let typed = toy::checks().safety(Typed(case.model()));
+        let typed = toy::checks().safety(case.model());
         let typed = run(typed.liveness(Typed(case.model())));
         case.compare(&typed, Effort::Full);
         assert_eq!(erased.len(), typed.len());
