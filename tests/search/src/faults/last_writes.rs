@@ -1,7 +1,7 @@
 //! The last writes to the files of a collector, whose damage can pass for a torn write.
 //!
 //! A small file beside each record log and each store records within a second which writes are durable. Until then, no node can
-//! tell damage to them from a power failure during the write. `docs/collector/recovery.md` states that limit.
+//! tell damage to them from a power failure during the write. `docs/collector/failures.md` states that limit.
 
 use super::record_log::RecordLog;
 use std::fs::{self, File};

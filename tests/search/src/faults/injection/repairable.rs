@@ -1,6 +1,6 @@
 //! Damage from which a node must recover without an operator: in its record log, and in the small files beside it.
 //!
-//! The damage stays within the limits of `docs/operations/recovery.md`. Each record keeps an intact copy on another node, a node
+//! The damage stays within the limits of `docs/operations/repair.md`. Each record keeps an intact copy on another node, a node
 //! has at most one damaged small file, and no damage can be taken for a torn write.
 
 use super::{Crash, Injection, POLL};
