@@ -37,7 +37,7 @@ pub(crate) async fn run(server: &Server) {
     };
     let work = |_term| async move {
         tokio::join!(
-            expire_leases(server),
+            expire_leases(server, replica),
             sweep(server),
             add_members(server, replica)
         );
@@ -100,7 +100,7 @@ fn is_crowded(server: &Server) -> bool {
     summary.swept >= summary.compacted && waste > headroom.max(WASTE_BYTES_IF_FULL)
 }
 
-async fn expire_leases(server: &Server) {
+async fn expire_leases(server: &Server, replica: &StoredReplica<Disk>) {
     // The outage began before this member noticed it, and clients need time to reconnect.
     sleep(3 * server.config.election_timeout).await;
     loop {
@@ -108,6 +108,9 @@ async fn expire_leases(server: &Server) {
             let deadlines = server.shared.deadlines.lock();
             (deadlines.due(server.shared.now()).take(EXPIRIES_MAX)).collect()
         };
+        if !due.is_empty() {
+            replica.log().wait_for_earlier_callers().await;
+        }
         let results = join_all(due.iter().map(|it| server.apply(Kind::Expire(*it)))).await;
         let result: Reply<Vec<_>> = results.into_iter().collect();
         if due.len() < EXPIRIES_MAX || result.is_err() {

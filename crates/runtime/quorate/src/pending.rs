@@ -16,6 +16,9 @@ use tokio::sync::{Notify, oneshot};
 /// The shortest time between two warnings about a limit.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
+/// The time for which the reason of a refusal can be looked up.
+const REFUSAL_KEPT: Duration = Duration::from_secs(1);
+
 /// Pending requests, each identified by an `R` and answered by an `A`.
 #[derive(Debug)]
 pub struct Pending<R, A> {
@@ -41,6 +44,7 @@ struct Waiting<R, A> {
     stopped: bool,
     /// When the log last named a limit that was reached.
     warned_at: Option<Instant>,
+    refusal: Option<(Full, Instant)>,
     /// See [`Pending::set_paused`].
     is_paused: bool,
     /// Whether [`Pending::remind`] will be called again.
@@ -89,6 +93,17 @@ pub enum Rejected {
     Stopped,
 }
 
+/// The limit that has refused a request. The released errors have no field for it.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Full {
+    #[error("at most {0} requests may be pending")]
+    Requests(usize),
+    #[error("at most {0} bytes may be pending")]
+    Bytes(usize),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
 impl<R: Eq + Hash, A> Pending<R, A> {
     /// Room for `limit` requests, and for `limit_bytes` of their contents.
     pub fn new(limit: usize, limit_bytes: usize) -> Self {
@@ -100,6 +115,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 bytes: 0,
                 stopped: false,
                 warned_at: None,
+                refusal: None,
                 is_paused: false,
                 has_reminders: false,
             }),
@@ -138,6 +154,8 @@ impl<R: Eq + Hash, A> Pending<R, A> {
             return Err(Rejected::Stopped);
         }
         if waiting.is_paused {
+            let why = Full::Other("the group is new, and does not have its members yet");
+            waiting.refusal = Some((why, Instant::now()));
             return Err(Rejected::Busy);
         }
         // One beyond the limit still has to get through when it is alone.
@@ -153,10 +171,10 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 (earlier.answer, earlier.reminder) = (sender, reminder);
                 Ok(Entered { answer, new: false })
             }
-            Entry::Vacant(_) if is_full => Err(match too_long {
-                true => busy(&mut waiting.warned_at, self.limit_bytes, "bytes"),
-                false => busy(&mut waiting.warned_at, self.limit, "requests"),
-            }),
+            Entry::Vacant(_) if is_full => Err(waiting.refuse(match too_long {
+                true => Full::Bytes(self.limit_bytes),
+                false => Full::Requests(self.limit),
+            })),
             Entry::Vacant(place) => {
                 place.insert(Caller {
                     answer: sender,
@@ -217,9 +235,21 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     pub(crate) fn check_reserve(&self) -> Result<(), Rejected> {
         let (mut waiting, most) = (self.waiting.lock(), self.limit - self.limit / 8);
         match waiting.requests.len() > most {
-            true => Err(busy(&mut waiting.warned_at, most, "requests")),
+            true => Err(waiting.refuse(Full::Requests(most))),
             false => Ok(()),
         }
+    }
+
+    /// Records and logs a refusal by a limit outside of this map.
+    #[cold]
+    pub(crate) fn refuse(&self, full: Full) -> Rejected {
+        self.waiting.lock().refuse(full)
+    }
+
+    /// The reason of the latest refusal, if that is recent.
+    pub(crate) fn latest_refusal(&self) -> Option<Full> {
+        let (full, at) = self.waiting.lock().refusal?;
+        (at.elapsed() < REFUSAL_KEPT).then_some(full)
     }
 
     /// While `is_paused`, rejects all requests as busy.
@@ -304,17 +334,18 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     }
 }
 
-/// Logs which limit has refused a request. The released errors have no field for it.
-#[cold]
-fn busy(warned_at: &mut Option<Instant>, limit: usize, unit: &str) -> Rejected {
-    if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
-        *warned_at = Some(Instant::now());
-        tracing::warn!("requests are refused, because at most {limit} {unit} may be pending");
-    }
-    Rejected::Busy
-}
-
 impl<R: Eq + Hash, A> Waiting<R, A> {
+    #[cold]
+    fn refuse(&mut self, full: Full) -> Rejected {
+        let now = Instant::now();
+        self.refusal = Some((full, now));
+        if self.warned_at.is_none_or(|at| now - at >= WARN_EVERY) {
+            self.warned_at = Some(now);
+            tracing::warn!("requests are refused, because {full}");
+        }
+        Rejected::Busy
+    }
+
     fn take(&mut self, request: &R) -> Option<oneshot::Sender<A>> {
         let caller = self.requests.remove(request)?;
         self.bytes = self.bytes.saturating_sub(caller.bytes);

@@ -69,13 +69,11 @@ fn a_member_that_cannot_commit_fails_its_requests_in_time_to_keep_a_lease() {
 
 #[uses_simulation]
 #[test]
-fn an_expiry_does_not_overtake_a_keep_alive_that_waits_behind_another() {
+fn an_expiry_does_not_overtake_a_keep_alive_that_waits_behind_another_and_opens_a_session() {
     simulate(1, async || {
         let host = |member| Host::named(&format!("m{member}"));
         let mut members = [1, 2, 3].map(|it| host(it).run(|| start(it, 3, &[])));
         let follower = Client(Client(1, "").leader().await % 3 + 1, "");
-        // These writes leave two idle sessions for the keep-alives.
-        tokio::join!(follower.put("a", ""), follower.put("b", ""));
         for (id, ttl) in [(1, 60), (2, 6)] {
             let lease = json!({ "ID": id, "TTL": ttl });
             follower.call("lease/grant", lease).await;

@@ -4,8 +4,10 @@
 //! that is behind therefore keeps only about a second of work in its log. Other commands wait here, and leave when their
 //! callers give up. All commands use this one queue, so the tick of a timer cannot overtake the renewal of a lease.
 //!
-//! A follower forwards its commands at once, because the leader can order only the commands that it knows. A queued command is
-//! also [pending](crate::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
+//! A queued command is also [pending](crate::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
+//!
+//! A follower forwards its commands at once, because the leader can order only the commands that it knows. The exception is a
+//! follower that is far behind while its callers give up: the leader does not slow down for it, so it delays them itself.
 
 use super::SubmitError;
 use super::engine::{Engine, EngineHandle};
@@ -15,8 +17,7 @@ use crate::{NodeId, StateMachine};
 use parking_lot::Mutex;
 use quorate_raft::{Command, Request};
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -28,7 +29,7 @@ const COMMIT_TURNS: u128 = 4;
 
 /// A follower repeats a forwarded command while its caller waits. A command counts as abandoned after this many repetitions
 /// are missing, because a member of release 0.8 or earlier does not withdraw it.
-const MISSED_REPETITIONS: u32 = 3;
+pub(super) const MISSED_REPETITIONS: u32 = 3;
 
 /// So many other commands must have entered the log too, because one long command can keep a member from sending or receiving.
 const MISSED_COMMANDS: u64 = 8;
@@ -38,6 +39,8 @@ pub(super) struct Backlog<S: StateMachine> {
     /// False while commands can skip `queue`, which is then empty. It changes under that lock.
     is_behind: AtomicBool,
     queue: Mutex<Queue<S>>,
+    /// The entries of a store's log that have not reached the store yet.
+    in_transit: AtomicU64,
     /// The machine, and the time between two repetitions of a forwarded command.
     engine: OnceLock<(Weak<dyn Engine<S>>, Duration)>,
 }
@@ -56,8 +59,11 @@ struct Queue<S: StateMachine> {
     room: u64,
     /// Whether a store's limits on bytes are reached.
     is_closed: bool,
-    /// The ends of the first and the latest batch of the latest time in which the replica was behind.
-    behind: Range<Instant>,
+    /// The commands that were applied while the replica was behind, and those that the latest batch has left.
+    applied: u64,
+    left: u64,
+    /// A follower forwards new commands once `applied` has reached this number.
+    forwarding_turn: u64,
 }
 
 struct Queued<S: StateMachine> {
@@ -72,7 +78,6 @@ struct Queued<S: StateMachine> {
 
 impl<S: StateMachine> Backlog<S> {
     pub(super) fn new() -> Self {
-        let now = Instant::now();
         let queue = Queue {
             order: BTreeMap::new(),
             commands: HashMap::new(),
@@ -82,11 +87,14 @@ impl<S: StateMachine> Backlog<S> {
             window: u64::MAX,
             room: u64::MAX,
             is_closed: false,
-            behind: now..now,
+            applied: 0,
+            left: 0,
+            forwarding_turn: 0,
         };
         Backlog {
             is_behind: AtomicBool::new(false),
             queue: Mutex::new(queue),
+            in_transit: AtomicU64::new(0),
             engine: OnceLock::new(),
         }
     }
@@ -103,10 +111,32 @@ impl<S: StateMachine> Shared<S> {
         self.backlog.is_behind.load(Relaxed)
     }
 
-    /// The time that followers and observers may still need for the slow commands that this member has applied.
-    pub(super) fn follower_lag(&self) -> Duration {
-        let Range { start, end } = self.backlog.queue.lock().behind;
-        (end - start).min(LOG_TIME).saturating_sub(end.elapsed())
+    /// The time for which slow commands can occupy the thread of an observer or a follower, whose callers send nothing meanwhile.
+    pub(super) fn blocking_time(&self) -> Duration {
+        match self.backlog.queue.lock().window {
+            u64::MAX => Duration::ZERO,
+            _ => 2 * LOG_TIME,
+        }
+    }
+
+    /// Notes that a caller at this follower has given up a command that may be in the log. If that log has much more work than
+    /// a leader would put there, further commands wait until the excess is applied.
+    pub(super) fn note_abandoned(&self) {
+        let queue = &mut *self.backlog.queue.lock();
+        let excess = queue.left.saturating_sub(queue.window.saturating_mul(2));
+        queue.forwarding_turn = queue.applied + excess;
+    }
+
+    /// The argument of [`Shared::may_forward`] for a new caller. It is fixed, so that later commands cannot starve that caller.
+    pub(super) fn forwarding_turn(&self) -> u64 {
+        self.backlog.queue.lock().forwarding_turn
+    }
+
+    /// Whether a command may go to the leader's queue.
+    pub(super) fn may_forward(&self, turn: u64) -> bool {
+        let queue = self.backlog.queue.lock();
+        let has_room = !queue.is_closed && queue.applied >= turn.min(queue.forwarding_turn);
+        has_room || self.leader() == Some(self.id)
     }
 
     /// Queues the pending `command` of a caller at the member `from`, or returns it if it need not wait. A repetition keeps the
@@ -187,12 +217,23 @@ impl<S: StateMachine> Shared<S> {
         }
     }
 
+    /// Notes the end of the log of a store. Entries that wait for their commit count against the window too, or a stall of
+    /// commits would look as if the store had caught up.
+    pub(super) fn note_log(&self, last: u64, is_store_idle: &dyn Fn() -> bool) {
+        let in_transit = last.saturating_sub(self.applied().0);
+        self.backlog.in_transit.store(in_transit, Relaxed);
+        // Not every entry leads to a batch.
+        if self.is_behind() && is_store_idle() {
+            self.resize_window(0, 0, Duration::ZERO);
+        }
+    }
+
     fn resize_window(&self, applied: u64, left: u64, overrun: Duration) {
         let queue = &mut *self.backlog.queue.lock();
-        queue.behind.end = Instant::now();
-        if !self.is_behind() {
-            queue.behind.start = queue.behind.end;
-        }
+        // Entries without a command stay in transit until the next command, but are not pending.
+        let submitted = self.waiting.len().saturating_sub(queue.order.len()) as u64;
+        let left = left + self.backlog.in_transit.load(Relaxed).min(submitted);
+        (queue.applied, queue.left) = (queue.applied + applied, left);
         let pace = overrun / u32::try_from(applied.max(1)).unwrap_or(u32::MAX);
         // One slow batch limits nothing, because the process may only have been paused.
         let lasting_pace = std::mem::replace(&mut queue.pace, pace).min(pace);
@@ -206,6 +247,9 @@ impl<S: StateMachine> Shared<S> {
             // Quick commands double the window with each commit.
             false => queue.window.saturating_add(applied).min(most),
         };
+        if queue.window == u64::MAX {
+            queue.forwarding_turn = 0;
+        }
         queue.room = queue.window.saturating_sub(left);
         self.admit(queue);
     }

@@ -204,9 +204,9 @@ pub enum RequestError {
         leader: NodeId,
     },
     /// Too many requests or bytes are pending, a store was busy for too long, or a new group does not have its members yet. The
-    /// request had no effect and will have none.
+    /// request had no effect and will have none. [`Replica::why_busy`](crate::Replica::why_busy) names the limit.
     #[error(
-        "too many pending requests: the queue is full (max_waiting, max_waiting_bytes, max_sessions), a store had no room within max_wait, or the group is still starting"
+        "too many pending requests: the queue is full (max_waiting, max_waiting_bytes, max_sessions), a store was busy for too long (max_wait, max_reads), or the group is still starting; `why_busy` names the limit"
     )]
     Busy,
     /// The command is too long to be replicated. It had no effect and will have none.

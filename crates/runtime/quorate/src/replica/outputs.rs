@@ -5,6 +5,7 @@
 
 mod pacing;
 
+use crate::pending::Full;
 use crate::replica::backlog::Backlog;
 use crate::replica::engine::Engine;
 use crate::replica::integrity::store_lags::StoreLags;
@@ -159,7 +160,10 @@ impl<S: StateMachine> Shared<S> {
             self.has_later_write.store(true, Ordering::Relaxed);
         }
         engine.try_submit(command).map_err(|error| match error {
-            TrySubmitError::Full => SubmitError::Busy,
+            TrySubmitError::Full => {
+                let full = Full::Other("the protocol's inbox is full, as when the disk is slow");
+                self.waiting.refuse(full).into()
+            }
             TrySubmitError::Closed(_) => SubmitError::Stopped,
         })
     }

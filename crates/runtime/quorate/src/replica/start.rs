@@ -37,6 +37,8 @@ pub(super) struct StoreHooks<S: StateMachine, M: Machine> {
     /// Sees each output first, and returns it unless it concerns the store alone.
     pub(super) observe: Box<dyn FnMut(Output<S>) -> Option<Output<S>> + Send>,
     pub(super) filter: Filter<M>,
+    /// Whether no command waits for the store.
+    pub(super) is_idle: Box<dyn Fn() -> bool + Send>,
     /// Compares the stores, in place of the protocol's own state.
     pub(super) checksums: Checksums,
     /// The store's versions, in place of those of the protocol's own state.
@@ -146,14 +148,16 @@ where
         });
         let checksums = hooks.as_ref().map(|it| it.checksums.clone());
         let has_store = hooks.is_some();
-        let (mut observe, filter, versions) = match hooks {
+        let (mut observe, is_store_idle, filter, versions) = match hooks {
             Some(hooks) => {
                 growth.disable();
-                (Some(hooks.observe), hooks.filter, hooks.versions)
+                let is_idle = Some(hooks.is_idle);
+                (Some(hooks.observe), is_idle, hooks.filter, hooks.versions)
             }
             None => {
                 let versions = Versions::open(node, group, S::version())?;
-                (None, versions::filter::<S, M>(versions.clone()), versions)
+                let filter = versions::filter::<S, M>(versions.clone());
+                (None, None, filter, versions)
             }
         };
         let (origin, has_leases) = (Origin::of(node, group), config.promise_ticks > 0);
@@ -180,14 +184,15 @@ where
         if BUILT_IN.contains(&M::NAME) {
             handle.observe_steps(shared.spans.observer::<S, M>(shared.members()));
         }
-        if !has_store {
-            let (shared, mut before) = (shared.clone(), 0);
-            handle.observe_turns(move |machine, overrun| {
-                let (commit, last) = (machine.commit().0, machine.last_index().0);
-                let applied = commit.saturating_sub(std::mem::replace(&mut before, commit));
-                shared.note_batch(applied, last.saturating_sub(commit), overrun);
-            });
-        }
+        let (observer, mut before) = (shared.clone(), 0);
+        handle.observe_turns(move |machine, overrun| {
+            let (commit, last) = (machine.commit().0, machine.last_index().0);
+            let applied = commit.saturating_sub(std::mem::replace(&mut before, commit));
+            match &is_store_idle {
+                Some(is_idle) => observer.note_log(last, is_idle),
+                None => observer.note_batch(applied, last.saturating_sub(commit), overrun),
+            }
+        });
         let raft = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>();
         let raft = raft.filter(|_| M::NAME == RAFT).cloned();
         let may_rest = raft.as_ref().filter(|_| !has_leases);

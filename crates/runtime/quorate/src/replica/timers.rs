@@ -34,11 +34,7 @@ trait Timed: Send + Sync {
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>>;
 
-    /// Lets the callers go first that have to open a session before they can submit their command. The log of a store does not
-    /// need this, because it opens sessions without waiting for the store.
-    fn wait_for_new_sessions(&self) -> Boxed<'_, Result<(), RequestError>> {
-        Box::pin(async { Ok(()) })
-    }
+    fn wait_for_earlier_callers(&self) -> Boxed<'_, ()>;
 }
 
 struct Bound<R, State, K: Ord, Command> {
@@ -72,19 +68,8 @@ where
         Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
     }
 
-    fn wait_for_new_sessions(&self) -> Boxed<'_, Result<(), RequestError>> {
-        let (shared, engine) = (&self.replica.0.shared, &self.replica.0.engine);
-        Box::pin(async {
-            if shared.is_behind() {
-                let reached = engine.reach(self.replica.last_entry().await?).await;
-                reached.map_err(|_| RequestError::Stopped)?;
-            }
-            let lag = shared.follower_lag();
-            if !lag.is_zero() {
-                sleep(lag).await;
-            }
-            Ok(())
-        })
+    fn wait_for_earlier_callers(&self) -> Boxed<'_, ()> {
+        Box::pin(self.replica.wait_for_earlier_callers())
     }
 }
 
@@ -107,6 +92,10 @@ impl<S: Store, K: Ord + 'static> Timed for Bound<StoredReplica<S>, S::Reader, K,
         let command = (self.command)(tick);
         let outcome = self.replica.apply_in(session, sequence, command);
         Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
+    }
+
+    fn wait_for_earlier_callers(&self) -> Boxed<'_, ()> {
+        Box::pin(self.replica.log().wait_for_earlier_callers())
     }
 }
 
@@ -177,13 +166,13 @@ async fn step(
     let seen = replica.outlook(Box::new(|_| true)).await?;
     ticker.observe(seen, began.elapsed());
     if let Some(tick) = ticker.tick(began.elapsed()) {
+        if ticker.fires(&tick) {
+            replica.wait_for_earlier_callers().await;
+        }
         let (id, sequence) = match *session {
             Some(latest) => latest,
             None => (replica.new_session().await?, 0),
         };
-        if ticker.fires(&tick) {
-            replica.wait_for_new_sessions().await?;
-        }
         if !replica
             .submit(*session.insert((id, sequence + 1)), tick)
             .await?

@@ -1,5 +1,6 @@
 //! Replicas whose callers submit more than they can apply.
 
+mod followers;
 mod leases;
 mod worker;
 
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use worker::{Caller, Command, SECOND, at_once, in_memory, observe, roles};
+use worker::{Caller, Command, SECOND, at_once, in_memory, in_stores, observe, roles};
 
 /// Starts 100 callers that give each call up after 100 ms, and call again until `end`. None may be refused.
 fn impatient_callers<F, T>(
@@ -159,6 +160,47 @@ fn a_full_queue_refuses_commands_but_no_queries_or_sessions() {
 
 #[uses_simulation]
 #[test]
+fn a_member_names_the_limit_that_has_refused_a_request() {
+    simulate(1, async || {
+        let tuning = Tuning {
+            max_waiting: 2,
+            ..Tuning::default()
+        };
+        let cluster = in_memory(tuning).await;
+        let (leader, follower) = roles(&cluster).await;
+        let [near, far] = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        for caller in [&near, &far] {
+            at_once(caller, 2, 0).join_all().await;
+        }
+        cluster
+            .ids()
+            .into_iter()
+            .for_each(|id| cluster.slow_disk(id, SECOND / 4));
+        let waiting = at_once(&near, 2, 0);
+        sleep(SECOND / 20).await;
+        let why = |id| cluster[id].why_busy().unwrap_or_default();
+        assert_eq!(
+            near.apply(Command::Work { ms: 0 }).await,
+            Err(RequestError::Busy)
+        );
+        assert!(why(leader).contains("max_sessions"), "{}", why(leader));
+        assert_eq!(
+            far.apply(Command::Work { ms: 0 }).await,
+            Err(RequestError::Busy)
+        );
+        assert_eq!(why(follower), "the leader is busy; its log names the limit");
+        assert_eq!(
+            why(leader),
+            "at most 2 requests may be pending; raise max_waiting"
+        );
+        waiting.join_all().await;
+        sleep(SECOND).await;
+        assert_eq!(why(leader), "");
+    });
+}
+
+#[uses_simulation]
+#[test]
 fn queued_commands_are_applied_once_by_the_next_leader() {
     simulate(1, async || {
         let cluster = in_memory(Tuning::default()).await;
@@ -220,5 +262,29 @@ fn waiting_callers_enter_a_slow_store_only_as_it_has_room() {
         }
         let applied = replica.query_local(|it| it.state.numbers.len()).await;
         assert!((100..300).contains(&applied.unwrap()), "callers still wait");
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_stall_of_commits_does_not_empty_the_queue_into_a_slow_store() {
+    simulate(1, async || {
+        let (cluster, leader, _) = in_stores(StoreOptions::default()).await;
+        let caller = Caller::of_store(&cluster[leader]);
+        at_once(&caller, 220, 0).join_all().await;
+        let first = at_once(&caller, 10, 100);
+        sleep(SECOND / 2).await;
+        let queued = at_once(&caller, 200, 100);
+        first.join_all().await;
+        for (delay, time) in [(Duration::MAX, 2 * SECOND), (Duration::ZERO, SECOND)] {
+            cluster
+                .ids()
+                .into_iter()
+                .for_each(|id| cluster.slow_disk(id, delay));
+            sleep(time).await;
+        }
+        drop(queued);
+        let quick = caller.apply(Command::Work { ms: 0 });
+        assert_eq!(timeout(3 * SECOND, quick).await, Ok(Ok(())));
     });
 }

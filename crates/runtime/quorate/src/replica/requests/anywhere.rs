@@ -1,9 +1,11 @@
 //! Commands and queries that any member takes, whichever of them leads.
 
+use crate::pending::Full;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Answer;
 use crate::replica::requests::relay::Relay;
 use crate::replica::requests::reminders::{self, Timer};
+use crate::replica::requests::sessions::Lent;
 use crate::replica::spans::{ReadProgress, ReadSpan, error_type};
 use crate::replica::stored::panic_text;
 use crate::replica::{Replica, RequestError, SubmitError, checked_length};
@@ -26,6 +28,9 @@ const QUERIES_MAX: usize = 1024;
 
 /// After evaluating queries for so long, the driver first sends its heartbeats and answers.
 const EVALUATION_MAX: Duration = Duration::from_millis(10);
+
+/// The interval at which a caller that opens a session checks that the present leader has its reservation.
+const RESERVE_EVERY: Duration = Duration::from_millis(100);
 
 /// A query that waits for an answer from this member's state.
 pub(crate) struct Query<S: StateMachine> {
@@ -209,13 +214,32 @@ where
         }
     }
 
+    /// The limit that has made this member refuse a request as [busy](RequestError::Busy) in the last second, as a sentence for
+    /// logs and clients. If there were several, this is the latest.
+    pub fn why_busy(&self) -> Option<String> {
+        Some(match self.0.shared.waiting.latest_refusal()? {
+            full @ Full::Requests(_) => format!("{full}; raise max_waiting"),
+            full @ Full::Bytes(_) => format!("{full}; raise max_waiting_bytes"),
+            Full::Other(why) => why.to_owned(),
+        })
+    }
+
+    #[inline]
+    pub(in crate::replica) fn lend_session(&self) -> Result<Lent<'_>, SubmitError> {
+        let full = Full::Other(
+            "this member has max_waiting callers, or uses its whole share of max_sessions",
+        );
+        let lent = self.0.sessions.lend();
+        lent.map_err(|_| self.0.shared.waiting.refuse(full).into())
+    }
+
     async fn apply_once(
         &self,
         command: S::Command,
         bytes: usize,
         taken: &mut bool,
     ) -> Result<S::Response, SubmitError> {
-        let mut lent = self.0.sessions.lend()?;
+        let mut lent = self.lend_session()?;
         let (session, sequence) = (SessionId(0), 0);
         let mut write = Command::Write {
             session,
@@ -248,7 +272,16 @@ where
     pub(in crate::replica) async fn open(&self) -> Result<SessionId, SubmitError> {
         let nonce = self.0.relay.number();
         let open = Command::Open { nonce };
-        match self.0.relay.settle(&open, 0, &mut false).await? {
+        let (mut reservation, mut taken) = (None, false);
+        let mut opened = pin!(self.0.relay.settle(&open, 0, &mut taken));
+        // A command usually follows, and a timer must not overtake it.
+        let answer = loop {
+            self.0.relay.reserve(&mut reservation);
+            if let Ok(answer) = timeout(RESERVE_EVERY, &mut opened).await {
+                break answer?;
+            }
+        };
+        match answer {
             Answer::Opened(session) => {
                 // This member has applied an entry that was appended after its start.
                 self.0.is_past_start.store(true, Ordering::Release);
@@ -364,7 +397,10 @@ where
             progress: span.progress(),
         });
         let asked = asked.map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => SubmitError::Busy,
+            mpsc::error::TrySendError::Full(_) => {
+                let full = Full::Requests(self.0.queries.max_capacity());
+                self.0.shared.waiting.refuse(full).into()
+            }
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
         });
         let answered = match asked {

@@ -21,8 +21,10 @@
 //! left that release.
 
 mod format;
+mod reservations;
 
 use super::reminders::{Timer, timeout};
+use crate::pending::Full;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::replica::spans::{WriteSpan, error_type};
@@ -36,6 +38,7 @@ use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_replicated::CommandView;
 use quorate_transport::{Inbound, Transport};
+use reservations::{Reservation, Reservations};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -72,6 +75,8 @@ enum Message {
     Refused(Request, Refusal),
     /// The caller of this write has given up, so it need not enter the log. It is not answered.
     Withdrawn(SessionId, u64),
+    /// The caller with this number holds a [reservation](reservations) for `validity` from now on. It is not answered.
+    Reserved { number: u64, validity: Duration },
     /// A request to replace the membership entry at `after`. It is not answered.
     ChangeMembers {
         after: Index,
@@ -101,6 +106,7 @@ struct Inner<S: StateMachine> {
     announced: Arc<AtomicBool>,
     evaluations: AtomicU64,
     followed: mpsc::Sender<Forwarded<S>>,
+    reservations: Reservations,
 }
 
 /// A request of another member, while it waits at this one.
@@ -147,6 +153,7 @@ where
             announced: Arc::default(),
             evaluations: AtomicU64::new(0),
             followed,
+            reservations: Reservations::default(),
         }));
         let transport = &relay.0.transport;
         transport.register(relay.0.group, Arc::new(relay.clone()));
@@ -236,7 +243,10 @@ where
         };
         // The receiver is dropped before the place, which withdraws only a command that nobody awaits.
         let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
-        let mut retrying = None;
+        let (mut retrying, mut reservation) = (None, None);
+        if shared.is_behind() && matches!(place.request, Request::Write { .. }) {
+            Box::pin(self.wait_for_own_backlog(&span, &mut reservation)).await;
+        }
         loop {
             let before = *place.taken;
             let unless_taken = |error| match before {
@@ -257,6 +267,7 @@ where
                     }
                     let entered = match place.enter(bytes, reminder, before) {
                         Err(SubmitError::Busy) if before => {
+                            self.reserve(&mut reservation);
                             Box::pin(sleep(PAUSE)).await;
                             continue;
                         }
@@ -304,11 +315,27 @@ where
             match verdict {
                 Err(SubmitError::NotLeader { .. }) => {}
                 // An earlier leader may have taken the request, so the caller could not repeat it.
-                Err(SubmitError::Busy) if before => {}
+                Err(SubmitError::Busy) if before => self.reserve(&mut reservation),
                 verdict => return verdict.map_err(unless_taken),
             }
             Box::pin(sleep(PAUSE)).await;
         }
+    }
+
+    /// Waits while this follower is far behind with commands whose callers have given up. The leader does not see that.
+    async fn wait_for_own_backlog<'a>(
+        &'a self,
+        span: &WriteSpan,
+        reservation: &mut Option<Box<Reservation<'a, S>>>,
+    ) {
+        let (shared, mut wait) = (&self.0.shared, None);
+        let turn = shared.forwarding_turn();
+        while !shared.may_forward(turn) && shared.leadership().has_changed().is_ok() {
+            wait.get_or_insert_with(|| span.wait_for_backlog());
+            self.reserve(reservation);
+            sleep(PAUSE).await;
+        }
+        wait.iter_mut().for_each(|it| it.failure = None);
     }
 
     /// Waits until a leader is known.
@@ -610,6 +637,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Drop for Place<'_, S> {
             State::Forwarded(leader) => {
                 shared.waiting.forget(&request);
                 if let Request::Write { session, sequence } = request {
+                    shared.note_abandoned();
                     self.relay
                         .send(leader, &Message::Withdrawn(session, sequence));
                 }
@@ -637,7 +665,13 @@ where
             Message::Confirmed { id, applied } => {
                 waiting.answer(&Request::Read { id }, Ok(Answer::Confirmed(applied)));
             }
-            Message::Refused(request, refusal) => waiting.answer(&request, Err(refusal.into())),
+            Message::Refused(request, refusal) => {
+                if refusal == Refusal::Busy {
+                    waiting.refuse(Full::Other("the leader is busy; its log names the limit"));
+                }
+                waiting.answer(&request, Err(refusal.into()));
+            }
+            Message::Reserved { number, validity } => self.0.reservations.set(number, validity),
             Message::Withdrawn(session, sequence) => {
                 (self.0.shared).withdraw(Request::Write { session, sequence }, from);
             }

@@ -4,6 +4,8 @@ use super::Store;
 use super::progress::Progress;
 use super::readers::Readers;
 use super::store::decode_response;
+use crate::pending::Full;
+use crate::replica::observer::OnDrop;
 use crate::spans::{TIMED_OUT, end_as, wait_span};
 use crate::{Index, NodeId, NotReady, RequestError, SessionId};
 use std::sync::Arc;
@@ -83,6 +85,11 @@ impl<S: Store> LocalCopy<S> {
         index: Index,
     ) -> Result<S::Response, RequestError> {
         let unknown = |why| RequestError::Unknown(Some(why));
+        let _caller = OnDrop(|| {
+            if self.progress.applied() < Some(index) {
+                self.progress.with_log(|log| log.note_abandoned());
+            }
+        });
         self.reach(index).await.map_err(unknown)?;
         let kept = self.progress.inspect(|state| {
             if state.rejection.rejected.contains(&index) {
@@ -110,7 +117,11 @@ impl<S: Store> LocalCopy<S> {
     ) -> Result<T, RequestError> {
         self.check_readable().map_err(refusal)?;
         let turn = timeout(self.max_wait, self.readers.turn()).await;
-        let turn = turn.map_err(|_| RequestError::Busy)?;
+        let turn = turn.map_err(|_| {
+            let full = Full::Other("the store has run max_reads other reads for all of max_wait");
+            self.progress.with_log(|log| _ = log.waiting.refuse(full));
+            RequestError::Busy
+        })?;
         let turn = turn.ok_or_else(|| refusal(self.progress.why_stopped()))?;
         let result = turn.run(read).await;
         result.ok_or_else(|| refusal(self.progress.why_stopped()))

@@ -304,6 +304,13 @@ impl Progress {
         inspect(&self.state.lock())
     }
 
+    /// Calls `notify` unless this is the store of an observer.
+    pub(super) fn with_log(&self, notify: impl FnOnce(&Shared<Ordered>)) {
+        if let Some(log) = &self.state.lock().log {
+            notify(log);
+        }
+    }
+
     /// Changes the state, and wakes the thread and the tasks that have work afterwards.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();

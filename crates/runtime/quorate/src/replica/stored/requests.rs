@@ -2,6 +2,7 @@
 
 use super::copy::{LocalCopy, refusal};
 use super::{Encoded, Store, StoreError, StoredReplica, image};
+use crate::pending::Full;
 use crate::replica::outputs::Answer;
 use crate::replica::requests::reminders::{Timer, timeout};
 use crate::replica::spans::ReadSpan;
@@ -50,7 +51,7 @@ impl<S: Store> StoredReplica<S> {
         self.check_log().await?;
         let log = self.log();
         // The session stays lent until its answer is read, because its next command replaces that answer.
-        let mut lent = log.0.sessions.lend().map_err(|it| log.explain(it))?;
+        let mut lent = log.lend_session().map_err(|it| log.explain(it))?;
         loop {
             let Some((session, sequence)) = lent.next() else {
                 lent.fill(Box::pin(self.new_session()).await?);
@@ -131,6 +132,7 @@ impl<S: Store> StoredReplica<S> {
             sequence,
             command: command.clone(),
         };
+        let mut reservation = None;
         let error = loop {
             let settled = {
                 let mut settled = pin!(log.0.relay.settle(&write, command.size_bytes(), taken));
@@ -153,7 +155,10 @@ impl<S: Store> StoredReplica<S> {
                 Some(Ok(_)) => SubmitError::Unknown,
                 Some(Err(error)) => error,
                 None if *taken => break SubmitError::Unknown,
-                None if log.status().leader.is_some() => break SubmitError::Busy,
+                None if log.status().leader.is_some() => {
+                    let full = Full::Other("the store had no room for a command within max_wait");
+                    break log.0.shared.waiting.refuse(full).into();
+                }
                 None => break SubmitError::NotLeader { leader: None },
             };
             // A refusal as busy is reported as unknown after an attempt that may have succeeded.
@@ -161,6 +166,7 @@ impl<S: Store> StoredReplica<S> {
             if !is_busy || began.elapsed() >= copy.max_wait || copy.progress.is_stopping() {
                 break error;
             }
+            log.0.relay.reserve(&mut reservation);
             Box::pin(back_off(PAUSE)).await;
         };
         Err(match (log.explain(error), self.check_store()) {

@@ -325,6 +325,7 @@ fn hooks<M: Consensus<Ordered>>(
     versions: Arc<Versions>,
 ) -> StoreHooks<Ordered, M> {
     let (observed, filtered) = (StopOnDrop(progress.clone()), progress.clone());
+    let asked = progress.clone();
     StoreHooks {
         observe: Box::new(move |output| {
             let StopOnDrop(progress) = &observed;
@@ -342,6 +343,7 @@ fn hooks<M: Consensus<Ordered>>(
         filter: Box::new(move |machine, _, message| {
             filtered.change(|state| state.takes_part() && state.applier.admits(machine, message))
         }),
+        is_idle: Box::new(move || asked.look(|applier| applier.backlog_end().is_none())),
         checksums,
         versions,
     }

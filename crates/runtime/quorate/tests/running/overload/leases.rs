@@ -9,7 +9,7 @@ use quorate::testing::simulate;
 use quorate::{ObserverAccess, Tuning};
 use quorate_test_macros::uses_simulation;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// The lease that nobody renews.
 const DEAD: u8 = u8::MAX;
@@ -51,19 +51,11 @@ fn only_leases_without_renewals_expire_in_memory() {
 #[test]
 fn only_leases_without_renewals_expire_in_a_store() {
     simulate(1, async || {
-        let cluster = in_stores().await;
+        let (cluster, leader, follower) = in_stores(StoreOptions::default()).await;
         for (_, replica) in cluster.running() {
             replica.allow_observers(ObserverAccess::read_write());
         }
-        let leader = cluster.leader().await.unwrap();
-        let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
-        let [near, far] = [leader, follower].map(|id| {
-            let replica = cluster[id].clone();
-            Caller::new(move |command| {
-                let replica = replica.clone();
-                async move { replica.apply(command).await }
-            })
-        });
+        let [near, far] = [leader, follower].map(|id| Caller::of_store(&cluster[id]));
         let (dir, options) = (
             tempfile::tempdir().unwrap(),
             cluster.observer_options(GROUP),
@@ -99,5 +91,58 @@ fn a_timer_waits_for_a_caller_that_has_to_open_a_session() {
         let renewal = cluster[follower].apply_in(session, 1, Command::Set(0, 60 * SECOND));
         renewal.await.unwrap();
         assert_eq!(cluster[leader].state().await.unwrap().0.fired, [0_u8; 0]);
+    });
+}
+
+/// A follower has `sessions` idle sessions. Just before a deadline, commits become slow, and it gets two commands. The second one
+/// renews the lease.
+async fn renew_late_in_a_store(options: StoreOptions, sessions: usize) {
+    let (cluster, leader, follower) = in_stores(options).await;
+    let [near, far] = [leader, follower].map(|id| Caller::of_store(&cluster[id]));
+    at_once(&far, sessions, 0).join_all().await;
+    near.insist(Command::Set(0, 3 * SECOND)).await;
+    sleep(3 * SECOND - SECOND / 20).await;
+    for id in cluster.ids() {
+        cluster.slow_disk(id, SECOND / 2);
+    }
+    let (work, renewal) = (Command::Work { ms: 0 }, Command::Set(0, 60 * SECOND));
+    let applied = tokio::join!(biased; far.apply(work), far.apply(renewal));
+    assert_eq!(applied, (Ok(()), Ok(())));
+    let fired = cluster[leader].query(|it| it.state.fired.clone()).await;
+    assert_eq!(fired, Ok(vec![]));
+}
+
+#[uses_simulation]
+#[test]
+fn the_timer_of_a_store_waits_for_a_caller_that_has_to_open_a_session() {
+    simulate(1, async || {
+        renew_late_in_a_store(StoreOptions::default(), 0).await;
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn the_timer_of_a_store_waits_for_a_caller_that_has_found_the_queue_full() {
+    simulate(1, async || {
+        let mut options = StoreOptions::default();
+        options.tuning.max_waiting_bytes = 1;
+        renew_late_in_a_store(options, 2).await;
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_timer_fires_soon_after_the_member_of_a_waiting_caller_is_lost() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let [near, far] = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        near.insist(Command::Set(0, SECOND)).await;
+        cluster.delay(leader, follower, SECOND / 3);
+        let _opening = at_once(&far, 1, 0);
+        sleep(SECOND / 2).await;
+        cluster.isolate(follower);
+        let fired = cluster[leader].wait_for(|state| state.fired.first().copied());
+        assert_eq!(timeout(4 * SECOND, fired).await, Ok(Ok(0)));
     });
 }

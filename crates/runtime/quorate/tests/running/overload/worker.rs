@@ -9,6 +9,7 @@ use quorate::{
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +24,34 @@ pub(super) struct Worker {
     pub(super) timers: Timers<u8>,
     pub(super) fired: Vec<u8>,
     pub(super) worked_ms: u64,
+    #[serde(skip)]
+    member: Member,
+}
+
+/// The member that has this copy of the state. Checksums leave it out.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Member(Option<NodeId>);
+
+impl Hash for Member {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Worker {
+    fn at(member: NodeId) -> Self {
+        Worker {
+            member: Member(Some(member)),
+            ..Worker::default()
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum Command {
-    Work { ms: u64 },
+    Work {
+        ms: u64,
+    },
+    /// A command that is slow at one member only.
+    WorkAt(NodeId, Duration),
     Set(u8, Duration),
     Tick(Tick),
 }
@@ -46,6 +70,10 @@ impl StateMachine for Worker {
                 std::thread::sleep(Duration::from_millis(ms));
                 self.worked_ms += ms;
             }
+            Command::WorkAt(member, time) if self.member.0 == Some(member) => {
+                std::thread::sleep(time)
+            }
+            Command::WorkAt(..) => {}
             Command::Set(key, delay) => self.timers.set(key, delay),
             Command::Tick(tick) => self.fired.extend(self.timers.advance(tick)),
         }
@@ -111,7 +139,7 @@ impl Store for Tables {
 
 pub(super) async fn in_memory(tuning: Tuning) -> Cluster<Replica<Worker>> {
     let cluster = Cluster::start(3, move |node, _| {
-        let replica = Replica::start(node, GROUP, tuning.clone(), Worker::default())?;
+        let replica = Replica::start(node, GROUP, tuning.clone(), Worker::at(node.id()))?;
         replica.run_timers(|state| &state.timers, Command::Tick);
         replica.allow_observers(ObserverAccess::read_write())?;
         Ok(replica)
@@ -119,14 +147,23 @@ pub(super) async fn in_memory(tuning: Tuning) -> Cluster<Replica<Worker>> {
     cluster.await.unwrap()
 }
 
-pub(super) async fn in_stores() -> Cluster<StoredReplica<Tables>> {
-    let cluster = Cluster::start(3, |node, _| {
-        let replica =
-            StoredReplica::start(node, GROUP, StoreOptions::default(), Tables::default())?;
+/// Returns the cluster, its leader and a follower.
+pub(super) async fn in_stores(
+    options: StoreOptions,
+) -> (Cluster<StoredReplica<Tables>>, NodeId, NodeId) {
+    let cluster = Cluster::start(3, move |node, _| {
+        let tables = Tables {
+            state: Worker::at(node.id()),
+            ..Tables::default()
+        };
+        let replica = StoredReplica::start(node, GROUP, options.clone(), tables)?;
         replica.run_timers(|it| &it.state.timers, Command::Tick);
         Ok(replica)
     });
-    cluster.await.unwrap()
+    let cluster = cluster.await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+    (cluster, leader, follower)
 }
 
 /// The leader and a follower.
@@ -159,6 +196,14 @@ impl Caller {
     }
 
     pub(super) fn of(replica: &Replica<Worker>) -> Self {
+        let replica = replica.clone();
+        Caller::new(move |command| {
+            let replica = replica.clone();
+            async move { replica.apply(command).await }
+        })
+    }
+
+    pub(super) fn of_store(replica: &StoredReplica<Tables>) -> Self {
         let replica = replica.clone();
         Caller::new(move |command| {
             let replica = replica.clone();

@@ -8,6 +8,7 @@ use crate::{Bytes, BytesMut, Index, Malformed, NodeId, SessionId};
 use prost::Oneof;
 use quorate_raft::{Refusal, Request as Named};
 use quorate_wire::protobuf::{missing, read, write};
+use std::time::Duration;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Relayed {
@@ -27,6 +28,17 @@ struct Relayed {
     /// The other fields then confirm a read that nobody has, so members of release 0.8 and earlier ignore the message.
     #[prost(message, optional, tag = "10")]
     withdrawn: Option<Write>,
+    /// Older members ignore this message in the same way.
+    #[prost(message, optional, tag = "11")]
+    reserved: Option<Reserved>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Reserved {
+    #[prost(uint64, tag = "1")]
+    number: u64,
+    #[prost(uint32, tag = "2")]
+    validity_ms: u32,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -72,6 +84,11 @@ enum Answer {
 
 impl Message {
     pub(super) fn encode(&self, out: &mut BytesMut) {
+        let ignorable = || Relayed {
+            request: Some(Request::Read(u64::MAX)),
+            answer: Some(Answer::Confirmed(0)),
+            ..Relayed::default()
+        };
         let (named, content, answer) = match self {
             Message::Request(request, content, _) => (*request, content.clone(), None),
             Message::Confirmed { id, applied } => {
@@ -83,12 +100,17 @@ impl Message {
                 (*request, Bytes::new(), Some(Answer::Refused(is_busy)))
             }
             &Message::Withdrawn(SessionId(session), sequence) => {
-                let relayed = Relayed {
-                    request: Some(Request::Read(u64::MAX)),
-                    answer: Some(Answer::Confirmed(0)),
-                    withdrawn: Some(Write { session, sequence }),
-                    ..Relayed::default()
-                };
+                let mut relayed = ignorable();
+                relayed.withdrawn = Some(Write { session, sequence });
+                return write(&relayed, out);
+            }
+            &Message::Reserved { number, validity } => {
+                let validity_ms = u32::try_from(validity.as_millis()).unwrap_or(u32::MAX);
+                let mut relayed = ignorable();
+                relayed.reserved = Some(Reserved {
+                    number,
+                    validity_ms,
+                });
                 return write(&relayed, out);
             }
             Message::ChangeMembers {
@@ -129,6 +151,7 @@ impl Message {
             traceparent: context.traceparent.into(),
             tracestate: context.tracestate.into(),
             withdrawn: None,
+            reserved: None,
         };
         write(&relayed, out);
     }
@@ -137,6 +160,10 @@ impl Message {
         let relayed: Relayed = read(bytes)?;
         if let Some(Write { session, sequence }) = relayed.withdrawn {
             return Ok(Message::Withdrawn(SessionId(session), sequence));
+        }
+        if let Some(it) = relayed.reserved {
+            let (number, validity) = (it.number, Duration::from_millis(it.validity_ms.into()));
+            return Ok(Message::Reserved { number, validity });
         }
         let request = match relayed.request.ok_or_else(|| missing("a request"))? {
             Request::Open(nonce) => Named::Open { nonce },
@@ -180,6 +207,14 @@ impl Message {
 mod tests {
     use super::*;
 
+    const SINCE_0_9: [Message; 2] = [
+        Message::Withdrawn(SessionId(7), 1),
+        Message::Reserved {
+            number: 7,
+            validity: Duration::from_secs(3),
+        },
+    ];
+
     #[test]
     fn messages_come_back() {
         let requests = [
@@ -208,7 +243,7 @@ mod tests {
             voters: vec![NodeId(1), NodeId(4)],
             context: Bytes::from_static(b"roster"),
         };
-        let others = [confirmed, change, Message::Withdrawn(SessionId(7), 1)];
+        let others = [confirmed, change].into_iter().chain(SINCE_0_9);
         for message in requests.into_iter().flat_map(of).chain(others) {
             let mut bytes = BytesMut::new();
             message.encode(&mut bytes);
@@ -217,18 +252,20 @@ mod tests {
     }
 
     #[test]
-    fn older_members_read_a_withdrawal_as_the_confirmation_of_an_unused_read() {
-        let mut bytes = BytesMut::new();
-        Message::Withdrawn(SessionId(7), 1).encode(&mut bytes);
-        let mut known: Relayed = read(bytes.freeze()).unwrap();
-        known.withdrawn = None;
-        let mut bytes = BytesMut::new();
-        write(&known, &mut bytes);
-        let (id, applied) = (u64::MAX, Index(0));
-        assert_eq!(
-            Message::decode(bytes.freeze()),
-            Ok(Message::Confirmed { id, applied })
-        );
+    fn older_members_read_newer_messages_as_the_confirmation_of_an_unused_read() {
+        for message in SINCE_0_9 {
+            let mut bytes = BytesMut::new();
+            message.encode(&mut bytes);
+            let mut known: Relayed = read(bytes.freeze()).unwrap();
+            (known.withdrawn, known.reserved) = (None, None);
+            let mut bytes = BytesMut::new();
+            write(&known, &mut bytes);
+            let (id, applied) = (u64::MAX, Index(0));
+            assert_eq!(
+                Message::decode(bytes.freeze()),
+                Ok(Message::Confirmed { id, applied })
+            );
+        }
     }
 
     #[test]
