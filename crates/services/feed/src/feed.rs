@@ -123,7 +123,7 @@ pub enum PublishError {
     #[error("this member does not publish: it has left, is about to leave, or has not joined yet")]
     Away,
     /// The queue of waiting requests is full. Nothing happened.
-    #[error("too many pending requests")]
+    #[error("too many pending requests (see the feed's max_waiting and max_waiting_bytes)")]
     Busy,
     /// The window is full: 65 536 of this member's messages, or 16 MiB of them, have not reached all members or are still
     /// retained here. Nothing happened.

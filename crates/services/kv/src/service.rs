@@ -236,7 +236,11 @@ impl KvService {
             }
             SubmitError::NotLeader { leader } => self.address(leader),
             SubmitError::Stopped => String::new(),
-            SubmitError::Busy => return Status::resource_exhausted(error.to_string()),
+            SubmitError::Busy => {
+                let why = self.replica.why_busy();
+                let text = why.map(|why| format!("too many pending requests: {why}"));
+                return Status::resource_exhausted(text.unwrap_or_else(|| error.to_string()));
+            }
             SubmitError::Unknown => return Status::aborted(error.to_string()),
         };
         elsewhere(error.to_string(), &leader)

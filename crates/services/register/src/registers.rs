@@ -55,7 +55,11 @@ pub enum RegisterError {
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// The queue of waiting requests is full. The request had no effect and will have none.
-    #[error("too many pending requests")]
+    #[error(
+        "too many pending requests: a member takes {} at a time, with at most {} bytes",
+        WAITING_MAX,
+        WAITING_BYTES_MAX
+    )]
     Busy,
     /// The register is new, and the member has reached its limit of registers. The request had no effect and will have
     /// none.

@@ -4,6 +4,7 @@
 
 mod counts;
 mod levels;
+mod overload;
 mod pipeline;
 mod snapshots;
 mod support;
