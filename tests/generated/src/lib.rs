@@ -1,4 +1,7 @@
 //! The code for `peer.proto` is committed, so that a service which embeds Quorate builds no protobuf compiler.
+//!
+//! A build script would add the 24 packages of that compiler to every embedded service. A test compares the committed file with
+//! the compiler's output. The built-in services still generate their code in build scripts.
 
 #![cfg(test)]
 

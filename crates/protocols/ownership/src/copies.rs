@@ -6,6 +6,10 @@
 //!
 //! The reports are not in the table. All stores delete their oldest traces continually, so a store is short only in
 //! comparison with another one, and that changes without any decision.
+//!
+//! A stock says how far back a store has deleted nothing, and in which slots it has found traces damaged or missing. An entry
+//! in the table for each deletion would close ledgers continually. Also, a store that lacks its oldest hour is still the best
+//! source when the other holder is gone, which a history could not express.
 
 use crate::{Cover, Gap, Period, Slot, Slots, Table};
 use quorate_machine::NodeId;

@@ -46,10 +46,14 @@
 //!
 //! # Implementation
 //!
-//! The files are written by `raft-engine`, chosen by measurement; `docs/internals/storage.md` has the reasons. This
-//! crate adds what it lacks: detection of damage that its recovery would cut away, a sync failure that
-//! is an error and not a panic, a synced directory, a lock that names its holder, and batches that are
-//! read back as slices of one buffer.
+//! The files are written by `raft-engine`, chosen by measurement. It costs no more than a plain file, supports many groups, and
+//! can drop the old batches of one. fjall rewrites all data in the background, and cannot be tested with a failing disk. redb
+//! writes whole pages, which makes a commit too expensive.
+//!
+//! This crate compensates for four faults. The engine truncates the newest file at the first unreadable data, and skips the
+//! files before a gap in their numbers. It panics when a sync fails, and never syncs the directory of its first file. The crate
+//! also adds a lock that names its holder, and batches that are read back as slices of one buffer. The remaining costs are a
+//! longer build, a C compiler, a dependency on protobuf 2, and about 50 bytes of memory for each retained batch.
 //!
 //! The source files, from the API down: `log.rs` is the handle, `writer.rs` the thread, `frame.rs` a batch as bytes,
 //! `retention.rs` what is still needed, `unused.rs` groups without an owner, `unrepaired.rs` those that have lost batches,

@@ -13,6 +13,8 @@
 //! A failed handshake returns a [`HandshakeError`], whose message says how to fix the problem.
 //!
 //! Members speak TLS 1.3 only. Sessions are not resumed: a certificate is checked at every connection.
+//!
+//! Quorate has its own TLS layer, because tonic reads certificates only once. This one can also name a faulty file.
 
 mod authority;
 mod connect;

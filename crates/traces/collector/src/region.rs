@@ -11,6 +11,9 @@
 //! | `call.rs`, `peer.rs`, `serve.rs` | the calls between regions, and their two ends |
 //! | `compare.rs`, `cursors.rs` | finding and sending what the outbox has missed, and how far that has come |
 //! | `nodes.rs` | what the nodes of one region ask each other; status and metrics |
+//!
+//! The origin is in field 391 604 635 of a `ResourceSpans`, which does not change the identity of its spans. It has the
+//! region's name and a version vector, which shows whether two versions were concurrent.
 
 pub(crate) mod call;
 mod compare;

@@ -4,6 +4,9 @@
 //! their spans are stored or delivered.
 //!
 //! Statistics need no clock for each span: a span marks its entry as used, and the next expiry records the time.
+//!
+//! Expiry does not depend on traffic. The record logs and fjall delete a file only when enough new data has arrived. So the
+//! retention task asks the logs every minute, and a quiet store replaces its journal.
 
 use quorate_process::task;
 use std::path::PathBuf;

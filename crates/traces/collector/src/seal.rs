@@ -8,6 +8,13 @@
 //! In a cluster the revisions go into the lane's ledger instead, and from there to the exports and the holders' stores.
 //!
 //! Only one sealer works on a trace, and it owns a token instead of a lock that could expire.
+//!
+//! A late span costs nothing extra at intake, because the store is consulted only when a trace is judged. The judgement covers
+//! stored and new spans, but the revision holds only the new ones. Stored spans are analysed again only if they can change the
+//! result, for example when a parent arrives late.
+//!
+//! Eviction seals a trace early, and later spans amend it, so no eviction loses a span. A revision has at most
+//! `assembly.trace_memory` of spans, because the memory for sealing grows with them. The others wait in assembly.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! Records do not name their protocol, and one protocol's bytes can decode as another's. The file has one line, such as
 //! `1 zab`, for each group that does not use Raft. So a directory that has only ever run Raft has no such file.
+//!
+//! The handshake names the protocol too. A group number for each protocol would also separate their records and messages, but
+//! members with different protocols would then wait for each other without an error.
 
 use super::{GroupFile, Node, identity};
 use crate::{ConsensusError, GroupError, GroupId, StartError};

@@ -2,6 +2,10 @@
 //!
 //! A query runs in rounds. The slots of a node that fails, or that no longer owns them, are divided anew in the next round.
 //! Whatever is still missing in the end becomes a warning, which every API passes on.
+//!
+//! The table may be outdated, so each owner checks that it served its slots before and after the evaluation. Otherwise those
+//! slots are read again, or reported as possibly incomplete. A node answers only from its own data, so queries never wait for
+//! each other in a cycle.
 
 use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};

@@ -19,6 +19,10 @@
 //!
 //! These messages have a group of their own. Members of release 0.1 do not know it, so none are sent before all members have
 //! left that release.
+//!
+//! Forwarding is outside the machine, so Raft remains exactly the checked machine, and responses need no encoding. Sessions
+//! make a command that was sent twice take effect once. Clients of the built-in services find the leader themselves, which
+//! saves the hop.
 
 mod format;
 mod reservations;
