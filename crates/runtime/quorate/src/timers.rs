@@ -184,6 +184,9 @@ impl<K: Ord + Clone> Timers<K> {
     /// One tick can return no key, or several whose deadlines differ. All of them have fired when this call returns, so `cancel`
     /// and `set` in a loop over the keys do not keep a later one out of that loop.
     ///
+    /// If one timer cancels another, as with the idle time and the lifetime of a session, skip a key whose session is gone. If
+    /// one timer sets another again, skip a key for which `contains` is true.
+    ///
     /// A tick that is outdated or repeated has no effect. The time of this call depends on the number of timers that are new or
     /// due, and only logarithmically on the others.
     #[must_use = "these timers have fired, and are not returned again"]
