@@ -11,9 +11,9 @@
 //! with [`Source::answer`], which only reads. Members keep nothing about observers and never wait for them, so an
 //! observer cannot affect a quorum. Committed entries are the same on all members, whichever protocol has chosen them.
 //!
-//! The alternative is a roster entry without a vote, which founding, restores, readiness, upgrades and every majority would
-//! have to skip. It would also need a change of members, which only Raft has. The cost of this design is that members do not
-//! list their observers, and keep no log for them.
+//! An observer is not a member. The alternative is a roster entry without a vote, which founding, restores, readiness, upgrades
+//! and every majority would have to skip. It would also need a change of members, which only Raft has. The cost of this design
+//! is that members do not list their observers, and keep no log for them.
 //!
 //! # Guarantees
 //!

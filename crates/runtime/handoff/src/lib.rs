@@ -20,7 +20,9 @@
 //! [`Waker`](std::task::Waker). So they compile with `--cfg loom`, which replaces their locks and atomics by ones that
 //! try every interleaving and every memory ordering that the language allows; the tests are in
 //! `verification/concurrency`. Queues between tasks that need no more than a queue are tokio's own channels, which its
-//! authors check in the same way. `--cfg loom` also applies to tokio, which then has no networking.
+//! authors check in the same way.
+//!
+//! This is a crate of its own because `--cfg loom` also applies to tokio, which then has no networking.
 
 mod batch;
 mod bell;
