@@ -41,7 +41,9 @@
 //!
 //! Timers carry a range of *ticks* and the driver draws from it; the length of a tick is the driver's
 //! configuration. A timer of zero ticks fires once the events at hand have been stepped: it is the way
-//! to batch. A model checker fires an armed timer at any moment, so no property may rest on durations.
+//! to batch. A model checker ignores durations, and may fire an armed timer at any moment. If a property relies on
+//! the order of two timers, as a lease does, state that order with `Scenario::timer_waits_for`. Searches then assume
+//! it, and simulations test whether the durations justify it.
 //!
 //! A node whose disk is slow looks like one that has stopped. The driver knows better, and
 //! [asks the machine](Machine::waits_for) which timers wait for it.
