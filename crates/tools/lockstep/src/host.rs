@@ -174,6 +174,11 @@ impl Host {
         self.ask(HostRequest::LimitDisk(free_bytes));
     }
 
+    /// The space that is left on the disk, as `statfs` reports it on this host.
+    pub fn free_bytes(self) -> u64 {
+        self.ask(HostRequest::FreeBytes)
+    }
+
     /// Moves the wall clock, backwards if `milliseconds` is negative.
     pub fn jump_wall_clock(self, milliseconds: i64) {
         self.ask(HostRequest::JumpWallClock(milliseconds));

@@ -48,6 +48,7 @@ pub(crate) enum HostRequest {
     MakeUnreadable(PathBuf, u64),
     Corrupt(PathBuf, u64, Vec<u8>),
     LimitDisk(Option<u64>),
+    FreeBytes,
     JumpWallClock(i64),
     AdvanceClocks(Duration),
     DriftClocks(i32),

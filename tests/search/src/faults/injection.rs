@@ -13,12 +13,14 @@ use super::Kind;
 use super::damage::{Files, Harm, files_below};
 use super::record_log::RecordLog;
 use crate::deployment::Hit;
+use crate::guards::space;
 use crate::plan::{Fault, Target, magnitude, time};
 use crate::transcript;
 use crate::world::{Node, World};
 use fastrand::Rng;
 use quorate_lockstep::Host;
 use rustix::process::Signal;
+use std::cell::Cell;
 use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
@@ -427,8 +429,19 @@ impl Injection<'_> {
         }
     }
 
+    /// On a limited volume, the fault takes space and returns the same amount, as another program would.
     fn full_disk(&self, free_bytes: u64) {
-        let limit = |host: Host, is_on: bool| host.limit_disk(is_on.then_some(free_bytes));
+        let taken_bytes = Cell::new(0);
+        let limit = |host: Host, is_on: bool| {
+            host.limit_disk(match (space::measure(self.world, self.node), is_on) {
+                (None, _) => is_on.then_some(free_bytes),
+                (Some(before), true) => {
+                    taken_bytes.set(before.saturating_sub(free_bytes));
+                    Some(before.min(free_bytes))
+                }
+                (Some(left), false) => Some(left + taken_bytes.get()),
+            });
+        };
         self.world.with(self.node, |it| it.was_full = true);
         self.disk_error(&format!("{free_bytes} bytes are free"), limit);
     }

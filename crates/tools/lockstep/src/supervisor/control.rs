@@ -76,6 +76,7 @@ impl World<'_> {
             }
             HostRequest::HasPower => return Ok(self.network.has_power(number).into()),
             HostRequest::Syncs => return Ok(host.device.syncs),
+            HostRequest::FreeBytes => return Ok(host.device.space()[1]),
             HostRequest::LosePower => self.lose_power(number)?,
             HostRequest::LosePowerAfter(calls) => host.device.calls_until_power_failure = calls,
             HostRequest::CopyFiles {
