@@ -387,7 +387,14 @@ async fn failure(server: &Server) -> Fatal {
     tokio::select! {
         Ok(why) = refused => format!("{why}. {}", advice_for_copy(&why).unwrap_or(advice)).into(),
         loss = node.data_loss() => format!("{loss}. {advice}").into(),
-        () = replica.stopped() => fault().into(),
+        () = replica.stopped() => match node.check_space() {
+            Ok(()) => fault().into(),
+            // fjall does not report why a write has failed.
+            Err(full) => {
+                let (fault, free_mib) = (fault(), full.free_bytes >> 20);
+                format!("{fault}. The disk has only {free_mib} MiB free: free space, and start the member again").into()
+            }
+        },
     }
 }
 

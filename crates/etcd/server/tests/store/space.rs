@@ -2,7 +2,7 @@
 
 use crate::faults::{host, start_on_host};
 use crate::grpc::call;
-use crate::members::{Client, base64, eventually, kill, url};
+use crate::members::{Client, base64, eventually, kill, log, url};
 use prost::Message;
 use quorate::testing::simulate;
 use quorate_etcd_core::pb;
@@ -108,6 +108,33 @@ fn every_member_accepts_puts_while_a_majority_has_room_and_no_longer() {
         short.call("kv/deleterange", key).await;
         // A load balancer still sends reads and deletions to the member that has room.
         assert!(Client(leader, "").get("/health").await.contains("true"));
+        members.iter_mut().for_each(kill);
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_follower_that_the_majority_has_filled_exits_and_returns_once_it_has_space() {
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|it| start_on_host(it, 3));
+        let full = [2, 3][usize::from(Client(1, "").leader().await == 2)];
+        host(full).limit_disk(Some(40 << 20));
+        Client(full, "").put("small", "1").await;
+        sleep(Duration::from_secs(2)).await;
+        // This is enough for the log's copy of the value, but not for that of the store.
+        host(full).limit_disk(Some(VALUE_BYTES as u64 * 3 / 2));
+        put(0).await.unwrap();
+        let has_exited = async || members[full - 1].try_wait().unwrap().is_some();
+        eventually("the follower exits", has_exited).await;
+        let said = log(full);
+        assert!(said.contains("free space, and start the member"), "{said}");
+
+        let key = json!({ "key": base64("0") });
+        Client(1, "").call("kv/deleterange", key).await;
+        Client(1, "").put("small", "2").await;
+        host(full).limit_disk(None);
+        members[full - 1] = start_on_host(full, 3);
+        Client(full, "").assert_has("small", "2").await;
         members.iter_mut().for_each(kill);
     });
 }
