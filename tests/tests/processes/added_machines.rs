@@ -1,7 +1,9 @@
 //! A program's own state machines under the commands of `quorate`: backups, and the comparison of their copies.
 
 use crate::backups::run;
-use quorate::{GroupId, Index, NodeId, Replica, StateMachine};
+use quorate::{BytesMut, GroupId, Index, NodeId, Replica, StateMachine, Wire};
+use quorate_admin::proto::ImportRequest;
+use quorate_admin::proto::records_client::RecordsClient;
 use quorate_process::task;
 use quorate_server::{Config, Server};
 use quorate_tests::cluster::{Cluster, Setup};
@@ -11,6 +13,8 @@ use std::hash::{Hash, Hasher};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tonic::Code;
+use tonic::transport::Channel;
 
 /// A list of items, in its second version. The empty command clears it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -178,6 +182,36 @@ async fn a_backup_includes_the_machines_that_describe_their_state() {
     );
     assert_eq!(old.items().await, "figs");
     tokio::join!(old.stop(), new.stop());
+}
+
+#[simulated]
+async fn an_import_needs_room_at_the_leader_and_at_a_majority() {
+    let program = Program::start("cache", false).await;
+    program.set(&[]).await;
+    let import_at = async |id: u32| {
+        let url = format!("http://{}", program.cluster.client_address(id));
+        let channel = Channel::from_shared(url).unwrap().connect_lazy();
+        let mut record = BytesMut::new();
+        "figs".to_owned().encode(&mut record);
+        let (name, record) = ("shelf".to_owned(), record.freeze());
+        let imported = RecordsClient::new(channel)
+            .import(ImportRequest { name, record })
+            .await;
+        imported.map(drop).map_err(|status| status.code())
+    };
+    let shelf = |id: u32| &program.shelves[id as usize - 1];
+    let NodeId(first) = shelf(1).status().leader.unwrap();
+    let other = first % 3 + 1;
+    shelf(first).node().limit_memory(1);
+    let refuses = async || shelf(other).check_room().err();
+    eventually("the leader's shortage is known", refuses).await;
+    assert_eq!(import_at(other).await, Err(Code::ResourceExhausted));
+
+    let accepts = async || shelf(first).check_room().ok();
+    eventually("the short leader has handed over", accepts).await;
+    assert_eq!(import_at(first).await, Ok(()));
+    assert_eq!(program.items().await, "figs");
+    program.stop().await;
 }
 
 #[simulated]

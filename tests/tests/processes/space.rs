@@ -8,6 +8,7 @@ use quorate_kv::spaces::{Kind, Settings};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
 use quorate_tests::wait::until;
+use rustix::process::Signal;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -110,6 +111,15 @@ async fn one_member_that_is_short_or_full_or_down_stops_no_write() {
     sleep(NOTICE_TIME).await;
     for line in LEADERLESS_WRITES.into_iter().chain(["kv put a 1"]) {
         assert_succeeds(&cluster, 2, line);
+    }
+
+    // A brief pause of the other follower is no reason to refuse, whenever its last report has arrived.
+    for _ in 0..4 {
+        cluster.signal(3, Signal::STOP);
+        sleep(Duration::from_millis(1500)).await;
+        assert_succeeds(&cluster, 1, "kv put a 1");
+        cluster.signal(3, Signal::CONT);
+        sleep(Duration::from_millis(750)).await;
     }
 
     // A member whose disk is exhausted sends its clients on.

@@ -52,7 +52,7 @@ pub use findings::{Finding, Severity};
 pub(crate) use fitness::Fitness;
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
-pub(crate) use probes::OVERDUE;
+pub(crate) use probes::{OVERDUE, ReplicaState};
 pub(crate) use protocols::{RAFT, stored as stored_protocol};
 pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{
@@ -64,8 +64,8 @@ pub use recovery::restore::RestoreError;
 pub use removal::RemoveError;
 pub(crate) use removal::{GroupFile, HELPER_BITS};
 pub use running::Running;
-pub(crate) use space::Select;
 pub use space::{DiskFull, NoRoom};
+pub(crate) use space::{Select, ShortageReport};
 pub use stopped::StoppedMember;
 
 use crate::{GroupId, NodeId};

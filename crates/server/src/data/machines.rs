@@ -7,9 +7,10 @@ use bytes::{Bytes, BytesMut};
 use quorate::replica::VersionStatus;
 use quorate::replicated::versions::{FIRST, check_command, migrations};
 use quorate::{Comparison, Index, Replica, RequestError, StateMachine, Wire};
+use quorate_client::reason::NO_ROOM;
 use quorate_client::{Backup, elsewhere};
 use quorate_kv::Map;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{Data, Export};
 
@@ -110,6 +111,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Data for AddedMachine<S> {
     }
 
     async fn import(&self, record: Bytes) -> Result<(), Status> {
+        let room = self.replica.check_room();
+        room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         match self.replica.apply(decode::<S>(record)?).await {
             Ok(_) => Ok(()),
             Err(error @ RequestError::Unknown(_)) => Err(Status::aborted(error.to_string())),

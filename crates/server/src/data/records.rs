@@ -179,7 +179,8 @@ impl Records for RecordsService {
         request: Request<ImportRequest>,
     ) -> Result<Response<ImportResponse>, Status> {
         let ImportRequest { name, record } = request.into_inner();
-        let room = self.node.check_room();
+        // Data that has a leader also checks that member.
+        let room = self.node.check_leaderless_room();
         room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         self.find(&name)?.import(record).await?;
         Ok(Response::new(ImportResponse {}))

@@ -470,7 +470,7 @@ impl Kv for KvService {
         };
         let room = match status.role {
             RoleName::Leader => self.replica.check_room(),
-            _ => self.replica.node().check_own_room(),
+            _ => self.replica.node().check_room(),
         };
         let founded = self.replica.node().check_founded();
         let not_founded = founded.map_or_else(|missing| missing.to_string(), |()| String::new());

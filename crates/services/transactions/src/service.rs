@@ -106,7 +106,7 @@ impl TransactionsService {
 
     /// Refuses to begin a transaction that needs space while there is little. Deleting helps to free it.
     fn check_room(&self, id: TransactionId, shares: &[Share]) -> Result<(), Status> {
-        let Err(full) = self.node.check_own_room() else {
+        let Err(full) = self.node.check_room() else {
             return Ok(());
         };
         // A repeated request must get its outcome, because a refusal promises that there was no effect.
@@ -180,7 +180,7 @@ impl Rpc for TransactionsService {
         let id = Some(self.transactions()?.new_id().into());
         let cluster = self.node.cluster_id();
         let mut response = cluster_id::response(proto::NewIdResponse { id }, cluster);
-        if self.node.check_own_room().is_err() {
+        if self.node.check_room().is_err() {
             let mark = MetadataValue::from_static("1");
             response.metadata_mut().insert(LACKS_ROOM, mark);
         }

@@ -137,7 +137,7 @@ impl Node {
     /// The findings that do not depend on other members.
     pub(super) fn local_findings(&self) -> Vec<Finding> {
         let short = |kind, why: String| Finding::new(kind, Severity::Degraded, why);
-        let (space, memory) = (self.check_own_space().err(), self.check_memory().err());
+        let (space, memory) = (self.check_space().err(), self.check_memory().err());
         let mut findings = Vec::from_iter(self.disk_finding());
         findings.extend(space.map(|full| short("disk_short", full.to_string())));
         let failed = |why: TaskFailure| {

@@ -13,10 +13,11 @@
 //! that would leave no majority. Leadership is never handed to a member with a stalled disk or a broken link to the leader.
 
 use super::findings::Severity;
-use super::{Fitness, Inner, Node};
-use crate::{Bytes, DiskFull, GroupId, Malformed, MemoryFull, NoRoom, NodeId};
+use super::{Fitness, Inner, Node, ShortageReport};
+use crate::{Bytes, GroupId, Malformed, NoRoom, NodeId};
 use parking_lot::Mutex;
 use prost::Message;
+use quorate_raft::Members;
 use quorate_transport::Inbound;
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -74,36 +75,21 @@ struct Answer {
     /// Releases before 0.8 do not send this.
     #[prost(enumeration = "Fitness", optional, tag = "3")]
     fitness: Option<i32>,
-    /// The free and the needed bytes, if the disk is short. Releases before 0.9 send neither this nor `memory_short`.
-    #[prost(uint64, repeated, tag = "4")]
-    disk_short: Vec<u64>,
-    /// The used bytes and the limit, if the memory is short and the disk is not.
-    #[prost(uint64, repeated, tag = "5")]
-    memory_short: Vec<u64>,
+    /// Releases before 0.9 send neither this nor `is_behind`.
+    #[prost(message, optional, tag = "4")]
+    shortage: Option<ShortageReport>,
     /// Whether a replica of the sender has yet to catch up with its leader.
-    #[prost(bool, tag = "6")]
+    #[prost(bool, tag = "5")]
     is_behind: bool,
 }
 
-impl Answer {
-    fn shortage(&self, member: NodeId) -> Option<NoRoom> {
-        match (&self.disk_short[..], &self.memory_short[..]) {
-            (&[free_bytes, needed_bytes, ..], _) => Some(NoRoom::Disk(DiskFull {
-                member,
-                free_bytes,
-                needed_bytes,
-            })),
-            (_, &[used_bytes, limit_bytes, ..]) => Some(NoRoom::Memory(MemoryFull {
-                member,
-                used_bytes,
-                limit_bytes,
-            })),
-            _ => None,
-        }
-    }
+/// The facts about one of this node's replicas that the rule for [room](super::space) needs.
+pub(crate) struct ReplicaState {
+    pub(crate) is_behind: bool,
+    pub(crate) members: Arc<Members>,
 }
 
-type IsBehind = dyn Fn() -> bool + Send + Sync;
+type StateOf = dyn Fn() -> ReplicaState + Send + Sync;
 
 /// The results of a node's probes.
 #[derive(Default)]
@@ -113,8 +99,7 @@ pub(super) struct Probes {
     links: Mutex<BTreeMap<NodeId, Link>>,
     /// Whether a link has a shortage. Every write reads this.
     has_short_peer: AtomicBool,
-    /// See [`Node::report_lag`].
-    lags: Mutex<Vec<Weak<IsBehind>>>,
+    replicas: Mutex<Vec<Weak<StateOf>>>,
 }
 
 impl Wake for Probes {
@@ -151,8 +136,8 @@ impl Link {
         }
     }
 
-    fn record(&mut self, peer: NodeId, answer: Answer, now: Instant) {
-        (self.shortage, self.is_behind) = (answer.shortage(peer), answer.is_behind);
+    fn record(&mut self, answer: Answer, now: Instant) {
+        (self.shortage, self.is_behind) = (answer.shortage.map(Into::into), answer.is_behind);
         let since = |id| (id, self.reaches.get(&id).copied().unwrap_or(now));
         self.reaches = answer.reaches.into_iter().map(NodeId).map(since).collect();
         (self.answered_at, self.is_unready) = (now, answer.is_unready);
@@ -181,7 +166,7 @@ impl Inbound for Inbox {
         let probe = Probe::decode(payload).map_err(|why| Malformed::new(why.to_string()))?;
         match (probe.answer, self.0.links.lock().get_mut(&from)) {
             (Some(answer), Some(link)) => {
-                link.record(from, answer, Instant::now());
+                link.record(answer, Instant::now());
                 // `probe_links` clears the flag.
                 (self.0.has_short_peer).fetch_or(link.shortage.is_some(), Ordering::Relaxed);
             }
@@ -212,7 +197,7 @@ pub(super) fn spawn(node: &Node) {
 async fn report_shortages(node: &Weak<Inner>, probes: &Probes, answer_to: mpsc::Sender<NodeId>) {
     let mut reported = None;
     while let Some(node) = node.upgrade().map(Node) {
-        let kind = node.check_own_room().err().as_ref().map(discriminant);
+        let kind = node.check_room().err().as_ref().map(discriminant);
         if std::mem::replace(&mut reported, kind) != kind {
             // The peers then start their own probes.
             node.start_probes();
@@ -235,11 +220,6 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
         let mut findings = node.local_findings().into_iter();
         let is_unready = findings.any(|it| it.severity >= Severity::Unready);
         let fitness = Some(node.fitness().0.into());
-        let (disk_short, memory_short) = match node.check_own_room() {
-            Ok(()) => (vec![], vec![]),
-            Err(NoRoom::Disk(it)) => (vec![it.free_bytes, it.needed_bytes], vec![]),
-            Err(NoRoom::Memory(it)) => (vec![], vec![it.used_bytes, it.limit_bytes]),
-        };
         let links = node.0.probes.links.lock();
         let fresh = links.iter().filter(|(_, link)| link.is_fresh());
         let reaches = fresh.map(|(id, _)| id.0).collect();
@@ -248,8 +228,7 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
             is_unready,
             reaches,
             fitness,
-            disk_short,
-            memory_short,
+            shortage: node.check_room().err().map(Into::into),
             is_behind: node.is_behind(),
         };
         node.send_probe(peer, Some(answer));
@@ -306,16 +285,20 @@ impl Node {
         }
     }
 
-    /// Makes this node's answers report that it is behind whenever `is_behind` is alive and returns true.
-    pub(crate) fn report_lag(&self, is_behind: Weak<IsBehind>) {
-        let mut lags = self.0.probes.lags.lock();
-        lags.retain(|it| it.strong_count() > 0);
-        lags.push(is_behind);
+    /// Registers a replica, for as long as `state_of` is alive.
+    pub(crate) fn report_replica(&self, state_of: Weak<StateOf>) {
+        let mut replicas = self.0.probes.replicas.lock();
+        replicas.retain(|it| it.strong_count() > 0);
+        replicas.push(state_of);
+    }
+
+    pub(super) fn replica_states(&self) -> Vec<ReplicaState> {
+        let replicas = self.0.probes.replicas.lock();
+        Vec::from_iter(replicas.iter().filter_map(|it| Some(it.upgrade()?())))
     }
 
     pub(super) fn is_behind(&self) -> bool {
-        let lags = self.0.probes.lags.lock();
-        lags.iter().filter_map(Weak::upgrade).any(|it| it())
+        self.replica_states().iter().any(|it| it.is_behind)
     }
 
     pub(super) fn has_short_peer(&self) -> bool {
@@ -362,7 +345,7 @@ impl Node {
             link.is_connected = peer.connected;
             let is_recent = |(at, connection)| connection == peer.reconnects && now < at + interval;
             if peer.connected && older.contains(id) {
-                link.record(*id, Answer::default(), now);
+                link.record(Answer::default(), now);
             } else if peer.connected && !link.probed.is_some_and(is_recent) {
                 link.probed = Some((now, peer.reconnects));
                 due.push(*id);
@@ -404,7 +387,7 @@ mod tests {
             let mut link = Link::new(Instant::now());
             link.is_connected = true;
             // A time in the future keeps the answer fresh on a busy machine.
-            link.record(NodeId(2), answer, Instant::now() + 100 * FRESH);
+            link.record(answer, Instant::now() + 100 * FRESH);
             assert_eq!(link.room(), (has_room, None), "{fitness:?}");
         }
     }

@@ -65,22 +65,69 @@ impl NoRoom {
     }
 }
 
+/// A [`NoRoom`] in a message to a member or an observer.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct ShortageReport {
+    #[prost(uint32, tag = "1")]
+    member: u32,
+    #[prost(bool, tag = "2")]
+    is_memory: bool,
+    /// The free disk space, or the used memory.
+    #[prost(uint64, tag = "3")]
+    bytes: u64,
+    #[prost(uint64, tag = "4")]
+    limit_bytes: u64,
+}
+
+impl From<NoRoom> for ShortageReport {
+    fn from(shortage: NoRoom) -> Self {
+        let (NodeId(member), is_memory, bytes, limit_bytes) = match shortage {
+            NoRoom::Disk(it) => (it.member, false, it.free_bytes, it.needed_bytes),
+            NoRoom::Memory(it) => (it.member, true, it.used_bytes, it.limit_bytes),
+        };
+        ShortageReport {
+            member,
+            is_memory,
+            bytes,
+            limit_bytes,
+        }
+    }
+}
+
+impl From<ShortageReport> for NoRoom {
+    fn from(report: ShortageReport) -> Self {
+        match report.is_memory {
+            false => NoRoom::Disk(DiskFull {
+                member: NodeId(report.member),
+                free_bytes: report.bytes,
+                needed_bytes: report.limit_bytes,
+            }),
+            true => NoRoom::Memory(MemoryFull {
+                member: NodeId(report.member),
+                used_bytes: report.bytes,
+                limit_bytes: report.limit_bytes,
+            }),
+        }
+    }
+}
+
 /// Selects the shortages that a check considers, and turns them into its error.
 pub(crate) type Select<E> = fn(NoRoom) -> Option<E>;
 
 impl Node {
-    /// Like [`Node::check_space`], but a member also lacks room if it fails [`Node::check_memory`].
+    /// Checks this member's [disk space](Node::check_space) and [memory](Node::check_memory). For a replicated write, call
+    /// [`Replica::check_room`](crate::Replica::check_room), which applies this check to the members that the write needs.
     ///
     /// # Errors
     ///
-    /// If a service should store nothing more for clients.
+    /// If this member is short of either.
     pub fn check_room(&self) -> Result<(), NoRoom> {
-        self.check_members(Some(self.id()), Some)
+        self.check_space()?;
+        Ok(self.check_memory()?)
     }
 
-    /// Checks that this member and a majority have enough disk space; call it before accepting a client's write. Cheap: free
-    /// space is measured in the background. For a replica, use [`Replica::check_space`](crate::Replica::check_space), which
-    /// also passes at a follower that is short.
+    /// Checks this member's disk space, which is measured in the background. For a replicated write, call
+    /// [`Replica::check_space`](crate::Replica::check_space).
     ///
     /// 64 MiB must be free, or an eighth of a smaller disk, and also the room for the next snapshot or image of each group. So a
     /// service that checks only the writes that store something can still delete data on a full disk, and get the space back.
@@ -89,15 +136,16 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// The shortage of a member that the write needs.
+    /// If the disk is nearly full.
     pub fn check_space(&self) -> Result<(), DiskFull> {
-        self.check_members(Some(self.id()), NoRoom::of_disk)
+        let shortage = self.0.log.shortage();
+        shortage.map_or(Ok(()), |shortage| Err(self.disk_full(shortage)))
     }
 
-    /// [`Node::check_room`] for a protocol without a leader. This member may be short, as long as it can store the write.
+    /// The rule for a protocol without a leader. This member may be short, as long as it can store the write.
     #[doc(hidden)]
     pub fn check_leaderless_room(&self) -> Result<(), NoRoom> {
-        match self.check_own_space() {
+        match self.check_space() {
             Err(full) if full.free_bytes <= EXHAUSTED_BYTES.min(full.needed_bytes / 4) => {
                 Err(full.into())
             }
@@ -105,35 +153,27 @@ impl Node {
         }
     }
 
-    /// Checks that a majority has room, with or without this member.
+    /// Checks that a majority of the cluster's voters has room, with or without this member.
     #[doc(hidden)]
     pub fn check_majority_room(&self) -> Result<(), NoRoom> {
-        self.check_members(None, Some)
-    }
-
-    /// [`Node::check_room`] for data that only this member stores.
-    #[doc(hidden)]
-    pub fn check_own_room(&self) -> Result<(), NoRoom> {
-        self.check_own_space()?;
-        Ok(self.check_memory()?)
-    }
-
-    pub(crate) fn check_own_space(&self) -> Result<(), DiskFull> {
-        let shortage = self.0.log.shortage();
-        shortage.map_or(Ok(()), |shortage| Err(self.disk_full(shortage)))
+        if !self.is_any_member_short() {
+            return Ok(());
+        }
+        let (mut voters, replicas) = (
+            Vec::from_iter(self.members().into_keys()),
+            self.replica_states(),
+        );
+        voters.retain(|id| {
+            replicas
+                .iter()
+                .all(|it| it.members.learners().all(|it| it != *id))
+        });
+        self.check_voters(None, &voters, Some)
     }
 
     /// While this is false, every write passes without a look at the members.
     pub(crate) fn is_any_member_short(&self) -> bool {
-        self.has_short_peer() || self.check_own_room().is_err()
-    }
-
-    fn check_members<E>(&self, leader: Option<NodeId>, select: Select<E>) -> Result<(), E> {
-        if !self.is_any_member_short() {
-            return Ok(());
-        }
-        let members = Vec::from_iter(self.peer_silences().into_keys().chain([self.id()]));
-        self.check_voters(leader, &members, select)
+        self.has_short_peer() || self.check_room().is_err()
     }
 
     /// Checks that `leader` and a majority of `voters` have room.
@@ -148,7 +188,7 @@ impl Node {
             let (is_working, shortage) = match voter == self.id() {
                 true => (
                     Some(voter) == leader || !self.is_behind(),
-                    self.check_own_room().err(),
+                    self.check_room().err(),
                 ),
                 false => self.peer_room(voter),
             };

@@ -62,11 +62,11 @@ pub(super) async fn run(node: Weak<Inner>, lifecycle: Lifecycle) {
         let Some(node) = node.upgrade().map(Node) else {
             return;
         };
-        let holding = node.0.log.holding_back(match node.check_own_space() {
+        let holding = node.0.log.holding_back(match node.check_space() {
             Ok(()) => HELD_BACK_BYTES_MIN,
             Err(_) => HELD_BACK_BYTES_MIN_IF_SHORT,
         });
-        if !holding.is_empty() || node.check_own_room().is_err() {
+        if !holding.is_empty() || node.check_room().is_err() {
             node.0.pressure.send_replace(());
         }
         for (group, bytes) in holding {

@@ -24,7 +24,8 @@ use super::outputs::News;
 use super::requests::sessions::Sessions;
 use crate::node::{FINISH_TIMEOUT, PeerTls};
 use crate::{
-    GroupId, Index, NodeId, NotReady, Outcome, Pending, RequestError, SessionId, StateMachine, Wire,
+    GroupId, Index, NoRoom, NodeId, NotReady, Outcome, Pending, RequestError, SessionId,
+    StateMachine, Wire,
 };
 use follow::Follower;
 use quorate_process::task::Tasks;
@@ -211,6 +212,8 @@ struct Shared<S: StateMachine> {
     machine: RwLock<quorate_observer::Observer<S>>,
     /// The commands of this observer that wait for their entries, by session and sequence number.
     writes: Pending<(SessionId, u64), Outcome<S::Response>>,
+    /// The shortage in the latest reply of a member.
+    shortage: parking_lot::Mutex<Option<NoRoom>>,
 }
 
 impl<S: StateMachine<Command: Wire>> Observer<S> {
@@ -302,6 +305,16 @@ impl<S: StateMachine> Observer<S> {
         // The stream of an observer that has stopped ends at once.
         let changes = changes.unwrap_or_else(|| broadcast::Sender::new(1));
         Changes(changes.subscribe().into())
+    }
+
+    /// The result of [`Replica::check_room`](crate::Replica::check_room) at the member that has last answered this observer.
+    /// Call it before you accept a command that stores data. It passes if that member runs a release before 0.9.
+    ///
+    /// # Errors
+    ///
+    /// The shortage of a member that the write needs.
+    pub fn check_room(&self) -> Result<(), NoRoom> {
+        self.0.shared.shortage.lock().map_or(Ok(()), Err)
     }
 
     /// The observer's progress, and the member that it follows.

@@ -2,7 +2,7 @@
 
 use crate::{GROUP, NODES, Sum};
 use quorate::testing::Cluster;
-use quorate::{NoRoom, NodeId, Reads, Replica, RoleName, Tuning};
+use quorate::{GroupId, NoRoom, Node, NodeId, Reads, Replica, RoleName, Tuning};
 use quorate_lockstep::Host;
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_macros::simulated;
@@ -30,7 +30,11 @@ async fn start(first_factor: u64) -> Members {
 }
 
 fn set_short(cluster: &Members, id: NodeId, is_short: bool) {
-    let dir = cluster.node(id).options().data.parent().unwrap();
+    limit_disk(cluster.node(id), is_short);
+}
+
+pub(crate) fn limit_disk(node: &Node, is_short: bool) {
+    let dir = node.options().data.parent().unwrap();
     Host::named(&dir.to_string_lossy()).limit_disk(is_short.then_some(40 << 20));
 }
 
@@ -88,7 +92,7 @@ async fn every_member_requires_room_at_the_leader_and_at_a_majority() {
     cluster.isolate(other);
     sleep(3 * SECOND).await;
     assert_eq!(cluster[leader].check_space().unwrap_err().member, short);
-    assert!(cluster.node(leader).check_space().is_err());
+    assert_eq!(cluster.node(leader).check_room(), Ok(()));
 
     cluster.heal_all();
     cluster.node(other).limit_memory(1);
@@ -100,6 +104,43 @@ async fn every_member_requires_room_at_the_leader_and_at_a_majority() {
     sleep(3 * SECOND).await;
     let room = cluster[leader].check_room();
     assert!(matches!(room, Err(NoRoom::Memory(_))), "{room:?}");
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_member_that_returns_does_not_count_itself_until_it_has_caught_up() {
+    let cluster = Cluster::start(5, |node, _| {
+        Ok(Replica::start(node, GROUP, Tuning::default(), Sum::ZERO)?)
+    });
+    let mut cluster: Members = cluster.await.unwrap();
+    let [leader, short, returning] = NODES;
+    assert_eq!(cluster.leader().await.unwrap(), leader);
+    set_short(&cluster, short, true);
+    cluster.stop(returning).await.unwrap();
+    cluster.cut(leader, returning);
+    cluster.restart(returning).await.unwrap();
+    sleep(3 * SECOND).await;
+    // It reaches only two other members with room.
+    let refusal = cluster[returning].check_space();
+    assert_eq!(refusal.map_err(|full| full.member), Err(short));
+    cluster.heal_all();
+    let has_room = async || refusals(&cluster) == [None; 5];
+    cluster.wait_until("all accept", has_room).await.unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_group_without_a_leader_does_not_make_its_member_count_as_behind() {
+    let cluster = start(1).await;
+    let [_, short, other] = NODES;
+    let lone = Replica::start(
+        cluster.node(other),
+        GroupId(77),
+        Tuning::default(),
+        Sum::ZERO,
+    );
+    set_short(&cluster, short, true);
+    sleep(8 * SECOND).await;
+    assert_eq!(lone.unwrap().status().leader, None);
+    assert_eq!(refusals(&cluster), [None; 3]);
 }
 
 #[simulated(flavor = "current_thread")]

@@ -148,6 +148,7 @@ async fn a_learner_that_is_down_does_not_count_against_the_majority_with_room() 
     }
     assert_eq!(leader.node().members().len(), 4);
     assert_eq!(leader.check_room(), Ok(()));
+    assert_eq!(leader.node().check_leaderless_room(), Ok(()));
 }
 
 /// Both votes are needed to remove one of two members, so the member must stay connected until all groups have done so.

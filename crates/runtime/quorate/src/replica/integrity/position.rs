@@ -8,7 +8,7 @@
 //! even if it cannot decode the message with the change.
 
 use crate::checksums::VERSION;
-use crate::node::OVERDUE;
+use crate::node::{OVERDUE, ReplicaState};
 use crate::replica::Idle;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
@@ -160,14 +160,15 @@ pub(in crate::replica) fn watch<S: StateMachine>(
     };
     let alarm = node.data_loss_alarm();
     let (reported, shared, begun) = (distance.clone(), watch.shared.clone(), Instant::now());
-    let is_behind: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(move || {
+    let state_of: Arc<dyn Fn() -> ReplicaState + Send + Sync> = Arc::new(move || ReplicaState {
         // A group without a leader has nothing to catch up with, but a member that has just started may not know its leader yet.
-        (shared.leader().is_some() || begun.elapsed() < OVERDUE) && reported.is_behind()
+        is_behind: (shared.leader().is_some() || begun.elapsed() < OVERDUE) && reported.is_behind(),
+        members: shared.members().borrow().members.clone(),
     });
-    node.report_lag(Arc::downgrade(&is_behind));
+    node.report_replica(Arc::downgrade(&state_of));
     node.tasks().spawn("position watch", async move {
         // A replica that has stopped is no longer reported.
-        let _reported = is_behind;
+        let _reported = state_of;
         if let Ok(loss) = watch.run(inbox, idle).await {
             alarm.raise(loss).await;
             engine.shutdown().await;

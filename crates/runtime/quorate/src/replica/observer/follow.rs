@@ -52,6 +52,7 @@ impl<S: StateMachine<Command: Wire>> Follower<S> {
             client,
             machine: RwLock::new(Observer::start(&config, &(), &mut effects)),
             writes: Pending::new(WRITES_MAX, WRITES_BYTES_MAX),
+            shortage: Default::default(),
         };
         Follower {
             shared: Arc::new(shared),
@@ -129,7 +130,10 @@ impl<S: StateMachine<Command: Wire>> Follower<S> {
         let reply = self.shared.client.call(source, request, wants_members);
         let reply = reply.await.map_err(|error| error.to_string())?;
         let undecodable = |error| format!("sends what this state machine cannot decode: {error}");
-        match (Reply::with_facts(reply).map_err(undecodable)?, &self.store) {
+        match (
+            self.shared.receive(reply).map_err(undecodable)?,
+            &self.store,
+        ) {
             ((Reply::Unavailable(reason), _), _) => Err(format!("cannot serve: {reason}")),
             ((_, None), Some(_)) => Err("has no store in this group".to_owned()),
             ((_, Some(facts)), Some(store)) if !store.accepts(facts) => {

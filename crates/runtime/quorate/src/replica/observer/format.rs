@@ -1,7 +1,8 @@
 //! The protobuf messages between an observer and a member. A tag never changes its meaning.
 
-use super::StoreFacts;
-use crate::{Bytes, Index, Malformed, Term, Wire};
+use super::{Shared, StoreFacts};
+use crate::node::ShortageReport;
+use crate::{Bytes, Index, Malformed, NoRoom, StateMachine, Term, Wire};
 use quorate_observer::Message;
 use quorate_replicated::Entry;
 use quorate_replicated::wire::{self, format};
@@ -60,6 +61,9 @@ struct ReplyEnvelope {
     reply: Option<Reply>,
     #[prost(message, optional, tag = "10")]
     store: Option<StoreFacts>,
+    /// The reason why the group has no room for a write. Releases before 0.9 do not send this.
+    #[prost(message, optional, tag = "11")]
+    shortage: Option<ShortageReport>,
 }
 
 /// A member's answer. A request can have taken effect only after `Done` and `Unknown`.
@@ -114,19 +118,13 @@ impl Request {
 }
 
 impl Reply {
-    pub(super) fn into_bytes(self, store: Option<StoreFacts>) -> Bytes {
-        let reply = Some(self);
-        prost::Message::encode_to_vec(&ReplyEnvelope { reply, store }).into()
-    }
-
-    pub(super) fn from_bytes(bytes: Bytes) -> Result<Self, Malformed> {
-        Ok(Self::with_facts(bytes)?.0)
-    }
-
-    pub(super) fn with_facts(bytes: Bytes) -> Result<(Self, Option<StoreFacts>), Malformed> {
-        let ReplyEnvelope { reply, store } = decode(bytes)?;
-        let reply = reply.ok_or_else(|| Malformed::new("unknown reply to an observer"));
-        Ok((reply?, store))
+    pub(super) fn into_bytes(self, store: Option<StoreFacts>, shortage: Option<NoRoom>) -> Bytes {
+        let envelope = ReplyEnvelope {
+            reply: Some(self),
+            store,
+            shortage: shortage.map(Into::into),
+        };
+        prost::Message::encode_to_vec(&envelope).into()
     }
 
     /// Encodes a source's answer to a pull.
@@ -156,6 +154,16 @@ impl Reply {
             Reply::Part(part) => Ok(Message::Part(*wire::decode_part(part)?)),
             _ => Err(Malformed::new("the reply does not answer a pull")),
         }
+    }
+}
+
+impl<S: StateMachine> Shared<S> {
+    /// Decodes a member's reply, and keeps the shortage that it reports.
+    pub(super) fn receive(&self, bytes: Bytes) -> Result<(Reply, Option<StoreFacts>), Malformed> {
+        let envelope: ReplyEnvelope = decode(bytes)?;
+        *self.shortage.lock() = envelope.shortage.map(Into::into);
+        let unknown = || Malformed::new("unknown reply to an observer");
+        Ok((envelope.reply.ok_or_else(unknown)?, envelope.store))
     }
 }
 

@@ -282,7 +282,7 @@ impl<S: StateMachine> Observer<S> {
             // The source has failed, or the observer has stopped.
             _ = status.wait_for(|status| status.source != source) => return Ok(None),
         };
-        let reply = reply.map(Reply::from_bytes);
+        let reply = reply.map(|it| self.0.shared.receive(it).map(|(reply, _)| reply));
         if let Err(ObserveError::Refused(_))
         | Ok(Ok(
             Reply::Unavailable(_) | Reply::Busy(_) | Reply::ReadOnly(_) | Reply::Expired(_),

@@ -124,9 +124,13 @@ where
                 .as_ref()
                 .filter(|_| matches!(request, Request::Pull(_)));
             let reply = self.reply(request).await?;
+            let shortage = match self.store {
+                Some(_) => self.replica.check_space().err().map(Into::into),
+                None => self.replica.check_room().err(),
+            };
             Ok(match store.map(|store| store.facts()).transpose() {
-                Ok(facts) => reply.into_bytes(facts),
-                Err(why) => Reply::Unavailable(why).into_bytes(None),
+                Ok(facts) => reply.into_bytes(facts, shortage),
+                Err(why) => Reply::Unavailable(why).into_bytes(None, shortage),
             })
         })
     }

@@ -82,9 +82,12 @@ impl<S: StateMachine> Transfers<S> {
         let request = Request::Transfer(question).into_bytes();
         let reply = timeout(self.timeout, self.shared.client.call(to, request, false)).await;
         let reply = reply.map_err(|_| "it does not answer")?;
-        match Reply::from_bytes(reply.map_err(|error| format!("it {error}"))?) {
-            Ok(Reply::Transfer(reply)) => Ok(reply),
-            Ok(Reply::Unavailable(why)) => Err(why),
+        match self
+            .shared
+            .receive(reply.map_err(|error| format!("it {error}"))?)
+        {
+            Ok((Reply::Transfer(reply), _)) => Ok(reply),
+            Ok((Reply::Unavailable(why), _)) => Err(why),
             _ => Err("its reply is invalid".to_owned()),
         }
     }

@@ -63,7 +63,7 @@ impl<S: Store> StoredReplica<S> {
 
 fn claim(node: &Node, image_bytes: Option<u64>) -> Result<Claim, String> {
     let Some(bytes) = image_bytes else {
-        let checked = node.check_own_space().map_err(|full| full.to_string());
+        let checked = node.check_space().map_err(|full| full.to_string());
         return checked.map(|()| Claim::default());
     };
     node.claim_space(bytes).map_err(|full| {

@@ -15,8 +15,8 @@ use super::{Damaged, Encoded, Ordered, Store, StoreOptions, StoreStartError, Sto
 use crate::node::FINISH_TIMEOUT;
 use crate::replica::observer::{KeptStore, StoreFacts, Transfers};
 use crate::{
-    Index, NodeId, NotReady, Observer, ObserverError, ObserverOptions, ObserverStatus, Outcome,
-    RequestError, SessionId,
+    DiskFull, Index, NoRoom, NodeId, NotReady, Observer, ObserverError, ObserverOptions,
+    ObserverStatus, Outcome, RequestError, SessionId,
 };
 use parking_lot::Mutex;
 use prost::Message;
@@ -368,6 +368,17 @@ impl<S: Store> StoredObserver<S> {
         if self.0.copy.progress.needed_image().is_none() {
             self.0.copy.progress.discard(Index(0), damage.to_string());
         }
+    }
+
+    /// Like [`Observer::check_room`], for [`StoredReplica::check_space`](super::StoredReplica::check_space). The observer's own
+    /// disk does not count.
+    ///
+    /// # Errors
+    ///
+    /// The shortage of a member that the write needs.
+    pub fn check_space(&self) -> Result<(), DiskFull> {
+        let shortage = self.0.log.check_room().err();
+        shortage.and_then(NoRoom::of_disk).map_or(Ok(()), Err)
     }
 
     /// The index of the store, and the member that the observer follows.

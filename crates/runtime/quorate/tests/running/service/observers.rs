@@ -6,8 +6,8 @@ use quorate::node::{KeyPair, PeerTls, Tls};
 use quorate::task::{self, SpawnBoxed};
 use quorate::testing::Cluster;
 use quorate::{
-    Network, Node, NodeId, NodeOptions, Observer, ObserverAccess, ObserverError, ObserverOptions,
-    ObserverStartError,
+    Network, NoRoom, Node, NodeId, NodeOptions, Observer, ObserverAccess, ObserverError,
+    ObserverOptions, ObserverStartError,
 };
 use quorate_certificates::Authority;
 use quorate_test_dir::DataDir;
@@ -311,4 +311,22 @@ async fn with_tls_only_the_listed_names_are_admitted() {
     assert_fails(&plain, "cannot be reached").await;
     assert_eq!(unlisted.status().last_contact, None);
     shop.node().clone().shutdown().await.unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn an_observer_has_room_if_the_leader_and_a_majority_have() {
+    let cluster = observable(RAFT, 3, ObserverAccess::read_write()).await;
+    let leader = cluster.leader().await.unwrap();
+    let observer = observe(cluster.observer_options(GROUP));
+    let followers = cluster.ids().into_iter().filter(|id| *id != leader);
+    let mut results = Vec::new();
+    for follower in followers {
+        cluster.node(follower).limit_memory(1);
+        sleep(Duration::from_secs(4)).await;
+        results.push(observer.check_room());
+    }
+    let is_expected =
+        matches!(results[..], [Ok(()), Err(NoRoom::Memory(full))] if full.member != leader);
+    assert!(is_expected, "{results:?}");
+    assert_eq!(observed_apples(&observer).await, 0);
 }

@@ -1,5 +1,6 @@
 //! Observers that keep a store.
 
+use crate::fitness::limit_disk;
 use crate::stored::list::{Controls, List, POISON};
 use crate::stored::rejection::{poison, restart_with};
 use crate::stored::{
@@ -115,6 +116,32 @@ async fn members_do_not_wait_for_a_stuck_observer_and_its_backlog_is_bounded() {
     );
     controls.blocked.store(0, Relaxed);
     assert_eq!(observed(&observer).await, Vec::from_iter(0..next));
+}
+
+#[simulated(flavor = "current_thread")]
+async fn an_observer_learns_that_the_members_lack_space_although_it_pulls_nothing() {
+    let (cluster, controls) = cluster(RAFT, short_log()).await;
+    allow(&cluster, &ObserverAccess::read_write());
+    let (dir, mut options) = (tempfile::tempdir().unwrap(), short_log());
+    options.tuning.max_waiting_bytes = 1024;
+    let store = List::open(dir.path(), OBSERVER, controls.clone()).unwrap();
+    let observer =
+        StoredObserver::start(cluster.observer_options(GROUP), options, store, dir.path()).unwrap();
+    observer.ready(DEADLINE).await.unwrap();
+    controls.blocked.store(OBSERVER.0.into(), Relaxed);
+    outrun(&cluster, 0).await;
+
+    for is_short in [true, false] {
+        for id in cluster.ids() {
+            limit_disk(cluster.node(id), is_short);
+            // The members keep their state on disk, so their memory does not count.
+            cluster.node(id).limit_memory(1);
+        }
+        sleep(Duration::from_secs(3)).await;
+        observer.new_session().await.unwrap();
+        assert_eq!(observer.check_space().is_err(), is_short);
+    }
+    controls.blocked.store(0, Relaxed);
 }
 
 #[simulated(flavor = "current_thread")]
