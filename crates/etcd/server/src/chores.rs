@@ -104,19 +104,24 @@ async fn expire_leases(server: &Server, replica: &StoredReplica<Disk>) {
     // The outage began before this member noticed it, and clients need time to reconnect.
     sleep(3 * server.config.election_timeout).await;
     loop {
-        let due: Vec<_> = {
-            let deadlines = server.shared.deadlines.lock();
-            (deadlines.due(server.shared.now()).take(EXPIRIES_MAX)).collect()
-        };
-        if !due.is_empty() {
+        let now = server.shared.now();
+        if server.shared.deadlines.lock().due(now).next().is_some() {
             replica.log().wait_for_earlier_callers().await;
+            report("revoke expired leases", expire_due(server, now).await);
         }
+        sleep(POLL).await;
+    }
+}
+
+/// Revokes all leases that were due at `now`.
+async fn expire_due(server: &Server, now: Duration) -> Reply<()> {
+    loop {
+        let due: Vec<_> = (server.shared.deadlines.lock().due(now).take(EXPIRIES_MAX)).collect();
         let results = join_all(due.iter().map(|it| server.apply(Kind::Expire(*it)))).await;
-        let result: Reply<Vec<_>> = results.into_iter().collect();
-        if due.len() < EXPIRIES_MAX || result.is_err() {
-            sleep(POLL).await;
+        results.into_iter().try_for_each(|it| it.map(drop))?;
+        if due.len() < EXPIRIES_MAX {
+            return Ok(());
         }
-        report("revoke expired leases", result);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::members::{Client, base64, eventually, kill, start, url};
 use axum::routing::post;
+use futures_util::future::join_all;
 use quorate::task;
 use quorate::testing::simulate;
 use quorate_lockstep::Host;
@@ -86,6 +87,35 @@ fn an_expiry_does_not_overtake_a_keep_alive_that_waits_behind_another_and_opens_
         };
         let (_, renewed) = tokio::join!(renew(1, Duration::ZERO), renew(2, SECOND / 10));
         assert_eq!(renewed["result"]["TTL"], "6", "{renewed}");
+        members.iter_mut().for_each(kill);
+    });
+}
+
+/// The member always has a caller that waits for a session, and there are several batches of expiries.
+#[uses_simulation]
+#[test]
+fn a_member_with_a_stuck_disk_does_not_delay_each_batch_of_expiries() {
+    simulate(1, async || {
+        let host = |member| Host::named(&format!("m{member}"));
+        let mut members = [1, 2, 3].map(|it| host(it).run(|| start(it, 3, &[])));
+        let leader = Client(Client(1, "").leader().await, "");
+        let stuck = Client(leader.0 % 3 + 1, "");
+        stuck.put("key", "").await;
+        for _ in 0..260 {
+            leader.call("lease/grant", json!({ "TTL": 5 })).await;
+        }
+        host(stuck.0).slow_disk(Duration::MAX);
+        let puts = join_all((0..8).map(async |second| {
+            sleep(SECOND * second).await;
+            loop {
+                let put = json!({ "key": base64("key") });
+                tokio::join!(stuck.ask("kv/put", put), sleep(SECOND));
+            }
+        }));
+        let _: Result<Vec<()>, _> = timeout(22 * SECOND, puts).await;
+        let left = leader.call("lease/leases", json!({})).await;
+        assert_eq!(left["leases"].as_array().map_or(0, Vec::len), 0);
+        host(stuck.0).slow_disk(Duration::ZERO);
         members.iter_mut().for_each(kill);
     });
 }
