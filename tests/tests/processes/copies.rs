@@ -162,6 +162,68 @@ async fn a_recovery_at_new_addresses_grows_and_ends_a_majority_of_reverted_volum
 }
 
 #[simulated]
+async fn volumes_from_before_a_recovery_take_no_part_at_yet_other_addresses() {
+    let mut original = original().await;
+    (1..=3).for_each(|id| original.kill(id));
+    let mut recovered = copy_of(&original, RECOVERY);
+    (1..=3).for_each(|id| recovered.start_member(id));
+    put(&recovered, "late").await;
+    let mut reverted = copy_of(&original, None);
+    for id in [1, 2] {
+        recovered.kill(id);
+        list_originals(&reverted, id, &recovered, &[3]);
+        reverted.start_member(id);
+        sleep(NOTICED_AFTER / 2).await;
+        assert_refuses_clients(&reverted, "recovered copy").await;
+    }
+    // The two are a majority, and no member that knows better runs during their restart.
+    recovered.kill(3);
+    for id in [1, 2] {
+        reverted.kill(id);
+        reverted.start_member(id);
+    }
+    sleep(NOTICED_AFTER / 2).await;
+    assert_refuses_clients(&reverted, "recovered copy").await;
+    assert_eq!(reverted.status(1).await.unwrap().leader, 0);
+
+    [1, 2].into_iter().for_each(|id| reverted.kill(id));
+    [2, 3].into_iter().for_each(|id| recovered.start_member(id));
+    assert_has(&recovered, "late").await;
+    fs::remove_dir_all(reverted.data(1)).unwrap();
+    list_originals(&reverted, 1, &recovered, &[2, 3]);
+    let restored = reverted.restore(1);
+    assert!(restored.status.success(), "{restored:?}");
+    reverted.start_member(1);
+    works(&reverted.endpoints()[..1]).await;
+    for cluster in [reverted, recovered, original] {
+        cluster.finish().await;
+    }
+}
+
+/// The original of member 3 is down, and the others dial its copy.
+#[simulated]
+async fn originals_that_restart_beside_a_copy_serve_as_soon_as_they_are_a_majority() {
+    let mut original = original().await;
+    (1..=3).for_each(|id| original.kill(id));
+    let mut moved = copy_of(&original, None);
+    let copies = [DRILL, REHEARSAL].map(|content| copy_of(&original, content));
+    for (cluster, mut copy) in [&mut original, &mut moved].into_iter().zip(copies) {
+        copy.start_member(3);
+        for id in [1, 2] {
+            list_originals(cluster, id, &copy, &[3]);
+            cluster.start_member(id);
+            cluster.says(1, "recovered copy").await;
+        }
+        put(cluster, "late").await;
+        succeeds(&cluster.endpoints()[..1], "kv get key --any-member").await;
+        [1, 2].into_iter().for_each(|id| cluster.kill(id));
+        copy.finish().await;
+    }
+    moved.finish().await;
+    original.finish().await;
+}
+
+#[simulated]
 async fn a_recovery_in_which_only_one_member_moves_works_with_any_text() {
     let mut stayed = original().await;
     (1..=3).for_each(|id| stayed.kill(id));
@@ -251,12 +313,16 @@ async fn rebuild_alone(cluster: &mut Cluster) {
     works(&cluster.endpoints()[..1]).await;
 }
 
-/// Member 1 has the finding, and refuses writes and reads.
 pub(super) async fn assert_refuses_as_second_cluster(cluster: &Cluster) {
+    assert_refuses_clients(cluster, "earlier cluster").await;
+}
+
+/// Member 1 has the finding, and refuses writes and reads with `reason`.
+async fn assert_refuses_clients(cluster: &Cluster, reason: &str) {
     let first = &cluster.endpoints()[..1];
     for command in ["kv put key lost", "kv get key", "kv get key --any-member"] {
         let (_, said) = run(first, &format!("{command} --timeout 1")).await;
-        assert!(said.contains("earlier cluster"), "{command}: {said}");
+        assert!(said.contains(reason), "{command}: {said}");
     }
     let (_, status) = run(first, "cluster status --json").await;
     assert!(status.contains("second_cluster"), "{status}");
@@ -275,7 +341,12 @@ async fn a_restarted_cluster_of_one_refuses_clients_until_the_earlier_one_stops_
         sleep(NOTICED_AFTER).await;
         assert_refuses_as_second_cluster(&cluster).await;
         if is_accepted {
-            fs::write(cluster.data(1).join("accept-older-copy"), "").unwrap();
+            let file = cluster.data(1).join("accept-older-copy");
+            fs::write(&file, "").unwrap();
+            cluster.host(1).limit_disk(Some(0));
+            sleep(NOTICED_AFTER / 2).await;
+            assert!(file.exists(), "the acceptance is not durable yet");
+            cluster.host(1).limit_disk(None);
         } else {
             // No call reaches the restarted member, so it must remember the last one.
             [2, 1].into_iter().for_each(|id| cluster.kill(id));

@@ -47,13 +47,8 @@ impl Role {
         // Boxed, so that the library's code is compiled once for each type of result.
         let read: Box<dyn FnOnce(&Reader) -> T + Send> = Box::new(read);
         match (self, is_linearizable) {
-            // A second cluster lacks the keys, so it refuses serializable reads too.
-            (Role::Voter(replica), _)
-                if is_linearizable || replica.node().second_cluster().is_some() =>
-            {
-                replica.query(read).await
-            }
-            (Role::Voter(replica), _) => replica.query_local(read).await,
+            (Role::Voter(replica), true) => replica.query(read).await,
+            (Role::Voter(replica), false) => replica.query_local(read).await,
             (Role::Learner(observer), true) => Box::pin(observer.query(read)).await,
             (Role::Learner(observer), false) => observer.query_local(read).await,
         }

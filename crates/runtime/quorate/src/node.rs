@@ -367,7 +367,7 @@ impl Node {
         let memory = recall::Remembering(Arc::downgrade(&node.0));
         node.0.transport.remember(memory);
         node.compare_members();
-        node.recall_earlier_cluster();
+        node.recall_rival();
         Ok(node)
     }
 
@@ -529,7 +529,7 @@ impl Node {
         );
         let following = identity::follow_writes(Arc::downgrade(&self.0));
         self.tasks().spawn("start number", following);
-        self.follow_earlier_cluster();
+        self.follow_rival();
         self.0.transport.dial();
     }
 

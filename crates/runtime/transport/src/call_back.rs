@@ -1,11 +1,11 @@
 //! Applies the rules of `copies.rs` to a running member, which asks who is at a peer's address before it trusts that peer.
 
 use crate::config::Place;
-use crate::copies::{MOVE_LEAP, Restart, Verdict};
+use crate::copies::{LEAP, MOVE_LEAP, Restart, Verdict};
 use crate::discovery::introduced;
 use crate::founding::{Introduced, Met};
 use crate::frame::{Hello, Refusal};
-use crate::identity::{Identity, Stage};
+use crate::identity::Identity;
 use crate::members::Members;
 use crate::net::Way;
 use crate::proto;
@@ -23,14 +23,32 @@ use tonic::transport::Channel;
 /// An original that does not answer within this time counts as stopped. The caller waits three seconds.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// `introduction` without its roster, so that the receiver only answers. Releases up to 0.7 ignore `only_asks`.
-fn question(own: &Identity, introduction: proto::Introduction) -> proto::Introduction {
-    let mut sender = own.clone();
-    sender.stage = Stage::Fresh;
-    proto::Introduction {
-        sender: Some(sender.into()),
-        only_asks: true,
-        ..introduction
+/// The metadata of a refusal that has the number in [`Refusal::Separate`].
+pub(crate) const HIGHEST_START: &str = "quorate-highest-start";
+
+/// `introduction` of a founded member as a question, which the receiver only answers. Releases up to 0.7 ignore `only_asks`, but
+/// no release up to 0.8 reads the roster of a fresh directory.
+fn question(mut introduction: proto::Introduction) -> proto::Introduction {
+    introduction.only_asks = true;
+    if let Some(sender) = &mut introduction.sender {
+        sender.set_stage(proto::Stage::Fresh);
+    }
+    introduction
+}
+
+/// Returns whether `introduction` is a [`question`], and makes the roster of a question readable.
+pub(crate) fn open_question(introduction: &mut proto::Introduction) -> bool {
+    if let Some(sender) = (introduction.sender.as_mut()).filter(|_| introduction.only_asks) {
+        sender.set_stage(proto::Stage::Founded);
+    }
+    introduction.only_asks
+}
+
+/// Applies rule 4 if `peer` has refused a call with `status` because the two are separate.
+pub(crate) fn note_refusal(members: &Members, peer: NodeId, status: &Status) {
+    let number = status.metadata().get(HIGHEST_START);
+    if let Some(number) = number.and_then(|it| it.to_str().ok()?.parse().ok()) {
+        members.note_separate(peer, number);
     }
 }
 
@@ -40,10 +58,10 @@ pub(crate) async fn check_callee(
     own: &Identity,
     introduction: &proto::Introduction,
 ) -> Result<(), Status> {
-    if (own.stage.roster()).is_none_or(|it| it.highest_start() < MOVE_LEAP) {
+    if own.highest_start() < LEAP {
         return Ok(());
     }
-    let answer = client.meet(question(own, introduction.clone())).await?;
+    let answer = client.meet(question(introduction.clone())).await?;
     let theirs = Introduced::try_from(answer.into_inner());
     let theirs = theirs.map_err(|error| Status::invalid_argument(error.to_string()))?;
     check_side(own, &theirs.identity).map_err(crate::serve::refused)
@@ -51,10 +69,18 @@ pub(crate) async fn check_callee(
 
 /// Fails if `theirs` is separate from `own`. Answers need this too, because a rehearsal of release 0.8 answers its originals.
 pub(crate) fn check_side(own: &Identity, theirs: &Identity) -> Result<(), Refusal> {
-    let (peer, me) = (theirs.member, own.member);
     match own.is_separate_from(theirs) {
-        true => Err(Refusal::Separate { peer, me }),
+        true => Err(separate(own, theirs.member, theirs.highest_start())),
         false => Ok(()),
+    }
+}
+
+/// The refusal of `peer`, whose roster has `highest_start`.
+pub(crate) fn separate(own: &Identity, peer: NodeId, highest_start: u32) -> Refusal {
+    Refusal::Separate {
+        peer,
+        me: own.member,
+        highest_start: highest_start.max(own.highest_start()),
     }
 }
 
@@ -65,16 +91,19 @@ pub(crate) async fn check_caller(
     theirs: &Introduced,
 ) -> Result<bool, Refusal> {
     let (own, theirs) = (members.identity(), &theirs.identity);
-    let is_listed = shared.config.peers.contains_key(&theirs.member);
+    let (peer, me) = (theirs.member, own.member);
+    let is_listed = shared.config.peers.contains_key(&peer);
     let verdict = match (own.judge_caller(theirs, is_listed), own.restart_of(theirs)) {
         (Verdict::Believe, Some(restart)) => call_back(shared, members, restart).await.0,
         (verdict, _) => verdict,
     };
-    let (peer, me) = (theirs.member, own.member);
     match verdict {
         Verdict::Believe => Ok(true),
         Verdict::Ignore => Ok(false),
-        Verdict::Separate => Err(Refusal::Separate { peer, me }),
+        Verdict::Separate => {
+            members.note_separate(peer, theirs.highest_start());
+            Err(separate(&own, peer, theirs.highest_start()))
+        }
         Verdict::Duplicate => Err(Refusal::Duplicate { peer, me }),
     }
 }
@@ -98,7 +127,7 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
     match call_back(shared, members, restart).await.0 {
         Verdict::Believe => Ok(()),
         Verdict::Duplicate => Err(Refusal::Duplicate { peer, me }),
-        Verdict::Separate => Err(Refusal::Separate { peer, me }),
+        Verdict::Separate => Err(separate(&members.identity(), peer, theirs.highest_start)),
         // The caller may have raised its start meanwhile. If it has an older copy, its next hello is refused as one.
         Verdict::Ignore => Err(Refusal::StartChanged { peer }),
     }
@@ -108,6 +137,7 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
 pub(crate) async fn check_answer(shared: &Shared, members: &Members, theirs: Introduced) -> Met {
     let own = members.identity();
     if let Err(refusal) = check_side(&own, &theirs.identity) {
+        members.note_separate(theirs.identity.member, theirs.identity.highest_start());
         return Met::Unreachable(refusal.to_string());
     }
     let restart = own.restart_of(&theirs.identity);
@@ -148,7 +178,7 @@ type Calls = JoinSet<Option<proto::Introduction>>;
 
 /// Asks at all addresses of `peer` at once, because a former address may never answer.
 fn ask(shared: &Shared, members: &Members, peer: NodeId) -> Calls {
-    let question = question(&members.identity(), members.introduction(peer));
+    let question = question(members.introduction(peer));
     let mut calls = JoinSet::new();
     let way = |place: &Place| Way::new(place, shared.tls.as_ref()).ok();
     for way in shared.places(peer).iter().filter_map(way) {

@@ -1,33 +1,37 @@
 //! Copies that run beside their originals: the rules, without I/O, for believing a node that has a member's data directory.
 //!
 //! By its [`Start`] alone, a copy that was started elsewhere would count as the member's latest directory, and the original
-//! would be refused. Three rules prevent that:
+//! would be refused. Four rules prevent that, and still stop a reverted volume:
 //!
 //! 1. A copy that the operator accepts forgets the addresses of its peers. It dials only those in its configuration.
 //! 2. Accepting a copy raises its start by a leap, whose size shows the purpose: a recovery in place, a recovery at another address,
-//!    or a rehearsal. After the last two, the copy and the earlier directories are [separate](Identity::is_separate_from). Either
-//!    side refuses the other, and the copy asks who is at an address before it sends its roster there. So an original is safe
-//!    whoever dials, and whichever release it runs.
+//!    or a rehearsal. The leap and the addresses decide whether the copy and an earlier directory are
+//!    [separate](Identity::is_separate_from). If so, either side refuses the other. The copy asks who is at an address before it
+//!    sends its roster there, so an original is safe whoever dials, and whichever release it runs.
 //! 3. Before a member believes that a peer has restarted, it calls the peer's known addresses. If the earlier start still answers
 //!    there, the caller is a copy, because one process never takes its start back.
+//! 4. A separate earlier directory is an original or a reverted volume, and only its own peers can show which. Until one of them
+//!    answers, it [takes no part](Identity::may_be_reverted).
 //!
 //! A copy without a leap takes the place of its original if it lacks no start, and a peer cannot reach the original. That peer
 //! cannot distinguish it from a member that has moved.
 
 use crate::config::Place;
+use crate::founding::Met;
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
 use crate::starts::{ACCEPTED_STEP, MOVED_STEP, REHEARSAL_STEP, Start};
 use quorate_machine::NodeId;
+use std::collections::BTreeMap;
 
 /// Starts that are this far apart have an accepted copy between them. The original needs four months of writes to halve the gap.
-const LEAP: u32 = ACCEPTED_STEP / 2;
+pub(crate) const LEAP: u32 = ACCEPTED_STEP / 2;
 
 /// Rosters whose highest starts are this far apart have a recovery at another address between them, or four in place, or 32 months
 /// of writes.
 pub(crate) const MOVE_LEAP: u32 = MOVED_STEP / 2;
 
 /// Rosters whose highest starts are this far apart have a rehearsal between them, or four recoveries at other addresses.
-const REHEARSAL_LEAP: u32 = REHEARSAL_STEP / 2;
+pub(crate) const REHEARSAL_LEAP: u32 = REHEARSAL_STEP / 2;
 
 /// The decision whether a member trusts the identity and roster that a peer has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +58,7 @@ pub(crate) struct Restart {
 
 impl Restart {
     /// Whether rule 3 also applies to a peer that this member has dialled. Only one that has moved can have left an original
-    /// behind. A leap is believed, because this member's own addresses have led to it.
+    /// behind. Rule 2 has judged a leap already.
     pub(crate) fn is_doubtful_in_answer(&self) -> bool {
         self.has_moved && !is_leap(self.known, self.start)
     }
@@ -122,16 +126,16 @@ impl Roster {
         number.saturating_sub(self.highest_start()) >= REHEARSAL_LEAP
     }
 
-    /// Whether this is the roster of an accepted copy that has yet to meet all members whose moves `later` has.
+    /// Whether this is the roster of an accepted copy that has yet to meet all members whose leaps `later` has.
     fn awaits(&self, later: &Roster) -> bool {
         let highest = self.highest_start();
-        let has_moved = |it: &RosterEntry| it.start.number.saturating_sub(highest) >= MOVE_LEAP;
+        let has_leapt = |it: &RosterEntry| it.start.number.saturating_sub(highest) >= LEAP;
         let is_unmet = |id| (self.seats.get(id)).is_none_or(RosterEntry::has_forgotten_address);
         self.seats.values().any(RosterEntry::has_forgotten_address)
-            && (later.seats.iter()).all(|(id, it)| !has_moved(it) || is_unmet(id))
+            && (later.seats.iter()).all(|(id, it)| !has_leapt(it) || is_unmet(id))
     }
 
-    fn peer_address(&self, member: NodeId) -> Option<&str> {
+    pub(crate) fn peer_address(&self, member: NodeId) -> Option<&str> {
         Some(&self.seats.get(&member)?.address.as_ref()?.peer)
     }
 
@@ -144,7 +148,7 @@ impl Roster {
     ) -> Option<Restart> {
         let entry = self.entry_of(member, incarnation)?;
         let (known, gap) = (entry.start, start.number.saturating_sub(entry.start.number));
-        // A copy that had started elsewhere before it was accepted has only the leap of a recovery in place.
+        // A cloned machine announces the address of its original, and so has only the leap of a recovery in place.
         let is_small_leap = (LEAP..MOVE_LEAP).contains(&gap) && !entry.has_forgotten_address();
         (is_small_leap || (gap > 0 && start.is_provisional())).then_some(Restart {
             member,
@@ -157,33 +161,50 @@ impl Roster {
 }
 
 impl Identity {
-    /// Whether this directory has recorded `peer` as its own address.
-    #[doc(hidden)]
-    pub fn is_at(&self, peer: &str) -> bool {
-        let roster = self.stage.roster();
-        roster.is_some_and(|it| it.peer_address(self.member) == Some(peer))
-    }
-
     /// Rule 2: whether one of the two directories belongs to a copied cluster, and the other one to its original.
     ///
-    /// A recovery at other addresses has two exceptions. A member that was accepted in place joins those that have moved. And an
-    /// earlier directory at its member's present address is a reverted volume, which must learn that it is outdated. Only a member's
-    /// own address is compared, so the configurations may spell the addresses of peers differently.
+    /// A rehearsal is always separate. A recovery is too, with three exceptions:
+    ///
+    /// - The earlier directory was accepted as well, and joins the others.
+    /// - It is at its member's present address. It is then a reverted volume, which must learn that it is outdated.
+    /// - The later directory was accepted in place, and is where the earlier one expects it.
+    ///
+    /// Only announced addresses are compared, so the configurations may spell the addresses of peers differently.
     #[doc(hidden)]
     pub fn is_separate_from(&self, peer: &Identity) -> bool {
         let Some((own, theirs)) = self.rosters_with(peer) else {
             return false;
         };
-        let (member, earlier, later) = match own.highest_start() < theirs.highest_start() {
-            true => (self.member, own, theirs),
-            false => (peer.member, theirs, own),
+        let (member, earlier, witness, later) = match own.highest_start() < theirs.highest_start() {
+            true => (self.member, own, peer.member, theirs),
+            false => (peer.member, theirs, self.member, own),
         };
-        let is_in_place = later.peer_address(member) == earlier.peer_address(member);
+        let is_in_place = |id| later.peer_address(id) == earlier.peer_address(id);
         match later.highest_start() - earlier.highest_start() {
-            ..MOVE_LEAP => false,
+            ..LEAP => false,
+            LEAP..MOVE_LEAP if is_in_place(witness) => false,
             REHEARSAL_LEAP.. => true,
-            _ => !earlier.awaits(later) && !is_in_place,
+            _ => !earlier.awaits(later) && !is_in_place(member),
         }
+    }
+
+    /// Rule 4: whether this directory, which is separate from a later one, has no sign that it is an original.
+    ///
+    /// Any peer on its own side is such a sign. The exception is that both have just started at new addresses, as a majority of
+    /// reverted volumes would. A rehearsal has no clients to protect from those.
+    pub(crate) fn may_be_reverted(&self, met: &BTreeMap<NodeId, Met>, is_rehearsal: bool) -> bool {
+        let is_doubtful = |it: &Identity| it.start().is_move() && !is_rehearsal;
+        let supports = |met: &Met| {
+            matches!(met, Met::Member(peer) if self.rosters_with(&peer.identity).is_some()
+                && !(is_doubtful(self) && is_doubtful(&peer.identity)))
+        };
+        let has_peers = (self.stage.roster()).is_some_and(|it| it.present().count() > 1);
+        self.start().is_provisional() && has_peers && !met.values().any(supports)
+    }
+
+    /// The highest start number on the roster.
+    pub(crate) fn highest_start(&self) -> u32 {
+        self.stage.roster().map_or(0, Roster::highest_start)
     }
 
     /// Rule 2 for a caller that has introduced itself. `is_listed` says whether the configuration has an address for it.

@@ -1,6 +1,6 @@
 //! Discovery: members exchange their identities before they exchange packets.
 
-use crate::call_back::{check_answer, check_callee};
+use crate::call_back::{check_answer, check_callee, note_refusal};
 use crate::config::Place;
 use crate::founding::{Introduced, Met};
 use crate::frame::Hello;
@@ -215,8 +215,11 @@ pub(crate) async fn introduce(
     client: &mut PeerClient<Channel>,
     peer: NodeId,
 ) -> Result<proto::Introduction, Status> {
-    check_callee(client, &members.identity(), &members.introduction(peer)).await?;
-    Ok(client.meet(members.introduction(peer)).await?.into_inner())
+    let note = |status: &Status| note_refusal(members, peer, status);
+    let checked = check_callee(client, &members.identity(), &members.introduction(peer)).await;
+    checked.inspect_err(note)?;
+    let answer = client.meet(members.introduction(peer)).await;
+    Ok(answer.inspect_err(note)?.into_inner())
 }
 
 async fn exchange_identities(

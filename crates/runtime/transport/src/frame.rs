@@ -179,7 +179,12 @@ pub(crate) enum Refusal {
         "{peer} and {me} run on different copies of their cluster, of which the file accept-older-copy has started one. \
          The configurations of a copied cluster must have only the addresses of the copies"
     )]
-    Separate { peer: NodeId, me: NodeId },
+    Separate {
+        peer: NodeId,
+        me: NodeId,
+        /// The highest start number of the later side, from which the earlier side learns that it is the earlier one.
+        highest_start: u32,
+    },
     #[error("{me} is an accepted copy, and has not exchanged rosters with {peer} yet")]
     NotIntroduced { peer: NodeId, me: NodeId },
     #[error(

@@ -1,5 +1,7 @@
 //! The membership state of a running member, which decides the peers that it exchanges packets with.
 
+use crate::call_back::separate;
+use crate::copies::{LEAP, REHEARSAL_LEAP};
 use crate::founding::{FoundingError, Introduced, Met, Missing, Next, View, list};
 use crate::frame::{Hello, Refusal};
 use crate::identity::{Address, Identity, Incarnation, Joiner, Roster, RosterEntry, Stage};
@@ -38,6 +40,8 @@ const EARLIER_CLUSTER_TIMEOUT: Duration = Duration::from_secs(15);
 const EARLIER_CLUSTER: &str =
     "it belongs to an earlier cluster that expects this member with another data directory";
 
+const LATER_CLUSTER: &str = "it belongs to a recovered copy of the cluster, so this member's data directory may be outdated";
+
 /// A copy calls every second, and is logged only at this interval.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -60,8 +64,8 @@ pub struct Membership {
 /// Whether a member takes part in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipStatus {
-    /// The cluster is not founded, because of these members. Until then the member takes no part. A cluster of one returns
-    /// to this status while a member of an earlier cluster calls it.
+    /// The cluster is not founded, because of these members. Until then the member takes no part. A member returns
+    /// to this status while it has the finding `second_cluster`.
     Waiting(Vec<Missing>),
     /// A cluster of release 0.1 is being upgraded and waits for these members. It keeps working, and its members are
     /// bound to their data directories once all of them run this release.
@@ -109,6 +113,14 @@ pub enum ReadmitError {
     NotDurable(String),
 }
 
+/// A member of another cluster, because of which this member refuses its clients.
+#[derive(Clone, Copy)]
+struct Rival {
+    member: NodeId,
+    met_at: Instant,
+    is_rehearsal: bool,
+}
+
 pub(crate) struct Members {
     listed: BTreeSet<NodeId>,
     without: Mutex<BTreeSet<NodeId>>,
@@ -116,8 +128,7 @@ pub(crate) struct Members {
     address: Address,
     /// Until it has.
     joins: AtomicBool,
-    /// The member of an earlier cluster that has called this cluster of one last, and when.
-    earlier_call: Mutex<Option<(NodeId, Instant)>>,
+    rival: Mutex<Option<Rival>>,
     /// Whether the operator wants this cluster in place of any earlier one. The start number stores that.
     is_wanted: AtomicBool,
     /// The time of the latest warning about a caller.
@@ -155,7 +166,7 @@ impl Members {
             keep: membership.keep,
             address: membership.address,
             joins: membership.joins.into(),
-            earlier_call: Mutex::default(),
+            rival: Mutex::default(),
             is_wanted: AtomicBool::new(false),
             warned: Mutex::default(),
             has_written: AtomicBool::new(false),
@@ -406,14 +417,28 @@ impl Members {
         self.news.notify_one();
     }
 
-    /// See [`Transport::earlier_cluster`](crate::Transport::earlier_cluster).
-    pub(crate) fn earlier_cluster(&self) -> Option<NodeId> {
-        self.earlier_call.lock().map(|(caller, _)| caller)
+    /// See [`Transport::rival`](crate::Transport::rival).
+    pub(crate) fn rival(&self) -> Option<NodeId> {
+        self.rival.lock().map(|it| it.member)
     }
 
-    pub(crate) fn note_earlier_cluster(&self, caller: NodeId) {
-        *self.earlier_call.lock() = Some((caller, Instant::now()));
+    pub(crate) fn note_rival(&self, member: NodeId, is_rehearsal: bool) {
+        *self.rival.lock() = Some(Rival {
+            member,
+            met_at: Instant::now(),
+            is_rehearsal,
+        });
         self.news.notify_one();
+    }
+
+    /// Notes that `peer` is separate from this member, and that the later of the two has `highest_start`.
+    pub(crate) fn note_separate(&self, peer: NodeId, highest_start: u32) {
+        let own = self.identity();
+        let gap = highest_start.saturating_sub(own.highest_start());
+        let is_rehearsal = gap >= REHEARSAL_LEAP;
+        if gap >= LEAP && own.may_be_reverted(&self.met.lock(), is_rehearsal) {
+            self.note_rival(peer, is_rehearsal);
+        }
     }
 
     /// See [`Transport::note_restore`](crate::Transport::note_restore).
@@ -430,7 +455,7 @@ impl Members {
     /// Acts on what is learned, for as long as the transport runs.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            match self.earlier_cluster() {
+            match self.rival() {
                 Some(_) => drop(timeout(self.pause(), self.news.notified()).await),
                 None => self.news.notified().await,
             }
@@ -471,7 +496,7 @@ impl Members {
                 (view.next(), view.raise(has_written, rand::random()))
             };
             let next = match next {
-                Next::Done => self.next_if_alone(&own),
+                Next::Done => self.next_beside_rival(&own),
                 next => next,
             };
             match next {
@@ -490,7 +515,7 @@ impl Members {
                         });
                     }
                 }
-                Next::Wait(missing) if own.stage.exchanges() && !own.may_be_second_cluster() => {
+                Next::Wait(missing) if own.stage.exchanges() && self.cluster_id().is_none() => {
                     return self.set_status(MembershipStatus::Upgrading(missing));
                 }
                 Next::Wait(missing) => return self.set_status(MembershipStatus::Waiting(missing)),
@@ -516,19 +541,31 @@ impl Members {
         }
     }
 
-    /// The next step of a founded member, which may have founded a second cluster because it lacked its volume.
-    fn next_if_alone(&self, own: &Identity) -> Next {
-        if own.may_be_second_cluster() && self.is_wanted.load(Ordering::SeqCst) {
-            return Next::Become(own.clone().accepted_as_latest().stage);
+    /// The next step of a founded member. It may have founded a second cluster because it lacked its volume, or have a reverted one.
+    fn next_beside_rival(&self, own: &Identity) -> Next {
+        let is_alone = own.may_be_second_cluster();
+        if is_alone
+            && self.is_wanted.load(Ordering::SeqCst)
+            && let Some(accepted) = own.clone().accepted(&self.address.peer, false)
+        {
+            return Next::Become(accepted.stage);
         }
-        let mut call = self.earlier_call.lock();
-        call.take_if(|(_, at)| {
-            !own.may_be_second_cluster() || at.elapsed() > EARLIER_CLUSTER_TIMEOUT
+        let mut rival = self.rival.lock();
+        rival.take_if(|it| match is_alone {
+            true => it.met_at.elapsed() > EARLIER_CLUSTER_TIMEOUT,
+            false => !own.may_be_reverted(&self.met.lock(), it.is_rehearsal),
         });
-        call.map_or(Next::Done, |(member, _)| {
-            let reason = EARLIER_CLUSTER.to_owned();
-            Next::Wait(vec![Missing { member, reason }])
-        })
+        let Some(Rival { member, .. }) = *rival else {
+            return Next::Done;
+        };
+        drop(rival);
+        self.links.all().iter().for_each(|link| link.disconnect());
+        let reason = String::from(if is_alone {
+            EARLIER_CLUSTER
+        } else {
+            LATER_CLUSTER
+        });
+        Next::Wait(vec![Missing { member, reason }])
     }
 
     fn retry_later(&self) {
@@ -642,7 +679,7 @@ impl Members {
     pub(crate) fn admit(&self, theirs: &Hello) -> Result<(), Refusal> {
         let (peer, own) = (theirs.from, self.identity());
         let me = own.member;
-        if !self.exchanges() {
+        if !self.exchanges() || self.rival().is_some() {
             let waits_for = match &*self.status.borrow() {
                 MembershipStatus::Waiting(missing) | MembershipStatus::Upgrading(missing) => {
                     list(missing.iter().map(|missing| &missing.member))
@@ -658,7 +695,7 @@ impl Members {
         };
         // A rehearsal of release 0.8 dials and answers without asking who is there.
         if roster.lacks_rehearsal(theirs.highest_start.max(theirs.start.number)) {
-            return Err(Refusal::Separate { peer, me });
+            return Err(separate(&own, peer, theirs.highest_start));
         }
         let recorded = roster.incarnation(peer);
         match (theirs.incarnation, recorded) {

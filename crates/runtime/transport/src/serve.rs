@@ -1,6 +1,6 @@
 //! The accepting side of a connection.
 
-use crate::call_back::{check_caller, check_hello};
+use crate::call_back::{HIGHEST_START, check_caller, check_hello, open_question};
 use crate::config::Place;
 use crate::discovery::introduced;
 use crate::founding::{Introduced, Met};
@@ -166,7 +166,7 @@ impl Peer for Acceptor {
 
     async fn meet(
         &self,
-        request: Request<proto::Introduction>,
+        mut request: Request<proto::Introduction>,
     ) -> Result<Response<proto::Introduction>, Status> {
         let shared = &self.0;
         let Some(members) = &shared.members else {
@@ -174,7 +174,7 @@ impl Peer for Acceptor {
         };
         let version = crate::versions::newest_of(request.get_ref());
         let certificates = request.peer_certs();
-        let only_asks = request.get_ref().only_asks;
+        let only_asks = open_question(request.get_mut());
         let theirs = self.caller(request)?;
         let peer = theirs.identity.member;
         let is_believed = match only_asks {
@@ -182,7 +182,7 @@ impl Peer for Acceptor {
             true if members.is_refused() => {
                 return Err(Status::unavailable("the member has been refused"));
             }
-            // An original of release 0.8 sends its roster with the question, and would believe the answer.
+            // A separate caller is refused, because an original of release 0.8 would believe the answer.
             true if !members.identity().is_separate_from(&theirs.identity) => Ok(false),
             _ => check_caller(shared, members, &theirs).await,
         };
@@ -192,7 +192,7 @@ impl Peer for Acceptor {
         }
         match shared.check_known(peer) {
             _ if members.identity().is_alone_in_place_of(&theirs.identity) => {
-                members.note_earlier_cluster(peer);
+                members.note_rival(peer, false);
             }
             Ok(()) => members.learn(peer, Met::Member(theirs)),
             // This member has missed the caller's addition, and may be unable to reach any other member that knows of it.
@@ -281,6 +281,11 @@ pub(crate) fn refused(refusal: Refusal) -> Status {
     match refusal {
         // The caller stops at this code.
         Refusal::Duplicate { .. } => Status::already_exists(refusal.to_string()),
+        Refusal::Separate { highest_start, .. } => {
+            let mut status = Status::failed_precondition(refusal.to_string());
+            (status.metadata_mut()).insert(HIGHEST_START, highest_start.into());
+            status
+        }
         _ => Status::failed_precondition(refusal.to_string()),
     }
 }

@@ -23,7 +23,7 @@ use crate::founding::{Met, View};
 use crate::identity::{Address, Identity, Roster, RosterEntry, Stage};
 
 /// The nonce of a provisional start ends with so many zero bits. If that of an earlier release does so by chance, one restart
-/// keeps its number.
+/// keeps its number. The nonce of a restart at a new address ends with twice as many.
 const MARK_BITS: u32 = 16;
 
 /// The raise for a copy that the operator accepts in place. A member that is never idle needs eight months to get that far.
@@ -50,21 +50,26 @@ impl Start {
         self.number > 0 && self.nonce.trailing_zeros() >= MARK_BITS
     }
 
+    /// Whether this is the provisional start of a restart at a new address.
+    pub(crate) fn is_move(self) -> bool {
+        self.number > 0 && self.nonce.trailing_zeros() >= 2 * MARK_BITS
+    }
+
     /// The highest number keeps its nonce, because another nonce would look like another copy.
-    fn plus(self, step: u32, nonce: u64) -> Start {
-        let number = self.number.checked_add(step);
+    fn next(self, nonce: u64) -> Start {
+        let number = self.number.checked_add(1);
         number.map_or(self, |number| Start { number, nonce })
     }
 
     fn after_restart(self, random: u64) -> Start {
         match self.is_provisional() {
             true => self,
-            false => self.plus(1, random << MARK_BITS),
+            false => self.next(random << MARK_BITS),
         }
     }
 
     fn raised(self, random: u64) -> Start {
-        self.plus(1, (random << MARK_BITS) | 1)
+        self.next((random << MARK_BITS) | 1)
     }
 
     /// Whether a member whose latest known start is `known` has continued from another copy of its directory than this.
@@ -81,39 +86,33 @@ impl Identity {
     #[must_use]
     pub fn started(self, address: Address) -> Self {
         self.with_own_entry(|entry| {
-            entry.start = entry.start.after_restart(rand::random());
+            let has_moved = (entry.address.as_ref()).is_some_and(|it| it.peer != address.peer);
+            let random = rand::random::<u64>() << if has_moved { MARK_BITS } else { 0 };
+            entry.start = entry.start.after_restart(random);
             entry.address = Some(address);
         })
     }
 
-    /// The identity of an older copy that the operator declares to be the member's latest directory, even if it was refused.
-    /// The other members' addresses are removed, so that a copied cluster does not dial the original members.
-    pub(crate) fn accepted_as_latest(mut self) -> Self {
-        if let Stage::Founded(roster) = &mut self.stage {
-            roster.forget_addresses(self.member);
-        }
-        let (incarnation, random) = (self.incarnation, rand::random::<u64>());
-        self.with_own_entry(|entry| {
-            entry.start = entry.start.plus(ACCEPTED_STEP, random << MARK_BITS);
-            entry.incarnation.get_or_insert(incarnation);
-        })
-    }
-
-    /// The identity of a copy that the operator accepts, and that runs at the address `peer`. `None` if the start numbers have
-    /// no room for its leap.
+    /// The identity of a copy at the address `peer` that the operator declares to be the member's latest directory, even if it was
+    /// refused. `None` if the start numbers have no room for its leap.
     #[doc(hidden)]
     #[must_use]
-    pub fn accepted(self, peer: &str, is_rehearsal: bool) -> Option<Self> {
+    pub fn accepted(mut self, peer: &str, is_rehearsal: bool) -> Option<Self> {
+        let Stage::Founded(roster) = &mut self.stage else {
+            return Some(self);
+        };
         let step = match is_rehearsal {
             true => REHEARSAL_STEP,
-            false if self.is_at(peer) => return Some(self.accepted_as_latest()),
+            false if roster.peer_address(self.member) == Some(peer) => ACCEPTED_STEP,
             false => MOVED_STEP,
         };
-        let highest = self.stage.roster().map_or(0, Roster::highest_start);
-        let number = highest.checked_add(step)?;
-        let nonce = rand::random::<u64>() << MARK_BITS;
-        let accepted = self.accepted_as_latest();
-        Some(accepted.with_own_entry(|entry| entry.start = Start { number, nonce }))
+        let number = roster.highest_start().checked_add(step)?;
+        roster.forget_addresses(self.member);
+        let (incarnation, nonce) = (self.incarnation, rand::random::<u64>() << MARK_BITS);
+        Some(self.with_own_entry(|entry| {
+            entry.start = Start { number, nonce };
+            entry.incarnation.get_or_insert(incarnation);
+        }))
     }
 
     /// The identity of a refused directory, which must not start again: the next time it might meet only peers that accept it.
@@ -127,10 +126,6 @@ impl Identity {
         self.with_own_entry(|entry| {
             if let Some(known) = known.filter(|it| it.incarnation == entry.incarnation) {
                 entry.start = entry.start.max(known.start);
-                // The refused start has recorded its own address, at which the copy must not count as accepted in place.
-                if !known.has_forgotten_address() {
-                    entry.address.clone_from(&known.address);
-                }
             }
             entry.incarnation = None;
         })
@@ -190,7 +185,7 @@ impl View<'_> {
         // Peers adopt an address only with a higher start, and a full disk may have kept the restart from recording it.
         let has_moved = entry.address.as_ref() != Some(self.address);
         // Each member of a copied cluster takes over its leap, which thus outlasts the replacement of all copied members.
-        let highest = own.stage.roster()?.highest_start();
+        let highest = own.highest_start();
         let lacks_leap = highest - entry.start.number >= MOVE_LEAP;
         let is_due = has_written || has_moved || lacks_leap || entry.start.is_provisional();
         let mut members = own.stage.roster()?.present();

@@ -468,20 +468,21 @@ impl Transport {
     pub fn accept_cluster(&self) -> bool {
         self.note_restore();
         self.0.members.iter().for_each(|members| members.advance());
-        self.earlier_cluster().is_none()
+        self.rival().is_none()
     }
 
-    /// The member of an earlier cluster that has recently called this cluster of one, which must then refuse its clients. Cheap.
+    /// The member of another cluster because of which this member must refuse its clients. Either this is a cluster of one that an
+    /// earlier cluster calls, or the cluster was recovered and this member may have a directory from before that. Cheap.
     #[doc(hidden)]
-    pub fn earlier_cluster(&self) -> Option<NodeId> {
-        self.0.members.as_ref()?.earlier_cluster()
+    pub fn rival(&self) -> Option<NodeId> {
+        self.0.members.as_ref()?.rival()
     }
 
-    /// Reports that `caller` was the [earlier cluster](Transport::earlier_cluster) when this member stopped. Blocks on the disk.
+    /// Reports that `member` was the [rival](Transport::rival) when this member stopped. Blocks on the disk.
     #[doc(hidden)]
-    pub fn note_earlier_cluster(&self, caller: NodeId) {
+    pub fn note_rival(&self, member: NodeId) {
         if let Some(members) = &self.0.members {
-            members.note_earlier_cluster(caller);
+            members.note_rival(member, false);
             members.advance();
         }
     }

@@ -88,7 +88,7 @@ pub(crate) async fn during_repair(options: &Options, node: &Node) -> Infallible 
 pub(crate) async fn until_moved(shared: &Shared) {
     loop {
         sleep(MOVE_INTERVAL).await;
-        if shared.replica.node().check_founded().is_ok() {
+        if is_member(shared.replica.node()) {
             return std::future::pending().await;
         }
         match follow_seeds(shared).await {
@@ -156,6 +156,11 @@ impl Shared {
     }
 }
 
+/// Whether the node has been added to its cluster. One that may be an older copy must still look for the nodes that can clear it.
+fn is_member(node: &Node) -> bool {
+    node.check_founded().is_ok() || node.second_cluster().is_some()
+}
+
 /// Sends this node's roster to a member, which then connects to the addresses in it.
 async fn announce(
     options: &Options,
@@ -164,7 +169,7 @@ async fn announce(
     address: &str,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     // A node that has not been added yet introduces itself through the transport.
-    if node.check_founded().is_ok() {
+    if is_member(node) {
         let tls = peer_tls(options.tls.as_ref());
         let channel = quorate::transport::channel_to_peer(address, tls.as_ref())?;
         timeout(TIMEOUT, node.transport().introduce(member, channel)).await??;

@@ -87,6 +87,7 @@ impl Shared {
         for text in self.cluster_warnings() {
             add("second_cluster", Critical, Some(text));
         }
+        findings.extend(self.replica.node().second_cluster());
         findings
     }
 

@@ -1,5 +1,6 @@
 //! Copies of the nodes' directories that are started beside the running cluster.
 
+use super::has_warning;
 use super::joining::is_refused;
 use crate::reverts::NOTICED_AFTER;
 use quorate_tests::collector_cluster::CollectorCluster;
@@ -62,11 +63,42 @@ async fn a_copy_with_any_text_and_the_seeds_of_the_original_disturbs_no_node() {
 }
 
 #[simulated]
+async fn a_volume_from_before_a_recovery_is_not_ready_at_yet_another_address() {
+    let [mut original, mut recovered] = original_and_copy().await;
+    let mut reverted = CollectorCluster::create(1, "", "");
+    let (from, to) = (&original.nodes[0], &reverted.nodes[0]);
+    from.host().copy_files(&from.data(), &to.data(), false);
+    for node in 0..3 {
+        original.nodes[node].kill();
+    }
+    for node in 0..3 {
+        let file = recovered.nodes[node]
+            .data()
+            .join("member/accept-older-copy");
+        fs::write(file, "").unwrap();
+        recovered.launch(node);
+    }
+    recovered.settled().await;
+    recovered.nodes[0].kill();
+    let seeds = format!("join = {:?}", recovered.peers);
+    reverted.configure(0, |config| config.replace("join = []", &seeds));
+    reverted.launch(0);
+    sleep(2 * NOTICED_AFTER).await;
+    assert!(has_warning(&reverted, 0, "from before that recovery"));
+    assert_eq!(reverted.nodes[0].get("/readyz").unwrap().0, 503);
+    assert_eq!(recovered.running(), [1, 2]);
+}
+
+#[simulated]
 async fn a_copy_of_a_running_node_exits_even_if_it_is_damaged() {
     let [original, mut copy] = original_and_copy().await;
     is_refused(&mut copy.nodes[0], "runs already").await;
-    fs::remove_file(copy.nodes[1].data().join("member/log-id")).unwrap();
-    fs::remove_dir_all(copy.nodes[1].data().join("member/copies")).unwrap();
-    is_refused(&mut copy.nodes[1], "is a damaged copy").await;
+    let file = copy.nodes[2].data().join("member/accept-older-copy");
+    fs::write(file, "drill").unwrap();
+    for (node, reason) in [(1, "is a damaged copy"), (2, "may mark a rehearsal")] {
+        fs::remove_file(copy.nodes[node].data().join("member/log-id")).unwrap();
+        fs::remove_dir_all(copy.nodes[node].data().join("member/copies")).unwrap();
+        is_refused(&mut copy.nodes[node], reason).await;
+    }
     assert_unharmed(&original).await;
 }

@@ -141,10 +141,27 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
     }
 }
 
-/// Whether [`ACCEPT_FILE`] in `dir` has the word [`REHEARSAL`]. Release 0.7 did not read the file, so no content is an error.
-pub(super) fn is_rehearsal(dir: &Path) -> bool {
-    let text = fs::read_to_string(dir.join(ACCEPT_FILE));
-    text.is_ok_and(|text| text.trim().eq_ignore_ascii_case(REHEARSAL))
+/// The operator's request in [`ACCEPT_FILE`]. Release 0.7 did not read the file, so no content is an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Acceptance {
+    /// The file is empty.
+    Recovery,
+    /// The file has other content than [`REHEARSAL`], or cannot be read. That starts a recovery, but may be a misspelling.
+    Unclear,
+    Rehearsal,
+}
+
+impl Acceptance {
+    /// `None` if `dir` has no such file.
+    pub(super) fn read(dir: &Path) -> Option<Acceptance> {
+        let file = dir.join(ACCEPT_FILE);
+        let is_empty = file.metadata().ok()?.len() == 0;
+        Some(match fs::read_to_string(file) {
+            _ if is_empty => Acceptance::Recovery,
+            Ok(text) if text.trim().eq_ignore_ascii_case(REHEARSAL) => Acceptance::Rehearsal,
+            _ => Acceptance::Unclear,
+        })
+    }
 }
 
 /// The identity of the copy in `dir` once it is accepted at the address `peer`.
@@ -153,7 +170,7 @@ fn accept(dir: &Path, identity: Identity, peer: &str) -> Result<Identity, OpenEr
         dir: dir.to_owned(),
         problem: problem.to_owned(),
     };
-    let is_rehearsal = is_rehearsal(dir);
+    let is_rehearsal = Acceptance::read(dir) == Some(Acceptance::Rehearsal);
     let effect = match is_rehearsal {
         // The mark is a start number, and only the members of a founded cluster have one.
         true if !matches!(identity.stage, Stage::Founded(_)) => {
@@ -162,12 +179,9 @@ fn accept(dir: &Path, identity: Identity, peer: &str) -> Result<Identity, OpenEr
             ));
         }
         true => "is now part of a REHEARSAL. Delete it afterwards",
-        false if identity.is_at(peer) => {
-            "now counts as the member's latest. This is a REAL RECOVERY, and acknowledged writes may be lost"
-        }
         false => {
-            "now counts as the member's latest, and works only with other accepted copies. This is a REAL RECOVERY AT ANOTHER \
-             ADDRESS, and acknowledged writes may be lost"
+            "now counts as the member's latest. This is a REAL RECOVERY, and acknowledged writes may be lost. At a new address, it \
+             works only with other accepted copies"
         }
     };
     let accepted = identity.accepted(peer, is_rehearsal).ok_or_else(|| {

@@ -1,9 +1,10 @@
 //! Cluster membership: taken from the configuration at first, later from a replicated log.
 
-use super::{Node, identity};
+use super::Node;
+use super::identity::{self, Acceptance};
 use crate::{Finding, Member, NodeId, NodeOptions, Severity};
 use quorate_transport::tls::host;
-use quorate_transport::{Address, Identity, Joiner, Origin, PeerTls, Stage};
+use quorate_transport::{Address, Joiner, Origin, PeerTls, Stage};
 use std::collections::BTreeMap;
 
 impl Node {
@@ -127,17 +128,13 @@ impl NodeOptions {
     /// Whether the data directory has the file `accept-older-copy`, which the next start deletes.
     #[doc(hidden)]
     pub fn accepts_older_copy(&self) -> bool {
-        self.data.join(identity::ACCEPT_FILE).exists()
+        Acceptance::read(&self.data).is_some()
     }
 
-    /// Whether that file may be meant for a rehearsal: it has the word, or any text while the member is not at its recorded address.
+    /// Whether that file may be meant for a rehearsal: it has the word, or any other text.
     #[doc(hidden)]
     pub fn may_be_rehearsal(&self) -> bool {
-        let text = self.data.join(identity::ACCEPT_FILE).metadata();
-        let is_in_place = |own: Identity| own.is_at(&own_address(self, None).peer);
-        text.is_ok_and(|it| it.len() > 0)
-            && (identity::is_rehearsal(&self.data)
-                || !identity::recorded(self).is_some_and(is_in_place))
+        Acceptance::read(&self.data).is_some_and(|it| it != Acceptance::Recovery)
     }
 }
 

@@ -1,10 +1,12 @@
-//! A founder that lists only itself, and has founded a second cluster because it started without its volume.
+//! A member that may belong to the wrong one of two clusters, and so refuses its clients.
 //!
-//! The transport notices the calls of the earlier cluster, and the member refuses its clients while they last. The file
-//! `second-cluster` has the number of the caller meanwhile, so that a restarted member does not serve clients until the next call.
+//! A founder that lists only itself founds a second cluster if it starts without its volume. A volume that is reverted to before a
+//! recovery continues the cluster that the recovery has replaced. The transport notices a member of the other cluster, the *rival*.
+//! The file `second-cluster` has its number meanwhile, so that a restart does not let this member serve clients.
 
 use super::Node;
 use super::identity::ACCEPT_FILE;
+use crate::replica::NotReady;
 use crate::{Finding, NodeId, Severity};
 use quorate_process::{disk, task};
 use std::path::Path;
@@ -21,44 +23,58 @@ impl Node {
     /// The finding `second_cluster`, if the node has it. Cheap.
     #[doc(hidden)]
     pub fn second_cluster(&self) -> Option<Finding> {
-        let NodeId(caller) = self.0.transport.earlier_cluster()?;
-        let message = format!(
-            "member {} has founded a second cluster, and refuses clients while member {caller} of the earlier one calls it. If its \
-             volume is missing, stop it, and start it with that volume. To keep the new cluster instead, create the file {}",
-            self.id().0,
-            self.0.options.data.join(ACCEPT_FILE).display()
-        );
+        let (NodeId(rival), NodeId(own)) = (self.0.transport.rival()?, self.id());
+        let path = |name| self.0.options.data.join(name).display().to_string();
+        let message = match self.members().len() {
+            1 => format!(
+                "member {own} has founded a second cluster, and refuses clients while member {rival} of the earlier one calls it. If \
+                 its volume is missing, stop it, and start it with that volume. To keep the new cluster instead, create the file {}",
+                path(ACCEPT_FILE)
+            ),
+            _ => format!(
+                "member {own} refuses clients, because member {rival} runs on a recovered copy of the cluster, and this data \
+                 directory is from before that recovery. If the volume was put back, start the member with its latest directory, or \
+                 restore or replace it. If the other is only a rehearsal, start the remaining original members. Or stop the rehearsal and this \
+                 member, and delete the file {}",
+                path(FILE)
+            ),
+        };
         Some(Finding::new("second_cluster", Severity::Critical, message))
     }
 
-    pub(super) fn recall_earlier_cluster(&self) {
+    /// Fails with the finding `second_cluster`, because the member's state may then be that of the wrong cluster. Cheap.
+    pub(crate) fn check_no_rival(&self) -> Result<(), NotReady> {
+        (self.second_cluster()).map_or(Ok(()), |finding| Err(NotReady::Impaired(finding)))
+    }
+
+    pub(super) fn recall_rival(&self) {
         if let Ok(text) = fs::read_to_string(self.0.options.data.join(FILE)) {
-            let caller = NodeId(text.trim().parse().unwrap_or_default());
-            self.0.transport.note_earlier_cluster(caller);
+            let rival = NodeId(text.trim().parse().unwrap_or_default());
+            self.0.transport.note_rival(rival);
         }
     }
 
     /// Keeps [`FILE`] current, and accepts the new cluster once the operator creates [`ACCEPT_FILE`].
-    pub(super) fn follow_earlier_cluster(&self) {
+    pub(super) fn follow_rival(&self) {
         let (node, mut status) = (self.downgrade(), self.membership_status());
-        self.tasks().spawn("earlier cluster", async move {
-            let mut was_called = false;
+        self.tasks().spawn("second cluster", async move {
+            let mut had_rival = false;
             loop {
                 let Some(node) = node() else {
                     return Some(());
                 };
                 let finding = node.second_cluster();
-                if let Some(finding) = finding.as_ref().filter(|_| !was_called) {
+                if let Some(finding) = finding.as_ref().filter(|_| !had_rival) {
                     tracing::error!("{finding}");
                 }
-                was_called = finding.is_some();
+                had_rival = finding.is_some();
                 let (dir, transport) = (node.0.options.data.clone(), node.0.transport.clone());
                 drop(node);
                 let updated = task::spawn_blocking(move || update_files(&dir, &transport));
                 if let Err(error) = updated.finish().await? {
                     tracing::warn!(%error, "cannot update the files `{FILE}` and `{ACCEPT_FILE}`");
                 }
-                match was_called {
+                match had_rival {
                     true => sleep(LOOK_EVERY).await,
                     false => status.changed().await.ok()?,
                 }
@@ -69,9 +85,9 @@ impl Node {
 
 fn update_files(dir: &Path, transport: &quorate_transport::Transport) -> io::Result<()> {
     let (file, accept_file) = (dir.join(FILE), dir.join(ACCEPT_FILE));
-    match transport.earlier_cluster() {
+    match transport.rival() {
         Some(_) if accept_file.exists() && transport.accept_cluster() => disk::remove(&accept_file),
-        Some(caller) if !file.exists() => disk::replace(&file, caller.0.to_string().as_bytes()),
+        Some(rival) if !file.exists() => disk::replace(&file, rival.0.to_string().as_bytes()),
         None if file.exists() => disk::remove(&file),
         _ => Ok(()),
     }

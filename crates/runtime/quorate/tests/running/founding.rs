@@ -109,6 +109,37 @@ async fn a_cluster_is_founded_once_all_members_are_there() {
 }
 
 #[simulated(flavor = "current_thread")]
+async fn a_restarted_second_cluster_refuses_all_requests_while_the_earlier_one_calls() {
+    let mut cluster = Cluster::new();
+    for id in 1..=3 {
+        cluster.start(id, &[]).await;
+    }
+    for id in 1..=3 {
+        soon(cluster.node(id).founded()).await.unwrap();
+    }
+    cluster.lose(1).await;
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+    let others = cluster.peers.split_off(&NodeId(2));
+    cluster.start(1, &[]).await;
+    cluster.stop(1).await;
+    let mut status = cluster.start(1, &[]).await.membership_status();
+    assert_eq!(cluster.add(5).await, 5);
+
+    cluster.peers.extend(others);
+    cluster.start(2, &[]).await;
+    let is_called = status.wait_for(|it| matches!(it, MembershipStatus::Waiting(_)));
+    soon(is_called).await.unwrap();
+    let sum = &cluster.members[&1].sum;
+    assert!(sum.as_leader().open_session().await.is_err());
+    assert!(sum.query(()).await.is_err());
+    let refusal = sum.query_local(()).await.unwrap_err().to_string();
+    assert!(refusal.contains("accept-older-copy"), "{refusal}");
+    cluster.stop(1).await;
+    cluster.stop(2).await;
+}
+
+#[simulated(flavor = "current_thread")]
 async fn a_node_without_its_directory_takes_no_part_until_it_is_readmitted() {
     let mut cluster = Cluster::new();
     for id in 1..=3 {

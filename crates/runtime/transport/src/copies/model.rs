@@ -6,6 +6,8 @@
 //! The promise is that no original is refused, and that none takes over anything from the roster of a copy. The model also covers a
 //! real recovery, in which the copies replace the cluster. An original then stands for a member that was started from an old
 //! snapshot of its volume, and that must be refused.
+//!
+//! Rule 4 changes no roster and refuses no directory, so it has tests of its own.
 
 use super::tests::{address, founded, identity, next, view};
 use super::*;
@@ -42,6 +44,8 @@ struct Scope {
     is_credulous: bool,
     /// Whether the copy of member 1 announces the address of its original, and so is accepted in place.
     announces_original: bool,
+    /// Whether the original of member 3 was down when member 2 left the machine on which its copy now runs.
+    has_missed_move: bool,
     /// Whether the copies add member 4, instead of removing member 3.
     grows: bool,
     /// Whether the original of member 2 stops once, and starts again.
@@ -64,6 +68,8 @@ enum AcceptFile {
     Absent,
     /// Empty, or with any text other than the word.
     Other,
+    /// Like `Other`, and created after a first start, which has recorded the copy's address.
+    Late,
     Rehearsal,
 }
 
@@ -75,7 +81,7 @@ enum Rules {
     KeepsAddresses,
     /// As in release 0.8, only the original applies rule 2, and only to its callers.
     JudgesOnlyCallers,
-    /// As in release 0.8, only the word separates a copy from its original.
+    /// As in release 0.8, a copy at another address has the leap of a recovery in place.
     IgnoresMoves,
     /// A copy sends its roster without asking who is there.
     SendsAtOnce,
@@ -107,7 +113,13 @@ impl State {
                 let place = scope.announced(at);
                 own = match (scope.file, scope.rules) {
                     (AcceptFile::Absent, _) => own,
-                    (AcceptFile::Other, Rules::IgnoresMoves) => own.accepted_as_latest(),
+                    (AcceptFile::Other, Rules::IgnoresMoves) => {
+                        own.accepted(&format!("n{member}"), false).unwrap()
+                    }
+                    (AcceptFile::Late, _) => {
+                        let started = own.started(place.clone());
+                        started.accepted(&place.peer, false).unwrap()
+                    }
                     (file, _) => {
                         (own.accepted(&place.peer, file == AcceptFile::Rehearsal)).unwrap()
                     }
@@ -118,6 +130,10 @@ impl State {
             if matches!(scope.rules, Rules::None | Rules::KeepsAddresses) {
                 let others = founded().seats.into_iter().filter(|(id, _)| id.0 != member);
                 roster.seats.extend(others);
+            }
+            if scope.has_missed_move && at == 2 {
+                let entry = roster.seats.get_mut(&NodeId(2)).unwrap();
+                (entry.address, entry.start) = (Some(address("c2")), Start::default());
             }
             roster
         };
@@ -195,7 +211,7 @@ impl State {
             Rules::SparesRevertedVolumes => (from < ORIGINALS) != (to < ORIGINALS),
             _ => caller.is_separate_from(&callee),
         };
-        let asks_first = self.rosters[from].highest_start() >= MOVE_LEAP;
+        let asks_first = caller.highest_start() >= LEAP;
         if asks_first && is_separate && !is_lax(from) && !is_off(Rules::SendsAtOnce) {
             return if is_witness { Err(SPARED) } else { Ok(()) };
         }
@@ -348,6 +364,7 @@ const REHEARSAL: Scope = Scope {
     is_dialled: false,
     is_credulous: false,
     announces_original: false,
+    has_missed_move: false,
     grows: false,
     restarts: true,
     is_reverted: false,
@@ -367,6 +384,11 @@ const DRILL: Scope = Scope {
     mistakes: &[3],
     is_dialled: true,
     ..REHEARSAL
+};
+
+const MISSED_MOVE: Scope = Scope {
+    has_missed_move: true,
+    ..DRILL
 };
 
 /// The newcomer of a rehearsal calls an original, at the address that its copy announces.
@@ -414,6 +436,18 @@ fn accepted_copies_find_each_other_and_disturb_no_original_whoever_dials() {
             let work = states.iter().any(copies_work);
             assert_eq!(work, !mistakes.contains(&1), "{scope:?}");
         }
+    }
+}
+
+#[test]
+fn outdated_addresses_do_not_make_a_copy_count_as_recovered_in_place() {
+    let late = Scope {
+        file: AcceptFile::Late,
+        ..DRILL
+    };
+    for scope in [late, MISSED_MOVE] {
+        let states = search(scope).unwrap_or_else(|why| panic!("{why}: {scope:?}"));
+        assert!(states.iter().any(copies_work));
     }
 }
 
@@ -471,13 +505,14 @@ fn the_search_finds_each_known_bad_variant() {
         (Rules::None, UNACCEPTED, REFUSED),
         (Rules::KeepsAddresses, REHEARSAL, DIALLED),
         (Rules::JudgesOnlyCallers, former_machine, DISTURBED),
-        (Rules::IgnoresMoves, DRILL, DISTURBED),
+        (Rules::IgnoresMoves, MISSED_MOVE, DISTURBED),
         (Rules::SendsAtOnce, of_0_7, DISTURBED),
         (Rules::SparesRevertedVolumes, REVERTED, SPARED),
         (Rules::BelievesCallers, UNACCEPTED, REFUSED),
         (Rules::BelievesAnswers, UNACCEPTED, REFUSED),
-        // These are the admitted limits.
+        // These two limits are inherent. This copy of a stopped member has the same state as a member that has moved.
         (Rules::Production, moved, REFUSED),
+        // This scope has the same states as `REVERTED`, in which the earlier directory must be refused.
         (Rules::Production, in_place, REFUSED),
     ] {
         let scope = Scope { rules, ..scope };

@@ -131,6 +131,14 @@ fn a_leap_is_separate_only_if_a_start_from_before_it_still_runs() {
     }
 }
 
+#[test]
+fn the_leap_of_a_clone_is_checked_even_after_other_clones_have_confirmed_it() {
+    let clone = knowing(1, 1, confirmed(ACCEPTED_STEP + 5));
+    let leap = identity(2, founded()).restart_of(&clone).unwrap();
+    let verdict = leap.verdict(&identity(1, founded()));
+    assert_eq!(verdict, Some(Verdict::Separate));
+}
+
 /// The copy of `member`, once it was accepted at `peer` and has started.
 fn accepted_at(member: u32, peer: &str) -> Identity {
     let accepted = identity(member, founded()).accepted(peer, false);
@@ -225,7 +233,7 @@ fn a_rehearsal_is_refused_after_its_copied_member_has_left() {
 
 #[test]
 fn an_original_cannot_change_the_members_of_its_recovered_cluster() {
-    let accepted = |id| identity(id, founded()).accepted_as_latest();
+    let accepted = |id| accepted_at(id, &format!("n{id}"));
     let [first, second] = [accepted(1), accepted(2)];
     assert_eq!(first.judge_caller(&second, true), Verdict::Believe);
     let roster = |it: &Identity| it.stage.roster().unwrap().clone();
@@ -253,28 +261,112 @@ fn a_refused_directory_overtakes_its_refuser_once_it_is_accepted() {
         matches!(next, Next::Refuse(FoundingError::Outdated { .. }))
     };
     assert!(is_refused(&own));
-    assert!(!is_refused(&own.retired(Some(&met)).accepted_as_latest()));
+    assert!(!is_refused(
+        &own.retired(Some(&met)).accepted("n1", false).unwrap()
+    ));
+}
+
+/// The three members of `snapshot`, once they were accepted at the addresses `PREFIX1` to `PREFIX3`, and have met.
+fn accepted_cluster(snapshot: &Roster, prefix: char, is_rehearsal: bool) -> Roster {
+    let accepted = |id: u32| {
+        let peer = format!("{prefix}{id}");
+        let own = identity(id, snapshot.clone()).accepted(&peer, is_rehearsal);
+        let own = own.unwrap().started(address(&peer));
+        own.stage.roster().unwrap().clone()
+    };
+    accepted(1).merged(&accepted(2)).merged(&accepted(3))
+}
+
+/// [`founded`], after all members have restarted at the addresses `PREFIX1` to `PREFIX3`.
+fn moved_to(prefix: char) -> Roster {
+    let mut roster = founded();
+    for (id, entry) in &mut roster.seats {
+        entry.start = confirmed(3);
+        entry.address = Some(address(&format!("{prefix}{}", id.0)));
+    }
+    roster
 }
 
 #[test]
-fn a_copy_that_was_first_started_without_the_file_is_not_believed_by_running_originals() {
-    let (original, started) = (
-        identity(2, founded()),
-        identity(1, founded()).started(address("c1")),
-    );
-    let refuser = Met::Member(Introduced::of(knowing(2, 1, confirmed(9))));
-    let copy = started.retired(Some(&refuser)).accepted("c1", false);
-    assert!(original.is_separate_from(&copy.unwrap()));
+fn a_copy_at_the_addresses_that_it_has_recorded_is_separate_from_an_original_elsewhere() {
+    for (snapshot, original) in [
+        // The copies had started before they were accepted.
+        (moved_to('c'), founded()),
+        // The copies run on the machines that the originals have left since the snapshot.
+        (moved_to('c'), moved_to('m')),
+    ] {
+        let copy = identity(2, accepted_cluster(&snapshot, 'c', false));
+        let original = identity(1, original);
+        assert_eq!(original.judge_caller(&copy, true), Verdict::Separate);
+        assert_eq!(copy.judge_caller(&original, true), Verdict::Separate);
+    }
+}
 
-    // Without a stored refusal, the copy is accepted in place, and its peers confirm its start.
-    let leap = original.restart_of(&knowing(1, 1, confirmed(ACCEPTED_STEP + 5)));
-    let verdict = leap.unwrap().verdict(&identity(1, founded()));
-    assert_eq!(verdict, Some(Verdict::Separate));
+/// Release 0.7 ended the volume in each of these rows.
+#[test]
+fn a_reverted_volume_exits_or_takes_no_part_wherever_it_starts() {
+    let outcome = |snapshot: &Roster, peer: &str, present: &Roster| {
+        let reverted = identity(1, snapshot.clone()).started(address(peer));
+        let witness = identity(2, present.clone());
+        if reverted.is_separate_from(&witness) {
+            let is_held = |it| reverted.may_be_reverted(&BTreeMap::new(), it);
+            assert!(is_held(false) && is_held(true));
+            return "waits";
+        }
+        match next(&reverted, NodeId(2), Met::Member(Introduced::of(witness))) {
+            Next::Refuse(FoundingError::Outdated { .. }) => "exits",
+            _ => "serves",
+        }
+    };
+    let written = |mut roster: Roster| {
+        let own = roster.seats.get_mut(&NodeId(1)).unwrap();
+        own.start = confirmed(own.start.number + 5);
+        roster
+    };
+    // The volume starts at its member's present address, at that of the snapshot, and at a third one.
+    for (prefix, is_rehearsal, expected) in [
+        ('n', None, ["exits", "exits", "exits"]),
+        ('n', Some(false), ["exits", "exits", "exits"]),
+        ('c', Some(false), ["exits", "waits", "waits"]),
+        ('c', Some(true), ["waits", "waits", "waits"]),
+    ] {
+        let accepted = is_rehearsal.map(|it| accepted_cluster(&founded(), prefix, it));
+        let after = written(accepted.unwrap_or_else(founded));
+        let (present, own) = (written(after.clone()), format!("{prefix}1"));
+        let outcomes = |of: &Roster| [own.as_str(), "n1", "x1"].map(|at| outcome(of, at, &present));
+        assert_eq!(outcomes(&founded()), expected, "{prefix} {is_rehearsal:?}");
+        assert_eq!(outcomes(&after), ["exits"; 3], "{prefix} {is_rehearsal:?}");
+    }
+}
+
+#[test]
+fn an_original_takes_part_if_it_has_run_is_alone_or_has_a_peer() {
+    let restarted = |id, peer| identity(id, founded()).started(address(peer));
+    let waits = |own: &Identity, peer: &Identity, is_rehearsal| {
+        let met = [(peer.member, Met::Member(Introduced::of(peer.clone())))];
+        own.may_be_reverted(&met.into(), is_rehearsal)
+    };
+    let (mut stayed, moved) = (restarted(1, "n1"), restarted(2, "x2"));
+    // A random nonce could look like that of a move.
+    let Stage::Founded(roster) = &mut stayed.stage else {
+        unreachable!()
+    };
+    roster.seats.get_mut(&NodeId(1)).unwrap().start.nonce = 1 << 16;
+    assert!(!waits(&stayed, &moved, false) && !waits(&moved, &stayed, false));
+    let also_moved = restarted(3, "x3").started(address("x3"));
+    assert!(waits(&moved, &also_moved, false) && !waits(&moved, &also_moved, true));
+
+    let mut alone = founded();
+    alone.seats.retain(|id, _| id.0 == 1);
+    let alone = identity(1, alone).started(address("x1"));
+    for own in [identity(1, founded()), alone] {
+        assert!(!own.may_be_reverted(&BTreeMap::new(), false));
+    }
 }
 
 #[test]
 fn an_accepted_copy_keeps_the_names_of_certificates_and_learns_addresses_again() {
-    let copy = identity(1, founded()).accepted_as_latest();
+    let copy = accepted_at(1, "n1");
     let roster = copy.stage.roster().unwrap();
     let places = crate::places::Directions::default().places(NodeId(2), None, Some(roster));
     let expected = Place {

@@ -358,7 +358,7 @@ fn a_lone_founder_yields_only_to_a_cluster_that_counts_on_its_id() {
     });
     let (member, peer) = (NodeId(1), NodeId(2));
     assert!(lone.is_alone_in_place_of(&grown.disks[1]));
-    let accepted = lone.clone().accepted_as_latest();
+    let accepted = lone.clone().accepted("", false).unwrap();
     assert!(!accepted.is_alone_in_place_of(&grown.disks[1]));
     for removed in [member, peer] {
         let mut roster = grown.disks[1].stage.roster().unwrap().clone();

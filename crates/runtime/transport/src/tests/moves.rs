@@ -173,6 +173,12 @@ fn rehearse(identity: Identity) -> Identity {
     identity.accepted("", true).unwrap()
 }
 
+fn recover_in_place(identity: Identity) -> Identity {
+    let roster = identity.stage.roster().unwrap();
+    let peer = roster.peer_address(identity.member).unwrap().to_owned();
+    identity.accepted(&peer, false).unwrap()
+}
+
 fn recover_elsewhere(identity: Identity) -> Identity {
     identity.accepted("", false).unwrap()
 }
@@ -235,14 +241,12 @@ async fn is_ended_by_moved_peer(accept: fn(Identity) -> Identity, has_original: 
 
 #[tokio::test]
 async fn a_volume_from_before_a_recovery_is_refused_by_a_member_that_was_added_later() {
-    for has_moved in [false, true] {
-        assert!(is_ended_by_newcomer(Identity::accepted_as_latest, has_moved).await);
-    }
+    assert!(is_ended_by_newcomer(recover_in_place, false).await);
 }
 
 #[tokio::test]
 async fn a_volume_from_before_a_recovery_is_refused_by_a_member_that_has_moved() {
-    for accept in [Identity::accepted_as_latest, recover_elsewhere] {
+    for accept in [recover_in_place, recover_elsewhere] {
         assert!(is_ended_by_moved_peer(accept, false).await);
     }
 }
@@ -263,13 +267,33 @@ async fn the_newcomer_of_a_recovery_elsewhere_ends_only_a_volume_at_the_new_addr
 }
 
 #[tokio::test]
+async fn a_restarted_member_without_peers_has_a_rival_whichever_side_dials() {
+    for is_dialled in [false, true] {
+        let ((first, one), (second, two)) = (listener().await, listener().await);
+        let down = abandoned().await;
+        let earlier = snapshot([&down, &down]);
+        let later = after(recover_elsewhere, &earlier, N1, &abandoned().await);
+        let later = after(recover_elsewhere, &later, N2, &two);
+        let mut reverted = membership(N1, &earlier, &one);
+        reverted.identity = reverted.identity.started(address(&one));
+        let (to_first, to_second) = ([(N1, one.as_str())], [(N2, two.as_str())]);
+        let n1 = start(reverted, if is_dialled { &[] } else { &to_second }, first);
+        let listed = if is_dialled { &to_first[..] } else { &[] };
+        let n2 = start(membership(N2, &later, &two), listed, second);
+        until(|| n1.rival() == Some(N2)).await;
+        assert_eq!(n2.rival(), None);
+        [n1, n2].iter().for_each(Transport::shutdown);
+    }
+}
+
+#[tokio::test]
 async fn a_rehearsed_copy_ends_no_member_while_its_original_is_down() {
     assert!(!is_ended_by_moved_peer(rehearse, false).await);
 }
 
 #[tokio::test]
 async fn an_unmarked_copy_ends_no_member_while_its_original_runs() {
-    assert!(!is_ended_by_moved_peer(Identity::accepted_as_latest, true).await);
+    assert!(!is_ended_by_moved_peer(recover_in_place, true).await);
 }
 
 #[tokio::test]
@@ -278,13 +302,14 @@ async fn a_refused_volume_that_still_listens_does_not_shield_another_one() {
     let ((former_listener, former), (witness_listener, witness)) =
         (listener().await, listener().await);
     let earlier = snapshot([&one, &former]);
-    let accept = Identity::accepted_as_latest;
+    let accept = recover_in_place;
     let later = after(accept, &after(accept, &earlier, N1, &one), N2, &two);
 
     // The earlier directory of member 2 dials the recovered member 1, which then stops.
     let mut dialling = earlier.clone();
     dialling.seats.get_mut(&N1).unwrap().address = Some(address(&witness));
-    let recovered = start(membership(N1, &later, &one), &[], witness_listener);
+    let moved = after(accept, &later, N1, &witness);
+    let recovered = start(membership(N1, &moved, &witness), &[], witness_listener);
     let refused = start(membership(N2, &dialling, &former), &[], former_listener);
     let status = refused.membership_status();
     until(|| matches!(*status.borrow(), MembershipStatus::Refused(_))).await;
@@ -306,7 +331,7 @@ async fn an_unmarked_copy_that_has_met_a_marked_one_exchanges_no_packets_with_an
         address: address(&three),
     });
     let marked = after(rehearse, &earlier, N2, &down);
-    let mixed = after(Identity::accepted_as_latest, &earlier, N1, &one).merged(&marked);
+    let mixed = after(recover_in_place, &earlier, N1, &one).merged(&marked);
     let original = start(membership(n3, &earlier, &three), &[], third);
     let copy = start(membership(N1, &mixed, &one), &[(n3, &three)], first);
 

@@ -317,8 +317,9 @@ where
     ///
     /// # Errors
     ///
-    /// If the replica has stopped, or the query panics.
+    /// If the replica has stopped, the query panics, or the member has the finding `second_cluster`.
     pub async fn query_local(&self, query: S::Query) -> Result<S::Response, RequestError> {
+        self.node().check_no_rival()?;
         self.evaluate_here(query, ReadSpan::local(self.id())).await
     }
 
@@ -364,7 +365,7 @@ where
     /// directly. A query that panics is refused as [`SubmitError::Busy`].
     #[doc(hidden)]
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
-        if self.node().transport().earlier_cluster().is_some() {
+        if self.node().transport().rival().is_some() {
             return Err(NO_LEADER);
         }
         if self.status().role == RoleName::Leader {

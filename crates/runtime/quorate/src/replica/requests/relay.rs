@@ -462,7 +462,7 @@ where
         span: &WriteSpan,
     ) -> Result<(), SubmitError> {
         // A second cluster of one has a leader, but must not serve clients.
-        if self.0.transport.earlier_cluster().is_some() {
+        if self.0.transport.rival().is_some() {
             return Err(SubmitError::NotLeader { leader: None });
         }
         let shared = &self.0.shared;

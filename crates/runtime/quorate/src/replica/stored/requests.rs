@@ -213,12 +213,13 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// # Errors
     ///
-    /// If the store has stopped or waits for an image, or if [`max_reads`](super::StoreOptions::max_reads) others run for
-    /// too long.
+    /// If the store has stopped or waits for an image, if [`max_reads`](super::StoreOptions::max_reads) others run for
+    /// too long, or if the member has the finding `second_cluster`.
     pub async fn query_local<T: Send + 'static>(
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
+        self.node().check_no_rival()?;
         self.check_majority().map_err(refusal)?;
         let span = ReadSpan::local(self.log().id());
         let result = self.0.copy.read(read).await;
