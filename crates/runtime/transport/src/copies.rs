@@ -23,7 +23,7 @@ use crate::starts::{ACCEPTED_STEP, MOVED_STEP, REHEARSAL_STEP, Start};
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
-/// Starts that are this far apart have an accepted copy between them. The original needs four months of writes to halve the gap.
+/// Starts that are this far apart have an accepted copy between them: half a step counts as that step. The original needs four months of writes to halve the gap.
 pub(crate) const LEAP: u32 = ACCEPTED_STEP / 2;
 
 /// Rosters whose highest starts are this far apart have a recovery at another address between them, or four in place, or 32 months

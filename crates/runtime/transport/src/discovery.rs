@@ -113,7 +113,7 @@ fn concerning(peer: NodeId, own: &Identity) -> Identity {
 
 /// Until this node is added, introduces it to the members that it finds only through the rosters of its peers.
 ///
-/// A leader adds only the nodes that have asked it, and may have moved or joined since this node was configured.
+/// The leader of collectors or of `quorate-etcd` adds only the nodes that have asked it, and may have moved or joined since this node was configured.
 pub(crate) async fn ask_to_join(shared: Arc<Shared>, members: Arc<Members>) {
     let mut known: Option<Roster> = None;
     loop {

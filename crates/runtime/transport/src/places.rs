@@ -1,6 +1,12 @@
 //! The addresses at which a peer is dialled, and the names that its certificate may have.
 //!
 //! Either the configuration or the roster can be out of date, so both addresses are tried in turn. The handshake proves who answers.
+//!
+//! | peer | dialled first | with TLS, its certificate must have |
+//! |---|---|---|
+//! | a founder | the configured address | the configured name |
+//! | a later member | the announced address | either name |
+//! | a later member with a reused number | the announced address | the announced name |
 
 use crate::config::Place;
 use crate::identity::{Origin, Roster, RosterEntry};
