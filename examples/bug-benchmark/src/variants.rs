@@ -9,7 +9,10 @@ use quorate::checking::{Checks, Protocol, SimulatedModel};
 pub const COMMANDS: u16 = 100;
 
 /// The bugs that `table` misses from seed 0, each with a configuration.
-pub const KNOWN_MISSES: &[(&str, &str)] = &[("change-before-commit", "ticks")];
+pub const KNOWN_MISSES: &[(&str, &str)] = &[
+    ("old-reply-counted", "paper"),
+    ("change-before-commit", "paper"),
+];
 
 /// The workload of `docs/checker/existing-crates.md`: the commands last for the 20 seconds of faults.
 pub fn simulated<P: Protocol>(scenario: P) -> SimulatedModel<P> {

@@ -109,7 +109,7 @@ pub trait Task {
     #[doc(hidden)]
     fn set_step_budget(&mut self, _steps: u64) {}
 
-    /// The number of aimed runs among a simulation's `runs` planned ones, whose first seed is `seed`.
+    /// The number of aimed runs of a simulation with `runs` planned ones, whose first seed is `seed`.
     #[doc(hidden)]
     fn aimed_runs(&self, _seed: u64, _runs: u64) -> u64 {
         0

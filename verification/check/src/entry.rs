@@ -36,8 +36,11 @@ impl Entry {
     ///
     /// A configuration also declares the properties that the other engine decides. If the scope `deep` has no task for one
     /// of them, it gets a configuration with that property from a smaller scope.
+    ///
+    /// A simulation that is no mutant replaces a quarter of its [runs](crate::Settings::runs) by half as many
+    /// [aimed runs](quorate_simulator#aimed-runs), which take longer.
     pub fn checks(&self, scope: Scope, wanted: impl Fn(&dyn Task) -> bool) -> Checks {
-        // These simulations are long, and a scope says how many runs they have. Some of those are aimed.
+        // These simulations are long, and a scope says how many runs they have.
         let mut checks = Checks::new(self.name).promise(self.promise).step_budget(0);
         if !self.tour.is_empty() {
             checks = checks.tour(self.tour);

@@ -34,8 +34,10 @@ use std::time::{Duration, Instant};
 
 /// How long faults are injected in each run, in virtual seconds.
 pub(crate) const SECONDS: u64 = 20;
-/// One in this many planned runs of a named simulation is aimed, because it has no budget of steps by default.
-const AIMED_ONE_IN: u64 = 4;
+/// A named simulation has one aimed run for this many planned ones, because it has no budget of steps by default.
+const AIMED_ONE_IN: u64 = 8;
+/// An aimed run replaces this many ordinary ones, because it takes longer.
+const AIMED_COST: u64 = 2;
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -206,7 +208,7 @@ impl SimulationTask {
             let mut all = campaign(&watched, limits, &progress);
             let planned = Limits {
                 seed: settings.seed,
-                runs: settings.runs - aimed,
+                runs: settings.runs - AIMED_COST * aimed,
                 ..limits
             };
             let is_spent = all.runs == runs
@@ -415,7 +417,9 @@ impl Task for SimulationTask {
         let aimed = self.aimed_runs(settings.seed, settings.runs);
         let (seed, ordinary) = match &self.link {
             Some(link) => (settings.seed, (link.runs)(settings.runs)),
-            None => self.shard.seeds(settings.seed, settings.runs - aimed),
+            None => self
+                .shard
+                .seeds(settings.seed, settings.runs - AIMED_COST * aimed),
         };
         let runs = ordinary + self.shard.seeds(0, aimed).1;
         let begun = Instant::now();

@@ -58,8 +58,8 @@ fn simulated_runs(scope: ScopeName) -> u64 {
 fn simulated_steps(scope: ScopeName) -> u64 {
     match scope {
         ScopeName::Quick => StepBudget::DEFAULT,
-        ScopeName::Ci => 16_000_000,
-        ScopeName::Deep => 1_000_000_000,
+        ScopeName::Ci => 4 * StepBudget::DEFAULT,
+        ScopeName::Deep => 250 * StepBudget::DEFAULT,
     }
 }
 

@@ -296,13 +296,18 @@ impl SimulateArgs {
         let is_exact = self.runs.is_some() || simulated.task.is_linked();
         let steps = self.step_budget.or(is_exact.then_some(0));
         let steps = steps.or(simulated.protocol.own_step_budget());
-        let budget = StepBudget::new(
+        StepBudget::new(
             steps.unwrap_or(StepBudget::DEFAULT),
             self.shard.unwrap_or_default(),
-        );
-        match is_exact || self.step_budget.is_some() {
-            true => budget,
-            false => budget.with_aimed_runs(simulated.task.aimed_runs(self.first_seed(), RUNS)),
+        )
+        .with_aimed_runs(self.aimed_runs(simulated))
+    }
+
+    /// The aimed runs that a simulation plans besides its other seeds, in all shards together.
+    fn aimed_runs(&self, simulated: &Simulated<'_>) -> u64 {
+        match self.runs.is_some() || self.step_budget.is_some() {
+            true => 0,
+            false => simulated.task.aimed_runs(self.first_seed(), RUNS),
         }
     }
 
@@ -340,10 +345,8 @@ impl SimulateArgs {
     /// Runs seed after seed, until `stop` is set.
     fn many<'a>(&self, simulated: &'a Simulated<'a>, stop: &Arc<AtomicBool>) -> Found<'a> {
         let (first_seed, in_all_shards) = (self.first_seed(), self.runs.unwrap_or(RUNS));
-        let (seed, mut runs) = self
-            .shard
-            .unwrap_or_default()
-            .seeds(first_seed, in_all_shards);
+        let shard = self.shard.unwrap_or_default();
+        let (seed, mut runs) = shard.seeds(first_seed, in_all_shards);
         let bar = if io::stderr().is_terminal() {
             let style = ProgressStyle::with_template("{prefix}: {pos} of {len} runs, {elapsed}");
             let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
@@ -420,7 +423,7 @@ impl SimulateArgs {
         Found {
             advice,
             simulated,
-            planned: runs,
+            planned: runs + shard.seeds(0, self.aimed_runs(simulated)).1,
             is_budget_left,
             campaign: found,
             short,

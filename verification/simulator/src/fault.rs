@@ -114,8 +114,8 @@ pub enum Fault {
     Duplication(u64),
     /// The scale of the added delay, on every link: at least half of the delays are shorter.
     Delay(Time),
-    /// One message in a hundred is kept, and arrives again when the fault ends. In an [aimed run](crate#aimed-runs), messages of
-    /// the last six seconds arrive again for as long as the fault lasts.
+    /// One message in a hundred is kept, and arrives again when the fault ends. In an [aimed run](crate#aimed-runs), up to
+    /// 1 000 messages arrive again while the fault lasts, each within six seconds.
     Replay,
     /// True for the nodes of one side. In an [aimed run](crate#aimed-runs) the list is empty, and the sides change with
     /// the steps of the nodes.
@@ -265,7 +265,8 @@ impl fmt::Display for Injected {
         } = self;
         write!(f, "#{number} from {from} to {until}: ")?;
         match (fault, from) {
-            // That of an aimed run begins with the run. The text of the others is part of their logs' digests.
+            // The replays of an aimed run begin with the run, and this text is true of any other fault that does. Later ones
+            // keep their text, because it is part of the digest of a log.
             (Fault::Replay, Time(0)) => f.write_str("old messages arrive again"),
             _ => fault.fmt(f),
         }

@@ -38,11 +38,12 @@
 //!
 //! | kind | in an aimed run |
 //! |---|---|
-//! | [`Partition`](fault::Kind::Partition) | The sides often change just after a node has sent, written or output something. The network heals at least every six seconds. |
-//! | [`Replay`](fault::Kind::Replay) | A message of the last six seconds arrives again if it would change its receiver. |
+//! | [`Partition`](fault::Kind::Partition) | The sides often change just after a node has sent, written or output something. At least every six seconds, the network heals for 100 ms. |
+//! | [`Replay`](fault::Kind::Replay) | A message of the last six seconds arrives again if it would change its receiver's memory or disk, up to 1 000 times in a run. |
 //!
 //! The requests of a [`Scenario`] or a simulated model also prefer a node that they would change. The simulator finds that out
-//! by a step on a clone of the machine, whose effects and panics it discards. It makes fewer such trials if the machine is large.
+//! by a step on a clone of the machine, whose effects and panics it discards. It makes fewer such trials if the machine is large,
+//! and chooses at random instead.
 //!
 //! # The driver
 //!

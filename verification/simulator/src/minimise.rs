@@ -24,7 +24,8 @@ const SCRAMBLED_RUNS_MIN: usize = 50;
 const NEEDS_JUMP: &str = "this run fails only if its clocks jump; if the protocol assumes that they do not, use \
                           `drifting(percent)` or `without_faults([Kind::Jump])`";
 const PACED_BY_JUMPS: &str = "jumping clocks set the pace of this run, so it takes another course without them, but the bug \
-                              may need no jump; only a protocol that relies on clocks, as a lease does, should state `drifting(percent)`";
+                              may need no jump; only a protocol that relies on clocks, as a lease does, should use \
+                              `drifting(percent)` or `without_faults([Kind::Jump])`";
 const NEEDS_DRIFT: &str = "this run fails only if its clocks drift, so that one timer can overtake another; if the protocol \
                            assumes less drift, use `drifting(percent)` or `without_faults([Kind::Drift])`";
 

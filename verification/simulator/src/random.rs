@@ -13,6 +13,7 @@ use std::ops::RangeInclusive;
 pub struct Random {
     words: ChaCha8Rng,
     is_scrambled: bool,
+    is_aimed: bool,
 }
 
 impl Random {
@@ -23,6 +24,7 @@ impl Random {
         Random {
             words,
             is_scrambled: crate::is_scrambled(seed),
+            is_aimed: crate::is_aimed(seed),
         }
     }
 
@@ -30,6 +32,12 @@ impl Random {
     #[doc(hidden)]
     pub fn is_scrambled(&self) -> bool {
         self.is_scrambled
+    }
+
+    /// Whether the stream belongs to an aimed run.
+    #[doc(hidden)]
+    pub fn is_aimed(&self) -> bool {
+        self.is_aimed
     }
 
     /// A number below `bound`; 0 if the bound is 0.

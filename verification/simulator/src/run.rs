@@ -5,11 +5,13 @@ use crate::durations::{Durations, TimerLog};
 use crate::encoding::Encoding;
 use crate::fault::{self, Fault, Injected, Kind};
 use crate::journal::{Journal, Keep};
+use crate::quiet::quietly;
 use crate::report::{Failure, RunReport, progress_counter};
 use crate::scramble::{AIMED, SCRAMBLED, Tempo, is_aimed, is_scrambled};
 use crate::stated::Stated;
 use crate::subject::{Subject, Violation};
-use crate::trial::SHARED;
+use crate::trial::{Account, SHARED};
+use crate::world::aimed::Aimed;
 use crate::world::{Streams, World};
 use crate::{Random, Time};
 use quorate_machine::Machine;
@@ -122,16 +124,34 @@ pub fn run_subject<S: Subject>(
     subject: S,
     encoding: Option<Encoding<S::Machine>>,
 ) -> (RunReport, S) {
-    run_measured(plan, subject, encoding, None)
+    let (report, subject, _) = run_once(plan, subject, encoding, None, Account::default());
+    (report, subject)
 }
 
-/// [`run_subject`] that adds the run to `durations`, unless it fails.
+/// [`run_subject`] that adds the run to `durations`, unless it fails. If a trial on a clone may have caused a failure, or has
+/// ended the run, the result is that of a repetition without trials.
 pub fn run_measured<S: Subject>(
+    plan: &Plan,
+    make: &dyn Fn() -> S,
+    encoding: Option<Encoding<S::Machine>>,
+    durations: &mut Durations,
+) -> (RunReport, S) {
+    let mut run = |account| run_once(plan, make(), encoding, Some(&mut *durations), account);
+    let (report, subject, account) = run(Account::default());
+    let is_doubtful = report.failure.is_some() || account.is_spoiled;
+    // The first run has printed its panic.
+    let repeated = (account.for_repetition().filter(|_| is_doubtful))
+        .and_then(|account| quietly(|| run(account)));
+    repeated.map_or((report, subject), |(report, subject, _)| (report, subject))
+}
+
+fn run_once<S: Subject>(
     plan: &Plan,
     subject: S,
     encoding: Option<Encoding<S::Machine>>,
     durations: Option<&mut Durations>,
-) -> (RunReport, S) {
+    trials: Account,
+) -> (RunReport, S, Account) {
     let stream = |number| Random::new(plan.seed, number);
     let ids = subject.nodes().to_vec();
     let nodes = ids.len();
@@ -157,14 +177,8 @@ pub fn run_measured<S: Subject>(
         driver.timers = Some(TimerLog::new(plan.end(), has_jumps, is_drift_stated));
     }
     let journal = Journal::new(plan.keep);
-    let mut world = World::new(
-        subject,
-        faults.clone(),
-        streams,
-        stream(12),
-        journal,
-        driver,
-    );
+    let aimed = Aimed::new(nodes, stream(12), stream(13), trials);
+    let mut world = World::new(subject, faults.clone(), streams, aimed, journal, driver);
     let end = plan.end();
     // A machine that panics has a failure like any other.
     let outcome = catch_unwind(AssertUnwindSafe(|| world.run(end, &stated)));
@@ -191,8 +205,7 @@ pub fn run_measured<S: Subject>(
         coverage.extend(world.repairs.coverage());
     }
     coverage.extend(world.driver.coverage());
-    coverage.extend(tempo.map(|_| (SCRAMBLED, 1)));
-    coverage.extend(world.driver.aim().map(|_| (AIMED, 1)));
+    coverage.extend(tempo.map(|tempo| (tempo.aim.map_or(SCRAMBLED, |_| AIMED), 1)));
     coverage.extend(world.aimed.trials.is_spoiled.then_some((SHARED, 1)));
     if world.has_settled {
         for name in world.subject.judged_liveness() {
@@ -229,7 +242,7 @@ pub fn run_measured<S: Subject>(
             at: world.now,
         }),
     };
-    (report, world.subject)
+    (report, world.subject, world.aimed.trials)
 }
 
 fn panic_text(payload: &(dyn Any + Send)) -> String {

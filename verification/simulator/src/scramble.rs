@@ -21,7 +21,7 @@ const SEEDS: u64 = 1_000_000_000_000;
 /// The first aimed seed, which follows the other scrambled ones.
 const FIRST_AIMED_SEED: u64 = FIRST_SEED + 2 * SEEDS;
 
-/// The name of the [coverage](crate::Subject::coverage) counter of scrambled runs, which include the aimed ones.
+/// The name of the [coverage](crate::Subject::coverage) counter of the scrambled runs that are not aimed.
 pub const SCRAMBLED: &str = "scrambled runs";
 /// The name of the [coverage](crate::Subject::coverage) counter of aimed runs.
 pub const AIMED: &str = "aimed runs";
@@ -39,7 +39,7 @@ const SYNC_MAX: Time = Time::millis(500);
 /// The percentage of runs with erratic clocks. The others keep the proportions of the protocol's own timers.
 const ERRATIC_PERCENT: u64 = 85;
 
-/// An aimed run has each of [`FAULTS`] this many times less often.
+/// An aimed run has most of [`FAULTS`] this many times less often.
 const AIMED_RARER: u64 = 6;
 /// The time between two partitions of an aimed run, in which all nodes can reach each other.
 const HEALED: Time = Time::millis(100);
@@ -159,7 +159,8 @@ impl Tempo {
         for (kind, share, pause, duration) in FAULTS {
             let scale = self.unit << random.below(4);
             let share = match (self.aim, kind) {
-                (None, _) => share,
+                // Only a subject that asks for it loses disks.
+                (None, _) | (_, Kind::LostDisk) => share,
                 (Some(_), Kind::Partition | Kind::Replay) => 0,
                 (Some(_), _) => share / AIMED_RARER,
             };

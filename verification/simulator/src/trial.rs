@@ -4,6 +4,9 @@
 //!
 //! The cost of a clone is estimated from the bytes that the machine hashes, because a clock would make a run depend on the
 //! computer. Each real step pays for some bytes. While a run is in debt, it assumes that every event has an effect.
+//!
+//! A trial can still change the run, if the clone shares mutable state with the machine or its configuration. So a run that
+//! fails is [repeated](Account::for_repetition) with the recorded answers of its trials, and without any step of a clone.
 
 use crate::node::Node;
 use crate::quiet::quietly;
@@ -25,8 +28,22 @@ const TRIAL_BYTES_MIN: u64 = 1 << 10;
 #[derive(Default)]
 pub(crate) struct Account {
     spent_bytes: u64,
-    /// Whether a trial has changed the real machine, after which the run proves nothing.
+    /// Whether a trial has changed the hash of the real machine, after which the run proves nothing.
     pub(crate) is_spoiled: bool,
+    /// The results of [`Trials::first_effective`] so far.
+    answers: Vec<Option<usize>>,
+    /// The answers of an earlier run, which replace all trials.
+    recorded: Option<std::vec::IntoIter<Option<usize>>>,
+}
+
+impl Account {
+    /// The account for a run that makes the same choices without trials; `None` if this run had none.
+    pub(crate) fn for_repetition(self) -> Option<Account> {
+        (self.spent_bytes > 0).then(|| Account {
+            recorded: Some(self.answers.into_iter()),
+            ..Account::default()
+        })
+    }
 }
 
 /// Tries events on clones of the running machines.
@@ -53,6 +70,20 @@ impl<M: Machine> Trials<'_, M> {
         events: &mut dyn Iterator<Item = Event<M>>,
     ) -> Option<usize> {
         let machine = &self.nodes.get(node)?.up.as_ref()?.host.machine;
+        if let Some(recorded) = &mut self.account.recorded {
+            return recorded.next().unwrap_or(Some(0));
+        }
+        let answer = self.try_events(machine, config, events);
+        self.account.answers.push(answer);
+        answer
+    }
+
+    fn try_events(
+        &mut self,
+        machine: &M,
+        config: &M::Config,
+        events: &mut dyn Iterator<Item = Event<M>>,
+    ) -> Option<usize> {
         let is_in_debt = self.account.spent_bytes > INITIAL_BYTES + self.steps * STEP_BYTES;
         if !M::ALLOWS_TRIALS || is_in_debt {
             return Some(0);

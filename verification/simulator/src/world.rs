@@ -104,7 +104,7 @@ impl<S: Subject> World<S> {
         subject: S,
         faults: Vec<Injected>,
         random: Streams,
-        aimed: Random,
+        aimed: Aimed<S::Machine>,
         journal: Journal,
         driver: Driver<S::Machine>,
     ) -> Self {
@@ -117,7 +117,7 @@ impl<S: Subject> World<S> {
             faults,
             active: Vec::new(),
             kept: Vec::new(),
-            aimed: Aimed::new(subject.nodes().len(), aimed),
+            aimed,
             busy_until: LinkTimes::new(),
             latest_arrivals: LinkTimes::new(),
             random,

@@ -11,6 +11,8 @@ const TOGETHER: Time = Time::millis(2);
 /// The chance that a client of an aimed run makes a request although it would change no node. A script must not wait for
 /// ever at a read.
 const INEFFECTIVE_PERCENT: u64 = 10;
+/// The longest time until a postponed request is drawn again. A short script may have only a few draws in a whole run.
+const POSTPONED_MAX: Time = Time::seconds(1);
 
 /// The result of a draw.
 enum Drawn<R> {
@@ -65,6 +67,7 @@ impl<P: Protocol> SimulatedModel<P> {
         let think = match self.calm {
             _ if random.percent(50) => TOGETHER,
             Some(_) => self.think.min(THINK_CALM),
+            None if is_postponed => self.think.min(POSTPONED_MAX),
             None => self.think,
         };
         let again = APART + Time(random.below(think.0));

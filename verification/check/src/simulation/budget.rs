@@ -94,8 +94,8 @@ impl StepBudget {
         true
     }
 
-    /// The shares of the kinds of runs, if the planned seeds begin with `seed`. The others are the runs and steps of those seeds
-    /// and of the planned aimed ones.
+    /// The shares of the kinds of runs, if the planned seeds begin with `seed`. `planned` has the runs and steps of those
+    /// seeds, and `aimed` those of the planned aimed runs.
     fn shares(self, seed: u64, planned: (u64, u64), aimed: (u64, u64)) -> Vec<Share> {
         // Each kind has its first seed, its parts of the budget, and the runs and steps that are done.
         let kinds: &[_] = if is_aimed(seed) {

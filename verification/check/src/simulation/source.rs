@@ -56,10 +56,10 @@ where
     F: Fn(&mut Random) -> S + Send + Sync + 'static,
 {
     fn run(&self, plan: &Plan) -> RunReport {
-        let subject = (self.make)(&mut plan.subject_stream());
+        let make = || (self.make)(&mut plan.subject_stream());
         let (encoding, mut durations) = (self.encoding.get().copied(), Durations::default());
         let ((report, subject), has_ambiguous_answers) =
-            track_ambiguity(|| run_measured(plan, subject, encoding, Some(&mut durations)));
+            track_ambiguity(|| run_measured(plan, &make, encoding, &mut durations));
         let run = Reached {
             goals: subject.goals(),
             durations,

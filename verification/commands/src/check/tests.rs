@@ -379,7 +379,7 @@ fn a_simulation_has_a_budget_of_steps_by_default() {
     let options = ["--engine", "simulation", "--shard", "1/100"];
     let runs = runs_of(&options, &protocols).unwrap();
     assert_eq!(runs[0].count("runs"), Some(60));
-    assert_eq!(runs[0].count("reached: scrambled runs"), Some(45));
+    assert_eq!(runs[0].count("reached: scrambled runs"), Some(15));
     assert_eq!(runs[0].count("reached: aimed runs"), Some(30));
 }
 

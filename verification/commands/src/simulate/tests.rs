@@ -112,18 +112,18 @@ fn simulate(line: &str, requests: usize, steps: Option<u64>) -> (Campaign, Strin
 #[test]
 fn planned_seeds_are_followed_by_those_of_the_budget() {
     for (options, own_budget, expected) in [
-        ("", Some(100_000), [RUNS_OF_FEW_REQUESTS + 75, 75, 50]),
+        ("", Some(100_000), [RUNS_OF_FEW_REQUESTS + 75, 25, 50]),
         ("--runs 3", Some(40_000), [3, 0, 0]),
         ("--runs 3 --scrambled", None, [3, 3, 0]),
-        ("--runs 3 --aimed", None, [3, 3, 3]),
-        ("--runs 3 --step-budget 40000", Some(0), [40, 30, 20]),
+        ("--runs 3 --aimed", None, [3, 0, 3]),
+        ("--runs 3 --step-budget 40000", Some(0), [40, 10, 20]),
         (
             "--runs 3 --step-budget 30000 --scrambled",
             None,
-            [30, 30, 20],
+            [30, 10, 20],
         ),
-        ("--runs 3 --step-budget 30000 --aimed", None, [30, 30, 30]),
-        ("--shard 1/100", None, [60, 45, 30]),
+        ("--runs 3 --step-budget 30000 --aimed", None, [30, 0, 30]),
+        ("--shard 1/100", None, [60, 15, 30]),
     ] {
         let (campaign, text) = simulate(&format!("simulate --seconds 1 {options}"), 1, own_budget);
         let count = |name| *campaign.coverage.get(name).unwrap_or(&0);

@@ -119,6 +119,11 @@ impl Client {
         }
     }
 
+    /// Notes that the latest request has gone to `node` instead.
+    pub(super) fn redirect(&mut self, node: usize) {
+        self.node = node;
+    }
+
     /// A node does not take the request.
     pub(super) fn refused(&mut self, node: usize, request: Request, hint: Option<usize>) {
         if let Some(pending) = &mut self.pending

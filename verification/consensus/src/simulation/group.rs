@@ -11,7 +11,9 @@ use crate::properties::{AGREEMENT, DURABLE, MEMORY};
 use crate::{Committed, Inspect};
 use quorate_machine::{Machine, NodeId, majority};
 use quorate_replicated::{Command, Consensus, Index, Output, Refusal, Snapshot, Term};
-use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake, draw_core};
+use quorate_simulator::{
+    Happened, Random, Subject, Time, Trials, View, Violation, Wake, draw_core,
+};
 use std::collections::{BTreeSet, VecDeque};
 
 /// The size of a snapshot's parts; small, so that a snapshot has several.
@@ -106,6 +108,36 @@ impl<P: Simulate> Group<P> {
     pub fn drifting(mut self, percent: u32) -> Self {
         self.setup.drift_percent = Some(percent);
         self
+    }
+
+    /// The next action of a client, or the operator's in its place. With `trials`, half of the requests go to any node that
+    /// they would change, so that a deposed leader gets as many of those as its successor.
+    fn request(
+        &mut self,
+        client: usize,
+        now: Time,
+        random: &mut Random,
+        trials: Option<&mut Trials<'_, MachineOf<P>>>,
+    ) -> Wake<MachineOf<P>> {
+        let Some(client) = self.clients.get_mut(client) else {
+            return self.snapshot(random);
+        };
+        let mut wake = client.wake(now, self.ids.len(), &mut self.history, random);
+        let Some((node, command)) = wake.ask.as_mut().filter(|_| !self.is_calm) else {
+            return wake;
+        };
+        if let Some(trials) = trials.filter(|_| random.percent(50)) {
+            let mut nodes = Vec::from_iter(0..self.ids.len());
+            random.shuffle(&mut nodes);
+            let is_changed =
+                |node: &usize| trials.accepts(*node, &self.setup.configs[*node], command);
+            *node = nodes.into_iter().find(is_changed).unwrap_or(*node);
+            client.redirect(*node);
+        }
+        if let Some(instead) = self.own.operate(*node, random) {
+            *command = instead;
+        }
+        wake
     }
 
     /// The operator writes the next part of a snapshot, or now and then requests a new one.
@@ -266,17 +298,17 @@ impl<P: Simulate> Subject for Group<P> {
     }
 
     fn wake(&mut self, client: usize, now: Time, random: &mut Random) -> Wake<MachineOf<P>> {
-        let Some(client) = self.clients.get_mut(client) else {
-            return self.snapshot(random);
-        };
-        let mut wake = client.wake(now, self.ids.len(), &mut self.history, random);
-        if let Some((node, command)) = &mut wake.ask
-            && !self.is_calm
-            && let Some(instead) = self.own.operate(*node, random)
-        {
-            *command = instead;
-        }
-        wake
+        self.request(client, now, random, None)
+    }
+
+    fn wake_aimed(
+        &mut self,
+        client: usize,
+        now: Time,
+        random: &mut Random,
+        trials: &mut Trials<'_, MachineOf<P>>,
+    ) -> Wake<MachineOf<P>> {
+        self.request(client, now, random, Some(trials))
     }
 
     fn commanded(&mut self, node: usize, command: &Command<Ledger>) {

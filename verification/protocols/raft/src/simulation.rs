@@ -42,6 +42,9 @@ const VOTE: &str = "a vote stands for its term, across crashes";
 /// because their runs are slow.
 const FOUNDERS: &[u32] = &[2, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 6, 7];
 
+/// The operator of an aimed run acts this many times as often, because partitions are meant to interrupt its transfers and changes.
+const AIMED_OPERATIONS: u64 = 4;
+
 fn violation(found: invariants::Contradiction) -> Violation {
     let name = found.property.split(':').next().unwrap_or_default();
     Violation::new(name, found.detail)
@@ -230,7 +233,8 @@ impl Simulate for RaftRun {
 
     fn draw(random: &mut Random, mutant: Mutant) -> (Self, Setup<Raft<Ledger>>) {
         let nodes = random.pick(FOUNDERS).unwrap_or(3);
-        let changes_members = mutant == Mutant::None && random.percent(40);
+        let share = if random.is_aimed() { 80 } else { 40 };
+        let changes_members = mutant == Mutant::None && random.percent(share);
         Self::draw_group(random, mutant, nodes, changes_members)
     }
 
@@ -313,7 +317,13 @@ impl Simulate for RaftRun {
     }
 
     fn operate(&mut self, node: usize, random: &mut Random) -> Option<Command<Ledger>> {
-        if !random.percent(if self.changes_members { 3 } else { 1 }) {
+        let share = if self.changes_members { 3 } else { 1 };
+        let factor = if random.is_aimed() {
+            AIMED_OPERATIONS
+        } else {
+            1
+        };
+        if !random.percent(share * factor) {
             let asks = !self.is_mutant && random.percent(2);
             return asks.then(|| self.operator.read_index());
         }

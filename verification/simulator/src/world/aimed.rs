@@ -34,18 +34,20 @@ pub(crate) fn weight<M: Machine>(effects: &Effects<M>) -> u64 {
 
 /// The state of the aimed faults. Other runs do not use it.
 pub(crate) struct Aimed<M: Machine> {
-    random: Random,
+    partitions: Random,
+    replays: Random,
     /// The latest messages to each node, delivered or not, with the times at which they were sent. The newest is first.
     old: Vec<VecDeque<(Time, Delivery<M>)>>,
     pub(crate) trials: Account,
 }
 
 impl<M: Machine> Aimed<M> {
-    pub(super) fn new(nodes: usize, random: Random) -> Self {
+    pub(crate) fn new(nodes: usize, partitions: Random, replays: Random, trials: Account) -> Self {
         Aimed {
-            random,
+            partitions,
+            replays,
             old: vec![VecDeque::new(); nodes],
-            trials: Account::default(),
+            trials,
         }
     }
 }
@@ -72,10 +74,10 @@ impl<S: Subject> World<S> {
         let Some((aim, fault)) = self.driver.aim().zip(self.aimed_fault(Kind::Partition)) else {
             return;
         };
-        if self.aimed.random.below(2_000) >= weight * aim.pace {
+        if self.aimed.partitions.below(2_000) >= weight * aim.pace {
             return;
         }
-        let sides = draw_sides(&mut self.aimed.random, self.nodes.len(), node);
+        let sides = draw_sides(&mut self.aimed.partitions, self.nodes.len(), node);
         self.journal.note(self.now, || match sides == SHIFTING {
             true => "--- now no partition".to_owned(),
             false => format!("--- now {sides}"),
@@ -88,17 +90,18 @@ impl<S: Subject> World<S> {
         let Some((aim, _)) = self.driver.aim().zip(self.aimed_fault(Kind::Replay)) else {
             return;
         };
-        if self.counts.replayed >= REPLAYS_MAX || !self.aimed.random.percent(aim.replay_percent) {
+        if self.counts.replayed >= REPLAYS_MAX || !self.aimed.replays.percent(aim.replay_percent) {
             return;
         }
         let arrival = self.now + Time(1);
         let old = &mut self.aimed.old[node];
         old.truncate(old.partition_point(|(sent, _)| arrival <= *sent + FAULT_MAX));
-        let mut places = draw_places(&mut self.aimed.random, old.len());
+        let mut places = draw_places(&mut self.aimed.replays, old.len());
         places.retain(|place| {
             let (sent, delivery) = &self.aimed.old[node][*place];
             let is_in_time = *sent <= self.now && arrival <= *sent + FAULT_MAX;
-            is_in_time && !self.is_void(delivery.from, node, delivery.disks)
+            // No connection outlives the loss of a disk at either end.
+            is_in_time && self.nodes[delivery.from].disks + self.nodes[node].disks == delivery.disks
         });
         if places.is_empty() {
             return;
@@ -117,7 +120,7 @@ impl<S: Subject> World<S> {
         else {
             return;
         };
-        // A panic at the end of the trials may follow the last event.
+        // A recorded answer may be for a longer list, if its run has taken another course.
         let (sent, delivery) = &old[places[found.min(places.len() - 1)]];
         let (from, to) = (self.nodes[delivery.from].id, self.nodes[node].id);
         self.journal.note(self.now, || {

@@ -1,14 +1,16 @@
 //! Aimed runs find what other runs miss, and keep every limit that a verdict states.
 
+mod lost_disks;
 mod trials;
 
 use super::toy::{self, Config, Input, Message, Model, Timer, Toy, checks, counts, model};
 use quorate_check::{Settings, SimulatedModel};
 use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict;
-use quorate_simulator::fault::Kind;
+use quorate_simulator::fault::{Fault, Kind};
 use quorate_simulator::{
-    Cause, Consequence, Keep, Plan, RunReport, Time, aimed_seed, minimise, run, scrambled_seed,
+    Cause, Consequence, Keep, Plan, RunReport, Subject, Time, aimed_seed, minimise, run,
+    scrambled_seed,
 };
 use std::collections::BTreeMap;
 
@@ -17,16 +19,17 @@ const OUTAGE_MAX: Time = Time::seconds(6);
 
 /// The first aimed runs of what `make` makes, with their whole logs. All must pass.
 fn logged(runs: u64, make: impl Fn() -> SimulatedModel<Model>) -> Vec<RunReport> {
-    let report = |seed| {
-        let plan = Plan {
-            keep: Keep::Last(usize::MAX),
-            ..Plan::new(aimed_seed(seed), 20)
-        };
-        let report = run(&plan, |_| make());
-        assert_eq!(report.failure, None, "{}", report.outcome());
-        report
+    Vec::from_iter((0..runs).map(|seed| log_of(aimed_seed(seed), make())))
+}
+
+fn log_of(seed: u64, subject: impl Subject) -> RunReport {
+    let plan = Plan {
+        keep: Keep::Last(usize::MAX),
+        ..Plan::new(seed, 20)
     };
-    (0..runs).map(report).collect()
+    let report = run(&plan, |_| subject);
+    assert_eq!(report.failure, None, "{}", report.outcome());
+    report
 }
 
 fn only(model: Model, kinds: &[Kind]) -> SimulatedModel<Model> {
@@ -93,6 +96,25 @@ fn no_message_is_older_than_the_stated_outage_when_it_arrives() {
     // A node takes its turn within microseconds.
     let limit = OUTAGE_MAX + Time(50);
     assert!((Time::seconds(5)..limit).contains(&oldest), "{oldest}");
+}
+
+#[test]
+fn the_longest_delays_end_at_the_stated_outage() {
+    // One message in 10 000 would take longer, in the runs with the largest scale.
+    let make = || only(chatter(1), &[Kind::Delay]);
+    let is_slow = |seed: &u64| {
+        let faults = run(&Plan::new(*seed, 1), |_| {
+            only(model(2, |_, _, _, _| {}), &[Kind::Delay])
+        })
+        .faults;
+        faults[0].fault == Fault::Delay(Time(2_500))
+    };
+    let mut delays = (aimed_seed(0)..aimed_seed(20)).filter(is_slow).map(|seed| {
+        let links = arrivals(&log_of(seed, make())).into_values();
+        links.flatten().map(|(sent, at)| at - sent).max()
+    });
+    let longest = delays.find(|delay| *delay >= Some(OUTAGE_MAX)).flatten();
+    assert!(longest.expect("a long delay") < OUTAGE_MAX + Time(50));
 }
 
 #[test]
@@ -282,7 +304,28 @@ fn requests_that_change_no_node_are_made_too() {
 }
 
 #[test]
-fn a_failure_that_needs_no_jump_is_not_blamed_on_the_clocks() {
+fn a_short_script_of_reads_meets_the_faults() {
+    let reads = || {
+        let step = |_: &mut Toy, _: &Config, _: Input, _: &mut Effects<Toy>| {};
+        model(2, step).client([0; 3]).forget(Vec::clear)
+    };
+    let checks = checks().protocol(reads);
+    let simulation = checks.tasks().iter().find_map(|task| task.simulation());
+    let simulate = simulation.expect("a simulation").run;
+    let has_request = |seed: &u64| {
+        let report = simulate(&Plan {
+            keep: Keep::All,
+            ..Plan::new(aimed_seed(*seed), 20)
+        });
+        let mut faults = report.log.iter().take_while(|line| !line.contains("calm"));
+        faults.any(|line| line.contains("receives the command"))
+    };
+    let runs = (0..40).filter(has_request).count();
+    assert!(runs >= 32, "{runs}");
+}
+
+#[test]
+fn a_failure_that_vanishes_without_jumps_is_not_said_to_need_them() {
     // The second timeout is the failure. It comes within the faults only if the clock jumps ahead.
     let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
         toy.count += u8::from(input.is_some());

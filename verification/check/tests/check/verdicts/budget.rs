@@ -26,10 +26,12 @@ fn idle() -> Checks {
     checks().simulation("toy", |_| SimulatedModel::new(counters(1)))
 }
 
-/// The runs, the scrambled runs and the steps.
+/// The runs, the scrambled and aimed ones among them, and the steps.
 fn counts(runs: &[Run]) -> [u64; 3] {
     assert!(passed(runs), "{}", Table(runs));
-    ["runs", "reached: scrambled runs", "steps"].map(|name| runs[0].count(name).unwrap_or(0))
+    let count = |name| runs[0].count(name).unwrap_or(0);
+    let scrambled = count("reached: scrambled runs") + count("reached: aimed runs");
+    [count("runs"), scrambled, count("steps")]
 }
 
 #[test]
@@ -90,7 +92,7 @@ fn all_kinds_of_runs_take_turns_in_a_large_budget() {
 }
 
 #[test]
-fn a_quarter_of_the_planned_runs_of_an_entry_are_aimed_in_every_shard() {
+fn aimed_runs_replace_a_quarter_of_the_runs_of_an_entry_in_every_shard() {
     const ENTRY: Entry = Entry {
         name: "toys",
         promise: "",
@@ -105,11 +107,11 @@ fn a_quarter_of_the_planned_runs_of_an_entry_are_aimed_in_every_shard() {
         }],
         refinement: None,
     };
-    for (shard, expected) in [("1/1", [16, 4]), ("2/4", [4, 1])] {
+    for (shard, expected) in [("1/1", [28, 4]), ("2/4", [7, 1])] {
         let shard: Shard = shard.parse().expect("a shard");
         let mut checks = shard.select(vec![ENTRY.checks(Scope::Quick, |_| true)]);
         let runs = checks.remove(0).run_all(&Settings {
-            runs: 16,
+            runs: 32,
             ..toy::settings()
         });
         assert!(passed(&runs), "{}", Table(&runs));

@@ -1,11 +1,12 @@
 //! A trial step on a clone changes nothing else, and has a bounded cost.
 
 use super::super::toy::{self, checks};
-use quorate_check::{SimulatedModel, assumptions, passed};
+use quorate_check::{Settings, SimulatedModel, Table, passed};
 use quorate_machine::{Effects, Event, Machine, NodeId};
+use quorate_model::note::Note;
 use quorate_model::{NO_PANIC, Scenario, State};
 use quorate_simulator::fault::Kind;
-use quorate_simulator::{Plan, RunReport, aimed_seed, run};
+use quorate_simulator::{Campaign, Plan, RunReport, aimed_seed, run};
 use std::cell::Cell;
 use std::hash::{Hash, Hasher};
 use std::process::Command;
@@ -17,9 +18,9 @@ thread_local! {
     static CALLS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// A counter whose clones share it.
-#[derive(Clone, Debug, Default)]
-struct Shared(Arc<AtomicU32>);
+/// A counter whose clones share it, and whether its hash includes it.
+#[derive(Clone, Debug)]
+struct Shared(Arc<AtomicU32>, bool);
 
 impl Shared {
     fn get(&self) -> u32 {
@@ -37,7 +38,7 @@ impl Eq for Shared {}
 
 impl Hash for Shared {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.get().hash(hasher);
+        self.1.then(|| self.get()).hash(hasher);
     }
 }
 
@@ -46,13 +47,13 @@ enum Design {
     /// Has this many bytes, and no event changes it.
     Inert(usize),
     /// Counts its steps, both in a field of its own and in a shared one.
-    Sharing,
+    Sharing { is_hashed: bool },
     /// Panics at a request, unless it is the first node.
     Panicking,
 }
 
 /// Forwards each request to both of two nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Probe {
     ballast: Vec<u8>,
     steps: u32,
@@ -75,9 +76,11 @@ impl Machine for Probe {
             Design::Inert(bytes) => vec![0; *bytes],
             _ => Vec::new(),
         };
+        let is_hashed = matches!(design, Design::Sharing { is_hashed: true });
         Probe {
             ballast,
-            ..Probe::default()
+            steps: 0,
+            shared: Shared(Arc::default(), is_hashed),
         }
     }
 
@@ -86,7 +89,7 @@ impl Machine for Probe {
         let is_request = matches!(event, Event::Command(()));
         match design {
             Design::Inert(_) => {}
-            Design::Sharing => {
+            Design::Sharing { .. } => {
                 self.steps += 1;
                 self.shared.0.fetch_add(1, Ordering::Relaxed);
             }
@@ -137,12 +140,27 @@ fn a_large_machine_has_fewer_trials() {
 }
 
 #[test]
-fn clones_that_share_state_cause_no_failure_and_the_verdict_names_them() {
-    let checks = checks().simulation("probes", |_| probes(Design::Sharing));
-    let runs = toy::run(checks.step_budget(8_000));
-    let text = assumptions(&runs);
-    assert!(passed(&runs), "{runs:?}");
-    assert!(text.contains("clones of a machine share state"), "{text}");
+fn clones_that_share_state_cause_no_failure() {
+    for is_hashed in [false, true] {
+        let checks = checks().simulation("probes", move |_| probes(Design::Sharing { is_hashed }));
+        let runs = checks.run_all(&Settings {
+            seed: aimed_seed(0),
+            ..toy::settings()
+        });
+        assert!(passed(&runs), "{}", Table(&runs));
+        assert!(runs[0].count("steps") > Some(600), "{}", Table(&runs));
+    }
+}
+
+#[test]
+fn a_run_that_cannot_be_repeated_ends_when_a_trial_changes_its_machine() {
+    let (report, _) = tried(Design::Sharing { is_hashed: true });
+    assert_eq!((report.failure, report.steps), (None, 0));
+    let campaign = Campaign {
+        coverage: report.coverage.into_iter().collect(),
+        ..Campaign::default()
+    };
+    assert!(campaign.assumptions().contains(&Note::SharedState));
 }
 
 #[test]
