@@ -107,7 +107,7 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
 #[simulated]
 async fn accepted_copies_and_originals_refuse_each_other_whoever_dials_and_whatever_the_word() {
     let mut original = original().await;
-    for content in [REHEARSAL, DRILL] {
+    for content in [REHEARSAL, RECOVERY] {
         let mut copy = copy_of(&original, content);
         put(&original, "late").await;
         original.kill(1);
@@ -142,7 +142,7 @@ async fn a_recovery_at_new_addresses_grows_and_ends_a_majority_of_reverted_volum
     let mut original = original().await;
     (1..=3).for_each(|id| original.kill(id));
     let mut recovered = copy_of(&original, RECOVERY);
-    fs::write(recovered.data(2).join("accept-older-copy"), "warehouse 7").unwrap();
+    fs::write(recovered.data(2).join("accept-older-copy"), "\n").unwrap();
     (1..=3).for_each(|id| recovered.start_member(id));
     works(&recovered.endpoints()).await;
     recovered.join_member(&[1, 2, 3]);
@@ -202,18 +202,21 @@ async fn volumes_from_before_a_recovery_take_no_part_at_yet_other_addresses() {
 
 /// The original of member 3 is down, and the others dial its copy.
 #[simulated]
-async fn originals_that_restart_beside_a_copy_serve_as_soon_as_they_are_a_majority() {
+async fn restarted_originals_wait_for_a_peer_beside_a_recovery_but_never_beside_a_drill() {
     let mut original = original().await;
     (1..=3).for_each(|id| original.kill(id));
     let mut moved = copy_of(&original, None);
-    let copies = [DRILL, REHEARSAL].map(|content| copy_of(&original, content));
-    for (cluster, mut copy) in [&mut original, &mut moved].into_iter().zip(copies) {
+    let [recovery, drill] = [RECOVERY, DRILL].map(|content| copy_of(&original, content));
+    for (cluster, mut copy, waits) in [(&mut original, recovery, true), (&mut moved, drill, false)]
+    {
         copy.start_member(3);
         for id in [1, 2] {
             list_originals(cluster, id, &copy, &[3]);
             cluster.start_member(id);
-            cluster.says(1, "recovered copy").await;
+            cluster.says(1, "different copies of their cluster").await;
+            sleep(NOTICED_AFTER / 4).await;
         }
+        assert_eq!(cluster.log(1).contains("recovered copy"), waits);
         put(cluster, "late").await;
         succeeds(&cluster.endpoints()[..1], "kv get key --any-member").await;
         [1, 2].into_iter().for_each(|id| cluster.kill(id));
@@ -224,10 +227,10 @@ async fn originals_that_restart_beside_a_copy_serve_as_soon_as_they_are_a_majori
 }
 
 #[simulated]
-async fn a_recovery_in_which_only_one_member_moves_works_with_any_text() {
+async fn a_recovery_in_which_only_one_member_moves_ignores_text_at_the_others() {
     let mut stayed = original().await;
     (1..=3).for_each(|id| stayed.kill(id));
-    let mut moved = copy_of(&stayed, DRILL);
+    let mut moved = copy_of(&stayed, RECOVERY);
     list_originals(&moved, 3, &stayed, &[1, 2]);
     for (id, text) in [(1, &b"warehouse 7"[..]), (2, b"\xff")] {
         fs::write(stayed.data(id).join("accept-older-copy"), text).unwrap();

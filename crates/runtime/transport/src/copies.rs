@@ -7,11 +7,11 @@
 //! 2. Accepting a copy raises its start by a leap, whose size shows the purpose: a recovery in place, a recovery at another address,
 //!    or a rehearsal. The leap and the addresses decide whether the copy and an earlier directory are
 //!    [separate](Identity::is_separate_from). If so, either side refuses the other. The copy asks who is at an address before it
-//!    sends its roster there, so an original is safe whoever dials, and whichever release it runs.
+//!    sends its roster there, so an original does not exit, whoever dials, and whichever release it runs.
 //! 3. Before a member believes that a peer has restarted, it calls the peer's known addresses. If the earlier start still answers
 //!    there, the caller is a copy, because one process never takes its start back.
-//! 4. A separate earlier directory is an original or a reverted volume, and only its own peers can show which. Until one of them
-//!    answers, it [takes no part](Identity::may_be_reverted).
+//! 4. A directory that is separate from a recovery is an original or a reverted volume, and only its own peers can show which. After
+//!    a restart, it [takes no part](Identity::may_be_reverted) until one of them answers.
 //!
 //! A copy without a leap takes the place of its original if it lacks no start, and a peer cannot reach the original. That peer
 //! cannot distinguish it from a member that has moved.
@@ -23,7 +23,8 @@ use crate::starts::{ACCEPTED_STEP, MOVED_STEP, REHEARSAL_STEP, Start};
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
-/// Starts that are this far apart have an accepted copy between them: half a step counts as that step. The original needs four months of writes to halve the gap.
+/// Starts that are this far apart have an accepted copy between them. This is half of the step, so that the original's own
+/// raises cannot hide the leap for four months.
 pub(crate) const LEAP: u32 = ACCEPTED_STEP / 2;
 
 /// Rosters whose highest starts are this far apart have a recovery at another address between them, or four in place, or 32 months
@@ -31,7 +32,7 @@ pub(crate) const LEAP: u32 = ACCEPTED_STEP / 2;
 pub(crate) const MOVE_LEAP: u32 = MOVED_STEP / 2;
 
 /// Rosters whose highest starts are this far apart have a rehearsal between them, or four recoveries at other addresses.
-pub(crate) const REHEARSAL_LEAP: u32 = REHEARSAL_STEP / 2;
+const REHEARSAL_LEAP: u32 = REHEARSAL_STEP / 2;
 
 /// The decision whether a member trusts the identity and roster that a peer has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,8 +136,10 @@ impl Roster {
             && (later.seats.iter()).all(|(id, it)| !has_leapt(it) || is_unmet(id))
     }
 
+    /// `None` for a removed member, whose address a later member with its number may have.
     pub(crate) fn peer_address(&self, member: NodeId) -> Option<&str> {
-        Some(&self.seats.get(&member)?.address.as_ref()?.peer)
+        let entry = self.seats.get(&member).filter(|it| !it.left)?;
+        Some(&entry.address.as_ref()?.peer)
     }
 
     /// The restart that rule 3 must check before `start` is believed, if there is one.
@@ -179,7 +182,8 @@ impl Identity {
             true => (self.member, own, peer.member, theirs),
             false => (peer.member, theirs, self.member, own),
         };
-        let is_in_place = |id| later.peer_address(id) == earlier.peer_address(id);
+        let is_in_place =
+            |id| (later.peer_address(id)).is_some_and(|it| earlier.peer_address(id) == Some(it));
         match later.highest_start() - earlier.highest_start() {
             ..LEAP => false,
             LEAP..MOVE_LEAP if is_in_place(witness) => false,
@@ -188,18 +192,23 @@ impl Identity {
         }
     }
 
-    /// Rule 4: whether this directory, which is separate from a later one, has no sign that it is an original.
+    /// Rule 4: whether this directory has no sign that it is an original. It is separate from `rival`, which was recovered.
     ///
-    /// Any peer on its own side is such a sign. The exception is that both have just started at new addresses, as a majority of
-    /// reverted volumes would. A rehearsal has no clients to protect from those.
-    pub(crate) fn may_be_reverted(&self, met: &BTreeMap<NodeId, Met>, is_rehearsal: bool) -> bool {
-        let is_doubtful = |it: &Identity| it.start().is_move() && !is_rehearsal;
-        let supports = |met: &Met| {
-            matches!(met, Met::Member(peer) if self.rosters_with(&peer.identity).is_some()
-                && !(is_doubtful(self) && is_doubtful(&peer.identity)))
+    /// Any peer on its own side is such a sign. Two members that have both just moved do not count for each other, because two
+    /// reverted volumes would look the same, unless one of them is the original of `rival`.
+    pub(crate) fn may_be_reverted(&self, rival: NodeId, met: &BTreeMap<NodeId, Met>) -> bool {
+        let supports = |peer: &Identity| {
+            let have_moved = self.start().is_move() && peer.start().is_move();
+            self.rosters_with(peer).is_some() && (!have_moved || peer.member == rival)
         };
+        let is_supported = |met: &Met| matches!(met, Met::Member(it) if supports(&it.identity));
         let has_peers = (self.stage.roster()).is_some_and(|it| it.present().count() > 1);
-        self.start().is_provisional() && has_peers && !met.values().any(supports)
+        self.start().is_provisional() && has_peers && !met.values().any(is_supported)
+    }
+
+    /// Whether a roster with `highest_start` has a recovery that this directory lacks. A rehearsal never makes rule 4 apply.
+    pub(crate) fn lacks_recovery(&self, highest_start: u32) -> bool {
+        (LEAP..REHEARSAL_LEAP).contains(&highest_start.saturating_sub(self.highest_start()))
     }
 
     /// The highest start number on the roster.

@@ -1,7 +1,6 @@
 //! The membership state of a running member, which decides the peers that it exchanges packets with.
 
 use crate::call_back::separate;
-use crate::copies::{LEAP, REHEARSAL_LEAP};
 use crate::founding::{FoundingError, Introduced, Met, Missing, Next, View, list};
 use crate::frame::{Hello, Refusal};
 use crate::identity::{Address, Identity, Incarnation, Joiner, Roster, RosterEntry, Stage};
@@ -113,14 +112,6 @@ pub enum ReadmitError {
     NotDurable(String),
 }
 
-/// A member of another cluster, because of which this member refuses its clients.
-#[derive(Clone, Copy)]
-struct Rival {
-    member: NodeId,
-    met_at: Instant,
-    is_rehearsal: bool,
-}
-
 pub(crate) struct Members {
     listed: BTreeSet<NodeId>,
     without: Mutex<BTreeSet<NodeId>>,
@@ -128,7 +119,8 @@ pub(crate) struct Members {
     address: Address,
     /// Until it has.
     joins: AtomicBool,
-    rival: Mutex<Option<Rival>>,
+    /// The member of another cluster because of which this member refuses its clients, and when they last met.
+    rival: Mutex<Option<(NodeId, Instant)>>,
     /// Whether the operator wants this cluster in place of any earlier one. The start number stores that.
     is_wanted: AtomicBool,
     /// The time of the latest warning about a caller.
@@ -419,25 +411,19 @@ impl Members {
 
     /// See [`Transport::rival`](crate::Transport::rival).
     pub(crate) fn rival(&self) -> Option<NodeId> {
-        self.rival.lock().map(|it| it.member)
+        self.rival.lock().map(|(member, _)| member)
     }
 
-    pub(crate) fn note_rival(&self, member: NodeId, is_rehearsal: bool) {
-        *self.rival.lock() = Some(Rival {
-            member,
-            met_at: Instant::now(),
-            is_rehearsal,
-        });
+    pub(crate) fn note_rival(&self, member: NodeId) {
+        *self.rival.lock() = Some((member, Instant::now()));
         self.news.notify_one();
     }
 
     /// Notes that `peer` is separate from this member, and that the later of the two has `highest_start`.
     pub(crate) fn note_separate(&self, peer: NodeId, highest_start: u32) {
         let own = self.identity();
-        let gap = highest_start.saturating_sub(own.highest_start());
-        let is_rehearsal = gap >= REHEARSAL_LEAP;
-        if gap >= LEAP && own.may_be_reverted(&self.met.lock(), is_rehearsal) {
-            self.note_rival(peer, is_rehearsal);
+        if own.lacks_recovery(highest_start) && own.may_be_reverted(peer, &self.met.lock()) {
+            self.note_rival(peer);
         }
     }
 
@@ -551,20 +537,19 @@ impl Members {
             return Next::Become(accepted.stage);
         }
         let mut rival = self.rival.lock();
-        rival.take_if(|it| match is_alone {
-            true => it.met_at.elapsed() > EARLIER_CLUSTER_TIMEOUT,
-            false => !own.may_be_reverted(&self.met.lock(), it.is_rehearsal),
+        rival.take_if(|(member, met_at)| match is_alone {
+            true => met_at.elapsed() > EARLIER_CLUSTER_TIMEOUT,
+            false => !own.may_be_reverted(*member, &self.met.lock()),
         });
-        let Some(Rival { member, .. }) = *rival else {
+        let Some((member, _)) = *rival else {
             return Next::Done;
         };
         drop(rival);
         self.links.all().iter().for_each(|link| link.disconnect());
-        let reason = String::from(if is_alone {
-            EARLIER_CLUSTER
-        } else {
-            LATER_CLUSTER
-        });
+        let reason = match is_alone {
+            true => EARLIER_CLUSTER.to_owned(),
+            false => LATER_CLUSTER.to_owned(),
+        };
         Next::Wait(vec![Missing { member, reason }])
     }
 

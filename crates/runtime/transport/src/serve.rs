@@ -192,7 +192,7 @@ impl Peer for Acceptor {
         }
         match shared.check_known(peer) {
             _ if members.identity().is_alone_in_place_of(&theirs.identity) => {
-                members.note_rival(peer, false);
+                members.note_rival(peer);
             }
             Ok(()) => members.learn(peer, Met::Member(theirs)),
             // This member has missed the caller's addition, and may be unable to reach any other member that knows of it.

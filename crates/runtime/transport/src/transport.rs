@@ -482,7 +482,7 @@ impl Transport {
     #[doc(hidden)]
     pub fn note_rival(&self, member: NodeId) {
         if let Some(members) = &self.0.members {
-            members.note_rival(member, false);
+            members.note_rival(member);
             members.advance();
         }
     }

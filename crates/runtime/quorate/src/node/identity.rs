@@ -144,9 +144,10 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
 /// The operator's request in [`ACCEPT_FILE`]. Release 0.7 did not read the file, so no content is an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Acceptance {
-    /// The file is empty.
+    /// The file is empty, or has only white space.
     Recovery,
-    /// The file has other content than [`REHEARSAL`], or cannot be read. That starts a recovery, but may be a misspelling.
+    /// The file has other content than [`REHEARSAL`], or cannot be read. At a new address that marks a rehearsal, so that a
+    /// misspelling cannot harm the original.
     Unclear,
     Rehearsal,
 }
@@ -158,6 +159,7 @@ impl Acceptance {
         let is_empty = file.metadata().ok()?.len() == 0;
         Some(match fs::read_to_string(file) {
             _ if is_empty => Acceptance::Recovery,
+            Ok(text) if text.trim().is_empty() => Acceptance::Recovery,
             Ok(text) if text.trim().eq_ignore_ascii_case(REHEARSAL) => Acceptance::Rehearsal,
             _ => Acceptance::Unclear,
         })
@@ -170,7 +172,12 @@ fn accept(dir: &Path, identity: Identity, peer: &str) -> Result<Identity, OpenEr
         dir: dir.to_owned(),
         problem: problem.to_owned(),
     };
-    let is_rehearsal = Acceptance::read(dir) == Some(Acceptance::Rehearsal);
+    let entry = (identity.stage.roster()).and_then(|it| it.seats.get(&identity.member));
+    let recorded = entry.and_then(|it| it.address.as_ref());
+    let is_rehearsal = match Acceptance::read(dir) {
+        Some(Acceptance::Unclear) => recorded.is_some_and(|it| it.peer != peer),
+        acceptance => acceptance == Some(Acceptance::Rehearsal),
+    };
     let effect = match is_rehearsal {
         // The mark is a start number, and only the members of a founded cluster have one.
         true if !matches!(identity.stage, Stage::Founded(_)) => {
@@ -178,7 +185,9 @@ fn accept(dir: &Path, identity: Identity, peer: &str) -> Result<Identity, OpenEr
                 "cannot be part of a rehearsal, because it does not belong to a founded cluster: take a new copy of the original",
             ));
         }
-        true => "is now part of a REHEARSAL. Delete it afterwards",
+        true => {
+            "is now part of a REHEARSAL. Delete it afterwards. A real recovery needs an empty file"
+        }
         false => {
             "now counts as the member's latest. This is a REAL RECOVERY, and acknowledged writes may be lost. At a new address, it \
              works only with other accepted copies"
@@ -447,8 +456,11 @@ mod tests {
             accepted.map(|it| it.stage.roster().unwrap().seats[&NodeId(1)].start.number)
         };
         let leaps = |content| ["here", "there"].map(|it| start(founded(0), content, it).unwrap());
-        for content in [&b""[..], b"drill", b"warehouse 7", b"\xff\xfer\0e\0h\0"] {
+        for content in [&b""[..], b"\n"] {
             assert_eq!(leaps(content), [1 << 22, 1 << 25]);
+        }
+        for content in [&b"drill"[..], b"warehouse 7", b"\xff\xfer\0e\0h\0"] {
+            assert_eq!(leaps(content), [1 << 22, 1 << 28]);
         }
         for content in [&b"rehearsal"[..], b" Rehearsal\r\n"] {
             assert_eq!(leaps(content), [1 << 28; 2]);

@@ -34,8 +34,9 @@ impl Node {
             _ => format!(
                 "member {own} refuses clients, because member {rival} runs on a recovered copy of the cluster, and this data \
                  directory is from before that recovery. If the volume was put back, start the member with its latest directory, or \
-                 restore or replace it. If the other is only a rehearsal, start the remaining original members. Or stop the rehearsal and this \
-                 member, and delete the file {}",
+                 restore or replace it. If it was meant to be part of the recovery, stop it, and create the file {}. If this member \
+                 is the original, start its peers, or stop the copy and this member, and delete the file {}",
+                path(ACCEPT_FILE),
                 path(FILE)
             ),
         };

@@ -66,9 +66,9 @@ impl Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AcceptFile {
     Absent,
-    /// Empty, or with any text other than the word.
-    Other,
-    /// Like `Other`, and created after a first start, which has recorded the copy's address.
+    /// An empty file. Text at a new address counts as the word.
+    Empty,
+    /// Like `Empty`, and created after a first start, which has recorded the copy's address.
     Late,
     Rehearsal,
 }
@@ -113,7 +113,7 @@ impl State {
                 let place = scope.announced(at);
                 own = match (scope.file, scope.rules) {
                     (AcceptFile::Absent, _) => own,
-                    (AcceptFile::Other, Rules::IgnoresMoves) => {
+                    (AcceptFile::Empty, Rules::IgnoresMoves) => {
                         own.accepted(&format!("n{member}"), false).unwrap()
                     }
                     (AcceptFile::Late, _) => {
@@ -380,7 +380,7 @@ const UNACCEPTED: Scope = Scope {
 
 /// The copies have no word, and each side dials the other.
 const DRILL: Scope = Scope {
-    file: AcceptFile::Other,
+    file: AcceptFile::Empty,
     mistakes: &[3],
     is_dialled: true,
     ..REHEARSAL
@@ -402,7 +402,7 @@ const GROWN_REHEARSAL: Scope = Scope {
 
 /// Member 1 is recovered in place and member 2 moves. They and a member that they add call a reverted volume of member 1.
 const REVERTED: Scope = Scope {
-    file: AcceptFile::Other,
+    file: AcceptFile::Empty,
     is_reverted: true,
     mistakes: &[],
     ..GROWN_REHEARSAL
@@ -417,7 +417,7 @@ fn copies_work(state: &State) -> bool {
 
 #[test]
 fn accepted_copies_find_each_other_and_disturb_no_original_whoever_dials() {
-    for file in [AcceptFile::Other, AcceptFile::Rehearsal] {
+    for file in [AcceptFile::Empty, AcceptFile::Rehearsal] {
         for (mistakes, is_credulous, grows) in [
             (MISTAKES[0], false, false),
             (MISTAKES[1], true, true),
@@ -445,7 +445,8 @@ fn outdated_addresses_do_not_make_a_copy_count_as_recovered_in_place() {
         file: AcceptFile::Late,
         ..DRILL
     };
-    for scope in [late, MISSED_MOVE] {
+    for mut scope in [late, MISSED_MOVE] {
+        scope.restarts = false;
         let states = search(scope).unwrap_or_else(|why| panic!("{why}: {scope:?}"));
         assert!(states.iter().any(copies_work));
     }

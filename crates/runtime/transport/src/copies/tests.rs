@@ -302,6 +302,20 @@ fn a_copy_at_the_addresses_that_it_has_recorded_is_separate_from_an_original_els
     }
 }
 
+#[test]
+fn a_successor_at_the_address_of_a_removed_member_is_no_reverted_volume() {
+    let mut snapshot = founded();
+    let removed = snapshot.seats[&NodeId(3)].marked_as_left();
+    snapshot.seats.insert(NodeId(3), removed);
+    let copy = identity(1, snapshot.clone()).accepted("c1", false).unwrap();
+    snapshot.admit(Joiner {
+        member: NodeId(3),
+        incarnation: Incarnation::new(3).unwrap(),
+        address: address("n3"),
+    });
+    assert!(copy.is_separate_from(&identity(3, snapshot)));
+}
+
 /// Release 0.7 ended the volume in each of these rows.
 #[test]
 fn a_reverted_volume_exits_or_takes_no_part_wherever_it_starts() {
@@ -309,9 +323,9 @@ fn a_reverted_volume_exits_or_takes_no_part_wherever_it_starts() {
         let reverted = identity(1, snapshot.clone()).started(address(peer));
         let witness = identity(2, present.clone());
         if reverted.is_separate_from(&witness) {
-            let is_held = |it| reverted.may_be_reverted(&BTreeMap::new(), it);
-            assert!(is_held(false) && is_held(true));
-            return "waits";
+            let waits = reverted.lacks_recovery(witness.highest_start())
+                && reverted.may_be_reverted(witness.member, &BTreeMap::new());
+            return if waits { "waits" } else { "is the original" };
         }
         match next(&reverted, NodeId(2), Met::Member(Introduced::of(witness))) {
             Next::Refuse(FoundingError::Outdated { .. }) => "exits",
@@ -328,7 +342,7 @@ fn a_reverted_volume_exits_or_takes_no_part_wherever_it_starts() {
         ('n', None, ["exits", "exits", "exits"]),
         ('n', Some(false), ["exits", "exits", "exits"]),
         ('c', Some(false), ["exits", "waits", "waits"]),
-        ('c', Some(true), ["waits", "waits", "waits"]),
+        ('c', Some(true), ["is the original"; 3]),
     ] {
         let accepted = is_rehearsal.map(|it| accepted_cluster(&founded(), prefix, it));
         let after = written(accepted.unwrap_or_else(founded));
@@ -342,9 +356,9 @@ fn a_reverted_volume_exits_or_takes_no_part_wherever_it_starts() {
 #[test]
 fn an_original_takes_part_if_it_has_run_is_alone_or_has_a_peer() {
     let restarted = |id, peer| identity(id, founded()).started(address(peer));
-    let waits = |own: &Identity, peer: &Identity, is_rehearsal| {
+    let waits = |own: &Identity, peer: &Identity, rival| {
         let met = [(peer.member, Met::Member(Introduced::of(peer.clone())))];
-        own.may_be_reverted(&met.into(), is_rehearsal)
+        own.may_be_reverted(NodeId(rival), &met.into())
     };
     let (mut stayed, moved) = (restarted(1, "n1"), restarted(2, "x2"));
     // A random nonce could look like that of a move.
@@ -352,15 +366,15 @@ fn an_original_takes_part_if_it_has_run_is_alone_or_has_a_peer() {
         unreachable!()
     };
     roster.seats.get_mut(&NodeId(1)).unwrap().start.nonce = 1 << 16;
-    assert!(!waits(&stayed, &moved, false) && !waits(&moved, &stayed, false));
+    assert!(!waits(&stayed, &moved, 3) && !waits(&moved, &stayed, 3));
     let also_moved = restarted(3, "x3").started(address("x3"));
-    assert!(waits(&moved, &also_moved, false) && !waits(&moved, &also_moved, true));
+    assert!(waits(&moved, &also_moved, 1) && !waits(&moved, &also_moved, 3));
 
     let mut alone = founded();
     alone.seats.retain(|id, _| id.0 == 1);
     let alone = identity(1, alone).started(address("x1"));
     for own in [identity(1, founded()), alone] {
-        assert!(!own.may_be_reverted(&BTreeMap::new(), false));
+        assert!(!own.may_be_reverted(NodeId(2), &BTreeMap::new()));
     }
 }
 
