@@ -6,7 +6,7 @@ use crate::extension::Extension;
 use crate::proto;
 use crate::proto::await_request::Subject;
 use crate::proto::await_response::Kind;
-use crate::state::{Command, Map, Query, Response, WriteOptions};
+use crate::state::{Command, Map, Query, WriteOptions};
 use crate::waiters::Waiter;
 use crate::wire::claim_id;
 use bytes::Bytes;
@@ -17,8 +17,10 @@ use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
 };
 use quorate_process::task;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout_at};
 use tonic::Status;
@@ -33,6 +35,8 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(crate) struct Leases {
     tracker: Arc<Mutex<LeaseTracker>>,
+    /// The renewals that are on their way to the log. Each channel is closed when its renewal has ended.
+    renewing: Arc<Mutex<BTreeMap<LeaseId, watch::Receiver<()>>>>,
     begun: Instant,
 }
 
@@ -41,6 +45,7 @@ impl Leases {
     pub(crate) fn keep(replica: Replica<Map>) -> Self {
         let leases = Leases {
             tracker: Arc::default(),
+            renewing: Arc::default(),
             begun: Instant::now(),
         };
         replica
@@ -267,10 +272,26 @@ impl KvService {
         };
         let command = Extension::Claim(renewal).into_command(WriteOptions::default());
         // The command keeps its place in an overloaded leader's queue if the client gives up. Otherwise each keep-alive would
-        // begin at the end of that queue, and none would be confirmed.
-        let replica = self.replica.clone();
-        let logged = task::spawn(async move { replica.apply(command).await }).await;
-        Ok(matches!(logged, Ok(Ok(Response::Claimed(applied))) if applied.answer == Answer::Done))
+        // begin at the end of that queue, and none would be confirmed. Later keep-alives share it, so that none pile up.
+        let mut ended = match self.leases.renewing.lock().entry(lease) {
+            Entry::Occupied(earlier) => earlier.get().clone(),
+            Entry::Vacant(place) => {
+                let (replica, renewing) = (self.replica.clone(), self.leases.renewing.clone());
+                let (end, ended) = watch::channel(());
+                task::spawn_for_request(async move {
+                    let _ = replica.apply(command).await;
+                    renewing.lock().remove(&lease);
+                    drop(end);
+                });
+                place.insert(ended).clone()
+            }
+        };
+        let _ = ended.changed().await;
+        // The command may have failed, or belong to an earlier leader epoch.
+        let map = self.map().await?;
+        let mut tracker = self.leases.tracker.lock();
+        Ok(tracker.renew(self.leases.now_ms(), lease)
+            && tracker.renewal(lease, map.claims()).is_none())
     }
 
     /// See `Await` in `kv.proto`.

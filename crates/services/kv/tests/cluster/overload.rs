@@ -29,9 +29,14 @@ async fn a_renewal_keeps_its_place_when_its_client_gives_up() {
         let renewed = timeout(SECOND / 10, stub.keep_alive(KeepAliveRequest { lease })).await;
         renewed.is_ok_and(|it| it.is_ok())
     };
-    assert_eq!(join_all(leases.iter().map(&renew)).await, [false; 8]);
+    for _ in 0..2 {
+        assert_eq!(join_all(leases.iter().map(&renew)).await, [false; 8]);
+    }
     sleep(3 * SECOND).await;
     assert_eq!(join_all(leases.iter().map(&renew)).await, [true; 8]);
+    // Each command that waits has a session, so repeated keep-alives would show here.
+    let sessions = cluster.leader().await.replica.sessions().await.unwrap();
+    assert!(sessions < 12, "{sessions}");
     cluster.stop().await;
 }
 
