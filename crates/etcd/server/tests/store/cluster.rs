@@ -84,6 +84,8 @@ fn an_event_at_a_follower_does_not_wait_for_the_next_heartbeat() {
         });
         let leader = Client(1, "").leader().await;
         let mut watch = Client(leader % 3 + 1, "").watch("key", 0).await;
+        // The concurrent writes of the start can make the leader measure its disk. It announces no commit until its next heartbeat.
+        sleep(Duration::from_millis(500)).await;
         for _ in 0..5 {
             sleep(Duration::from_millis(130)).await;
             Client(leader, "").put("key", "").await;
