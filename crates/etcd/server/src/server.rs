@@ -22,9 +22,9 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::role::Role;
 use bytes::Bytes;
+use quorate::NodeId;
 use quorate::spans::{TIMED_OUT, end_as, wait_span};
 use quorate::stored::StoredReplica;
-use quorate::{NodeId, RequestError};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Accounts, Caller, Command, Outcome, Refusal, Summary, Sweep};
 use quorate_etcd_core::{Error, Revision, Table, View, Visitor, pb};
@@ -290,22 +290,13 @@ impl Server {
             false => Ok(applied.await),
         };
         let outcome = applied
-            .and_then(|it| it.map_err(|error| self.failed_command(error)))
+            .and_then(|it| it.map_err(unavailable))
             .inspect_err(|_| {
                 self.metrics.failed_commands.fetch_add(1, Ordering::Relaxed);
             })?;
         match outcome.refusal() {
             Refusal::None => Ok(outcome),
             refusal => Err(status_of(refusal)),
-        }
-    }
-
-    /// Translates the error of a command. One that was refused as busy names the limit.
-    fn failed_command(&self, error: RequestError) -> Status {
-        let replica = self.role.voter().filter(|_| error == RequestError::Busy);
-        match replica.and_then(|it| it.log().why_busy()) {
-            Some(why) => etcd_error(Code::Unavailable, &format!("too many requests: {why}")),
-            None => unavailable(error),
         }
     }
 

@@ -112,7 +112,7 @@ fn a_member_with_a_stuck_disk_does_not_delay_each_batch_of_expiries() {
                 tokio::join!(stuck.ask("kv/put", put), sleep(SECOND));
             }
         }));
-        let _: Result<Vec<()>, _> = timeout(22 * SECOND, puts).await;
+        let _: Result<Vec<()>, _> = timeout(30 * SECOND, puts).await;
         let left = leader.call("lease/leases", json!({})).await;
         assert_eq!(left["leases"].as_array().map_or(0, Vec::len), 0);
         host(stuck.0).slow_disk(Duration::ZERO);

@@ -22,7 +22,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 /// The work in the log of a leader that is behind, at the pace of the latest commands. It must outlast a commit.
-const LOG_TIME: Duration = Duration::from_secs(1);
+pub(super) const LOG_TIME: Duration = Duration::from_secs(1);
 
 /// The log takes this many commands more, because a commit needs several turns, and each turn can apply a long command.
 const COMMIT_TURNS: u128 = 4;
@@ -59,8 +59,9 @@ struct Queue<S: StateMachine> {
     room: u64,
     /// Whether a store's limits on bytes are reached.
     is_closed: bool,
-    /// The commands that were applied while the replica was behind, and those that the latest batch has left.
+    /// The commands that were applied while the replica was behind.
     applied: u64,
+    /// The commands that were not applied yet at the end of the latest batch.
     left: u64,
     /// A follower forwards new commands once `applied` has reached this number.
     forwarding_turn: u64,
@@ -111,12 +112,9 @@ impl<S: StateMachine> Shared<S> {
         self.backlog.is_behind.load(Relaxed)
     }
 
-    /// The time for which slow commands can occupy the thread of an observer or a follower, whose callers send nothing meanwhile.
-    pub(super) fn blocking_time(&self) -> Duration {
-        match self.backlog.queue.lock().window {
-            u64::MAX => Duration::ZERO,
-            _ => 2 * LOG_TIME,
-        }
+    /// Whether commands have been slow for long enough that the log takes only some at a time.
+    pub(super) fn has_window(&self) -> bool {
+        self.backlog.queue.lock().window < u64::MAX
     }
 
     /// Notes that a caller at this follower has given up a command that may be in the log. If that log has much more work than
@@ -127,16 +125,16 @@ impl<S: StateMachine> Shared<S> {
         queue.forwarding_turn = queue.applied + excess;
     }
 
-    /// The argument of [`Shared::may_forward`] for a new caller. It is fixed, so that later commands cannot starve that caller.
+    /// The number of applied commands at which a caller that arrives now may forward its own. Callers that give up later do not
+    /// delay it further.
     pub(super) fn forwarding_turn(&self) -> u64 {
         self.backlog.queue.lock().forwarding_turn
     }
 
-    /// Whether a command may go to the leader's queue.
+    /// Whether the command of a caller with this `turn` may go to the leader's queue.
     pub(super) fn may_forward(&self, turn: u64) -> bool {
         let queue = self.backlog.queue.lock();
-        let has_room = !queue.is_closed && queue.applied >= turn.min(queue.forwarding_turn);
-        has_room || self.leader() == Some(self.id)
+        queue.applied >= turn.min(queue.forwarding_turn) || self.leader() == Some(self.id)
     }
 
     /// Queues the pending `command` of a caller at the member `from`, or returns it if it need not wait. A repetition keeps the
@@ -222,7 +220,7 @@ impl<S: StateMachine> Shared<S> {
     pub(super) fn note_log(&self, last: u64, is_store_idle: &dyn Fn() -> bool) {
         let in_transit = last.saturating_sub(self.applied().0);
         self.backlog.in_transit.store(in_transit, Relaxed);
-        // Not every entry leads to a batch.
+        // A retry does not reach the store, so no batch would end and give its room back.
         if self.is_behind() && is_store_idle() {
             self.resize_window(0, 0, Duration::ZERO);
         }

@@ -157,7 +157,11 @@ where
             Request::Pull(pull) => self.pull(pull.into()).await,
             Request::ReadIndex(_) => self.read_index().await,
             _ if !self.access.may_write => Ok(Reply::ReadOnly(Empty {})),
-            Request::OpenSession(_) => self.replica.open().await.map(|id| Reply::Done(id.0)),
+            Request::OpenSession(_) => self
+                .replica
+                .open_for_command()
+                .await
+                .map(|id| Reply::Done(id.0)),
             Request::Write(write) if write.command.len() > command_bytes_max() => {
                 return Err(Malformed::new("the command is too long"));
             }
@@ -243,6 +247,7 @@ where
             sequence: write.sequence,
             command,
         };
+        self.replica.wait_for_own_backlog().await?;
         let (relay, mut was_taken) = (&self.replica.0.relay, false);
         let answer = relay.settle(&command, write.command.len(), &mut was_taken);
         match answer.await? {

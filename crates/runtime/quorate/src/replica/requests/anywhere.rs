@@ -29,9 +29,6 @@ const QUERIES_MAX: usize = 1024;
 /// After evaluating queries for so long, the driver first sends its heartbeats and answers.
 const EVALUATION_MAX: Duration = Duration::from_millis(10);
 
-/// The interval at which a caller that opens a session checks that the present leader has its reservation.
-const RESERVE_EVERY: Duration = Duration::from_millis(100);
-
 /// A query that waits for an answer from this member's state.
 pub(crate) struct Query<S: StateMachine> {
     query: S::Query,
@@ -88,6 +85,7 @@ where
         let bytes = self.measure(&command)?;
         self.require_version(S::required_version(&command), self)
             .await?;
+        self.wait_for_own_backlog().await?;
         let mut taken = false;
         let applied = {
             let request = pin!(self.apply_once(command, bytes, &mut taken));
@@ -104,7 +102,7 @@ where
     ///
     /// See [`RequestError`]. The call may always be repeated.
     pub async fn new_session(&self) -> Result<SessionId, RequestError> {
-        let opened = timeout(self.request_timeout(), self.open()).await;
+        let opened = timeout(self.request_timeout(), self.open_for_command()).await;
         opened
             .unwrap_or(Err(NO_LEADER))
             .map_err(|error| match error {
@@ -134,6 +132,7 @@ where
         let mut taken = false;
         self.require_version(S::required_version(&command), self)
             .await?;
+        self.wait_for_own_backlog().await?;
         let write = Command::Write {
             session,
             sequence,
@@ -248,7 +247,7 @@ where
         };
         loop {
             let Some(next) = lent.next() else {
-                lent.fill(Box::pin(self.open()).await?);
+                lent.fill(Box::pin(self.open_for_command()).await?);
                 continue;
             };
             if let Command::Write {
@@ -272,16 +271,7 @@ where
     pub(in crate::replica) async fn open(&self) -> Result<SessionId, SubmitError> {
         let nonce = self.0.relay.number();
         let open = Command::Open { nonce };
-        let (mut reservation, mut taken) = (None, false);
-        let mut opened = pin!(self.0.relay.settle(&open, 0, &mut taken));
-        // A command usually follows, and a timer must not overtake it.
-        let answer = loop {
-            self.0.relay.reserve(&mut reservation);
-            if let Ok(answer) = timeout(RESERVE_EVERY, &mut opened).await {
-                break answer?;
-            }
-        };
-        match answer {
+        match self.0.relay.settle(&open, 0, &mut false).await? {
             Answer::Opened(session) => {
                 // This member has applied an entry that was appended after its start.
                 self.0.is_past_start.store(true, Ordering::Release);

@@ -42,7 +42,7 @@ use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_replicated::CommandView;
 use quorate_transport::{Inbound, Transport};
-use reservations::{Reservation, Reservations};
+use reservations::Reservations;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -248,9 +248,6 @@ where
         // The receiver is dropped before the place, which withdraws only a command that nobody awaits.
         let (mut answer, mut span) = (None, shared.spans.of_caller(place.request));
         let (mut retrying, mut reservation) = (None, None);
-        if shared.is_behind() && matches!(place.request, Request::Write { .. }) {
-            Box::pin(self.wait_for_own_backlog(&span, &mut reservation)).await;
-        }
         loop {
             let before = *place.taken;
             let unless_taken = |error| match before {
@@ -324,22 +321,6 @@ where
             }
             Box::pin(sleep(PAUSE)).await;
         }
-    }
-
-    /// Waits while this follower is far behind with commands whose callers have given up. The leader does not see that.
-    async fn wait_for_own_backlog<'a>(
-        &'a self,
-        span: &WriteSpan,
-        reservation: &mut Option<Box<Reservation<'a, S>>>,
-    ) {
-        let (shared, mut wait) = (&self.0.shared, None);
-        let turn = shared.forwarding_turn();
-        while !shared.may_forward(turn) && shared.leadership().has_changed().is_ok() {
-            wait.get_or_insert_with(|| span.wait_for_backlog());
-            self.reserve(reservation);
-            sleep(PAUSE).await;
-        }
-        wait.iter_mut().for_each(|it| it.failure = None);
     }
 
     /// Waits until a leader is known.

@@ -50,6 +50,7 @@ impl<S: Store> StoredReplica<S> {
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
         let log = self.log();
+        log.wait_for_own_backlog().await?;
         // The session stays lent until its answer is read, because its next command replaces that answer.
         let mut lent = log.lend_session().map_err(|it| log.explain(it))?;
         loop {
@@ -103,6 +104,7 @@ impl<S: Store> StoredReplica<S> {
         let (needed, command) = (S::required_version(&command), self.encode(&command)?);
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
+        self.log().wait_for_own_backlog().await?;
         let outcome = self
             .commit((session, sequence), &command, &mut false)
             .await?;

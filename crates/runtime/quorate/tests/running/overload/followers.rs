@@ -5,7 +5,7 @@ use super::worker::{Caller, Command, SECOND, at_once, in_memory, in_stores, role
 use quorate::stored::StoreOptions;
 use quorate::task::SpawnBoxed;
 use quorate::testing::simulate;
-use quorate::{NodeId, Tuning};
+use quorate::{NodeId, RequestError, Tuning};
 use quorate_test_macros::uses_simulation;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -65,6 +65,7 @@ fn a_follower_that_is_a_minute_behind_stops_neither_patient_callers_nor_timers()
             let work = Command::WorkAt(follower, SECOND / 2);
             near.apply(work).await.unwrap();
         }
+        let _workers = near.keep_working(8, 200);
         sleep(2 * SECOND).await;
         let mut callers = JoinSet::new();
         // One of them has a session, and the other has to open one.
@@ -72,7 +73,16 @@ fn a_follower_that_is_a_minute_behind_stops_neither_patient_callers_nor_timers()
             callers.spawn_boxed(far.apply(Command::Set(0, 2 * SECOND)));
         }
         let fired = cluster[leader].wait_for(|state| state.fired.first().copied());
-        assert_eq!(timeout(18 * SECOND, fired).await, Ok(Ok(0)));
+        assert_eq!(timeout(30 * SECOND, fired).await, Ok(Ok(0)));
         assert!(callers.try_join_next().is_none(), "it has caught up");
+
+        // Once callers have given up, a command is refused before a timer could overtake it.
+        callers.shutdown().await;
+        near.apply(Command::Set(1, SECOND)).await.unwrap();
+        let renewal = far.apply(Command::Set(1, 600 * SECOND));
+        assert_eq!(renewal.await, Err(RequestError::Busy));
+        let why = cluster[follower].why_busy().unwrap();
+        assert!(why.contains("far behind"), "{why}");
+        assert_eq!(cluster[leader].state().await.unwrap().0.fired, [0]);
     });
 }

@@ -9,7 +9,7 @@ use quorate::testing::simulate;
 use quorate::{ObserverAccess, Tuning};
 use quorate_test_macros::uses_simulation;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The lease that nobody renews.
 const DEAD: u8 = u8::MAX;
@@ -94,20 +94,25 @@ fn a_timer_waits_for_a_caller_that_has_to_open_a_session() {
     });
 }
 
-/// A follower has `sessions` idle sessions. Just before a deadline, commits become slow, and it gets two commands. The second one
-/// renews the lease.
+/// A follower has `sessions` idle sessions. Just before a deadline, commits become slow, and it renews five leases.
 async fn renew_late_in_a_store(options: StoreOptions, sessions: usize) {
     let (cluster, leader, follower) = in_stores(options).await;
     let [near, far] = [leader, follower].map(|id| Caller::of_store(&cluster[id]));
     at_once(&far, sessions, 0).join_all().await;
-    near.insist(Command::Set(0, 3 * SECOND)).await;
-    sleep(3 * SECOND - SECOND / 20).await;
+    let deadline = Instant::now() + 3 * SECOND;
+    for key in 0..5 {
+        near.insist(Command::Set(key, deadline - Instant::now()))
+            .await;
+    }
+    sleep_until(deadline - SECOND / 20).await;
     for id in cluster.ids() {
         cluster.slow_disk(id, SECOND / 2);
     }
-    let (work, renewal) = (Command::Work { ms: 0 }, Command::Set(0, 60 * SECOND));
-    let applied = tokio::join!(biased; far.apply(work), far.apply(renewal));
-    assert_eq!(applied, (Ok(()), Ok(())));
+    let mut renewals = JoinSet::new();
+    for key in 0..5 {
+        renewals.spawn_boxed(far.apply(Command::Set(key, 60 * SECOND)));
+    }
+    assert_eq!(renewals.join_all().await, vec![Ok(()); 5]);
     let fired = cluster[leader].query(|it| it.state.fired.clone()).await;
     assert_eq!(fired, Ok(vec![]));
 }
@@ -126,7 +131,17 @@ fn the_timer_of_a_store_waits_for_a_caller_that_has_found_the_queue_full() {
     simulate(1, async || {
         let mut options = StoreOptions::default();
         options.tuning.max_waiting_bytes = 1;
-        renew_late_in_a_store(options, 2).await;
+        renew_late_in_a_store(options, 5).await;
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn the_timer_of_a_store_waits_for_a_caller_that_opens_a_session_and_then_finds_the_queue_full() {
+    simulate(1, async || {
+        let mut options = StoreOptions::default();
+        options.tuning.max_waiting_bytes = 1;
+        renew_late_in_a_store(options, 0).await;
     });
 }
 

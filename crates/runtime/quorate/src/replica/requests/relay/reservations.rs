@@ -1,20 +1,33 @@
 //! Reservations, which make the leader's timers wait for commands that are not in its [queue](crate::replica::backlog) yet.
 //!
 //! A caller cannot submit its command while it opens a session, waits for a slow follower, or pauses after a refusal. It holds a
-//! reservation at the leader meanwhile. A timer waits only for the reservations that exist at its deadline, so later callers
-//! cannot starve it. Commands never wait for a reservation.
+//! reservation at the leader meanwhile. A timer waits for the reservations for a limited time, because one slow member must not
+//! stop the timers of the group. Other commands do not wait for them.
 
 use super::{Message, Relay};
-use crate::replica::backlog::MISSED_REPETITIONS;
-use crate::{NodeId, Replica, StateMachine, Wire};
+use crate::pending::Full;
+use crate::replica::backlog::{LOG_TIME, MISSED_REPETITIONS};
+use crate::replica::spans::error_type;
+use crate::spans::{end_as, wait_span};
+use crate::{NodeId, Replica, SessionId, StateMachine, SubmitError, Wire};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::ops::Range;
+use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The interval at which a timer checks whether the reservations have ended.
 const POLL: Duration = Duration::from_millis(10);
+
+/// The interval at which a waiting caller checks that the present leader has its reservation.
+const RESERVE_EVERY: Duration = Duration::from_millis(100);
+
+/// A caller can have a reservation for each kind of wait, and each begins before the previous one has ended.
+const RESERVATIONS_PER_CALL: usize = 3;
+
+/// The longest delay at a slow follower. It is shorter than the time for which a timer waits.
+const DELAY_ELECTION_TIMEOUTS: u32 = 3;
 
 /// A reservation outlasts its wait by as long as that has taken, within these limits. The caller needs this time to submit its
 /// command, above all if it is at an observer.
@@ -101,22 +114,61 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Drop for Reservation<'_, S> {
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
     /// Waits at the leader until the commands of all present callers have reached it. Call it before you submit a command that
-    /// reports the passing of a deadline.
-    ///
-    /// One slow member must not stop the timers of the group. So this waits for at most five election timeouts, not counting
-    /// the time in which the leader is behind itself.
+    /// reports the passing of a deadline. Apart from the leader's own backlog, this takes at most five election timeouts.
     #[doc(hidden)]
     pub async fn wait_for_earlier_callers(&self) {
-        let blocked = self.0.shared.blocking_time();
-        if !blocked.is_zero() {
-            sleep(blocked).await;
+        // Slow commands delay new sessions, and can block the thread of an observer's callers before those have sent anything.
+        if self.0.shared.has_window()
+            && let Ok(last) = self.last_entry().await
+            && self.0.engine.reach(last).await.is_ok()
+        {
+            sleep(LOG_TIME).await;
         }
-        let (began, mut left) = (Instant::now(), self.request_timeout());
-        while self.0.relay.0.reservations.any_since(began) && !left.is_zero() {
-            sleep(POLL).await;
-            if !self.0.shared.is_behind() {
-                left = left.saturating_sub(POLL);
+        let end = Instant::now() + self.request_timeout();
+        for _ in 0..RESERVATIONS_PER_CALL {
+            let began = Instant::now();
+            while self.0.relay.0.reservations.any_since(began) && Instant::now() < end {
+                sleep(POLL).await;
             }
         }
+    }
+
+    /// Like [`Replica::open`], for a caller whose command will follow.
+    pub(in crate::replica) async fn open_for_command(&self) -> Result<SessionId, SubmitError> {
+        let (mut opened, mut reservation) = (pin!(self.open()), None);
+        loop {
+            self.0.relay.reserve(&mut reservation);
+            if let Ok(opened) = timeout(RESERVE_EVERY, &mut opened).await {
+                return opened;
+            }
+        }
+    }
+
+    /// Delays a new command while this follower is far behind with commands whose callers have given up. Refuses it as busy
+    /// before the leader's timers stop waiting for it.
+    #[inline]
+    pub(in crate::replica) async fn wait_for_own_backlog(&self) -> Result<(), SubmitError> {
+        let shared = &self.0.shared;
+        if !shared.is_behind() || shared.may_forward(u64::MAX) {
+            return Ok(());
+        }
+        Box::pin(async {
+            // The sessions limit the number of callers that wait here.
+            let (_place, span) = (self.lend_session()?, wait_span!("wait for backlog"));
+            let end = Instant::now() + self.election_timeout() * DELAY_ELECTION_TIMEOUTS;
+            let (turn, mut reservation) = (shared.forwarding_turn(), None);
+            while !shared.may_forward(turn) && Instant::now() < end {
+                self.0.relay.reserve(&mut reservation);
+                sleep(RESERVE_EVERY).await;
+            }
+            let full =
+                Full::Other("this member is far behind, and its callers have given up commands");
+            let result = match shared.may_forward(turn) {
+                true => Ok(()),
+                false => Err(shared.waiting.refuse(full).into()),
+            };
+            end_as(span, result, error_type)
+        })
+        .await
     }
 }
