@@ -2,7 +2,7 @@
 //!
 //! While a majority runs, reads and deletions must work, whatever was written before. A write may be refused for space only if
 //! the members with room are no majority, or if a leader that cannot hand over lacks room. The search decides that from the
-//! volumes that it has drawn. A member that has less room than a majority may fill up, and may then exit.
+//! volumes that it has drawn.
 
 use crate::deployment::Check;
 use crate::world::{Node, World};
@@ -38,9 +38,6 @@ const CHOICES: [u64; 5] = [
 
 /// The client writes this much more than a volume has free, which also uses up the member's reserve.
 const EXCESS_BYTES: u64 = 4 << 20;
-
-/// Volumes whose free space differs by no more than this count as equal.
-const EQUAL_WITHIN_BYTES: u64 = 2 << 20;
 
 const VALUE_BYTES: usize = 256 << 10;
 
@@ -109,16 +106,18 @@ pub(crate) fn prepare(world: &World, rng: &mut Rng) {
         }
     }
     for (node, free_bytes) in limited {
-        let name = world.name(node);
+        let (name, may_overflow) = (world.name(node), free_bytes < of_majority);
         world.note(&format!("{name} has {} MiB free", free_bytes >> 20));
         world.host(node).limit_disk(Some(free_bytes));
-        let volume = Volume {
-            free_bytes,
-            may_overflow: false,
-        };
-        world.with(node, |it| it.volume = Some(volume));
+        world.with(node, |it| {
+            it.volume = Some(Volume {
+                free_bytes,
+                may_overflow,
+            });
+            it.disk_faults += u32::from(may_overflow);
+            it.had_disk_error |= may_overflow;
+        });
     }
-    let_minority_overflow(world);
     let situation = match of_majority {
         AMPLE_BYTES => "only a minority is limited",
         _ if free_bytes(world).contains(&AMPLE_BYTES) => "a majority is limited",
@@ -146,26 +145,6 @@ pub(crate) fn perform(world: &World, filler: &dyn Filler, rng: &mut Rng) {
 /// The present free space of the node's volume, if that is limited.
 pub(crate) fn measure(world: &World, node: Node) -> Option<u64> {
     world.with(node, |it| it.volume.map(|_| it.host.free_bytes()))
-}
-
-/// Excuses the exits of members that have less room than a majority now. That can differ from the draw, because a member may
-/// delete older files or give up its reserve.
-fn let_minority_overflow(world: &World) {
-    let nodes = world.nodes();
-    let measured = nodes.iter().map(|it| measure(world, *it));
-    let sizes = Vec::from_iter(measured.map(|it| it.unwrap_or(AMPLE_BYTES)));
-    let limit = least_of_majority(sizes.clone()).saturating_sub(EQUAL_WITHIN_BYTES);
-    for (node, size) in nodes.into_iter().zip(sizes) {
-        world.with(node, |it| {
-            if let Some(volume) = &mut it.volume
-                && size < limit
-                && !volume.may_overflow
-            {
-                (volume.may_overflow, it.had_disk_error) = (true, true);
-                it.disk_faults += 1;
-            }
-        });
-    }
 }
 
 /// The free space that a majority has at least.
@@ -276,7 +255,6 @@ impl Trial<'_> {
                 Err(_) if self.read_and_delete().is_err() => break,
                 Err(_) => world.eventually(Check::Space, "a long write is accepted", write),
             };
-            let_minority_overflow(world);
             (key, refusals) = accepted.map_or((key, refusals + 1), |_| (key + 1, 0));
             sleep(accepted.map_or(REFUSAL_PAUSE, |_| pause));
         }
