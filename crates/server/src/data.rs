@@ -85,7 +85,8 @@ pub trait Data: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Applies one record of an export, and returns when it is durable on a majority of the members.
+    /// Applies one record of an export, and returns when it is durable on a majority of the members. The caller has checked
+    /// that a majority has room. If the data has a leader, also call [`Replica::check_room`].
     ///
     /// # Errors
     ///

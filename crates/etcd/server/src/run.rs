@@ -392,7 +392,7 @@ async fn failure(server: &Server) -> Fatal {
             // fjall does not report why a write has failed.
             Err(full) => {
                 let (fault, free_mib) = (fault(), full.free_bytes >> 20);
-                format!("{fault}. The disk has only {free_mib} MiB free: free space, and start the member again").into()
+                format!("{fault}. A full disk may be the cause: it has {free_mib} MiB free").into()
             }
         },
     }

@@ -179,7 +179,7 @@ impl Records for RecordsService {
         request: Request<ImportRequest>,
     ) -> Result<Response<ImportResponse>, Status> {
         let ImportRequest { name, record } = request.into_inner();
-        // Data that has a leader also checks that member.
+        // Only the data knows its leader, if it has one. After this refusal, the client tries another member.
         let room = self.node.check_leaderless_room();
         room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         self.find(&name)?.import(record).await?;

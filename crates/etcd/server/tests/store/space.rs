@@ -127,7 +127,7 @@ fn a_follower_that_the_majority_has_filled_exits_and_returns_once_it_has_space()
         let has_exited = async || members[full - 1].try_wait().unwrap().is_some();
         eventually("the follower exits", has_exited).await;
         let said = log(full);
-        assert!(said.contains("free space, and start the member"), "{said}");
+        assert!(said.contains("the cause: it has 0 MiB free"), "{said}");
 
         let key = json!({ "key": base64("0") });
         Client(1, "").call("kv/deleterange", key).await;

@@ -79,8 +79,8 @@ struct Answer {
     #[prost(message, optional, tag = "4")]
     shortage: Option<ShortageReport>,
     /// Whether a replica of the sender has yet to catch up with its leader.
-    #[prost(bool, tag = "5")]
-    is_behind: bool,
+    #[prost(bool, optional, tag = "5")]
+    is_behind: Option<bool>,
 }
 
 /// The facts about one of this node's replicas that the rule for [room](super::space) needs.
@@ -114,7 +114,8 @@ struct Link {
     /// The time of the latest probe, and the number of the connection that carried it.
     probed: Option<(Instant, u64)>,
     is_connected: bool,
-    is_behind: bool,
+    /// `None` for a release before 0.9.
+    is_behind: Option<bool>,
     is_unready: bool,
     fitness: Option<Fitness>,
     shortage: Option<NoRoom>,
@@ -128,7 +129,7 @@ impl Link {
             answered_at: now,
             probed: None,
             is_connected: false,
-            is_behind: false,
+            is_behind: None,
             is_unready: false,
             fitness: None,
             shortage: None,
@@ -151,8 +152,8 @@ impl Link {
     /// Whether the peer works, apart from a shortage, and the shortage that it has reported. The report outlasts a brief silence.
     fn room(&self) -> (bool, Option<NoRoom>) {
         // Release 0.8 reports a shortage only through its fitness.
-        let is_impaired = self.fitness == Some(Fitness::Unfit) && self.shortage.is_none();
-        let keeps_up = self.is_connected && self.is_fresh() && !self.is_behind;
+        let is_impaired = self.fitness == Some(Fitness::Unfit) && self.is_behind.is_none();
+        let keeps_up = self.is_connected && self.is_fresh() && self.is_behind != Some(true);
         let is_working = keeps_up && !self.is_unready && !is_impaired;
         let is_silent = self.answered_at.elapsed() >= OVERDUE;
         (is_working, self.shortage.filter(|_| !is_silent))
@@ -229,7 +230,7 @@ async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>
             reaches,
             fitness,
             shortage: node.check_room().err().map(Into::into),
-            is_behind: node.is_behind(),
+            is_behind: Some(node.is_behind()),
         };
         node.send_probe(peer, Some(answer));
     }
@@ -373,22 +374,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_of_an_earlier_release_has_room_unless_it_is_unfit() {
-        for (fitness, has_room) in [
-            (None, true),
-            (Some(Fitness::Fit), true),
-            (Some(Fitness::Doubtful), true),
-            (Some(Fitness::Unfit), false),
+    fn an_unfit_peer_lacks_room_only_if_its_release_reports_no_shortages() {
+        for (fitness, is_behind, has_room) in [
+            (None, None, true),
+            (Some(Fitness::Fit), None, true),
+            (Some(Fitness::Doubtful), None, true),
+            (Some(Fitness::Unfit), None, false),
+            (Some(Fitness::Unfit), Some(false), true),
         ] {
             let answer = Answer {
                 fitness: fitness.map(Into::into),
+                is_behind,
                 ..Answer::default()
             };
             let mut link = Link::new(Instant::now());
             link.is_connected = true;
             // A time in the future keeps the answer fresh on a busy machine.
             link.record(answer, Instant::now() + 100 * FRESH);
-            assert_eq!(link.room(), (has_room, None), "{fitness:?}");
+            assert_eq!(link.room(), (has_room, None), "{fitness:?}, {is_behind:?}");
         }
     }
 }

@@ -159,15 +159,10 @@ impl Node {
         if !self.is_any_member_short() {
             return Ok(());
         }
-        let (mut voters, replicas) = (
-            Vec::from_iter(self.members().into_keys()),
-            self.replica_states(),
-        );
-        voters.retain(|id| {
-            replicas
-                .iter()
-                .all(|it| it.members.learners().all(|it| it != *id))
-        });
+        let mut voters = Vec::from_iter(self.members().into_keys());
+        for replica in self.replica_states() {
+            voters.retain(|id| !replica.members.learners().any(|learner| learner == *id));
+        }
         self.check_voters(None, &voters, Some)
     }
 

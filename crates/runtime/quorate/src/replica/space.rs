@@ -6,10 +6,10 @@ use crate::{DiskFull, NoRoom, Replica, StateMachine};
 
 impl<S: StateMachine> Replica<S> {
     /// Checks that the leader and a majority of the voters have disk space and memory. Call it before you accept a command
-    /// that stores data, and let commands that delete data pass. It is cheap, and every member gives the same answer.
+    /// that stores data, and let commands that delete data pass. It is cheap, and works at every member, also a short one.
     ///
     /// [`Node::check_space`](crate::Node::check_space) and [`Node::check_memory`](crate::Node::check_memory) describe the limits.
-    /// While a voter is short, one that is down or behind does not count as having room.
+    /// While a voter is short, one that is behind, or that this member cannot reach, does not count as having room.
     ///
     /// # Errors
     ///

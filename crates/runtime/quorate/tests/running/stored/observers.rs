@@ -119,7 +119,7 @@ async fn members_do_not_wait_for_a_stuck_observer_and_its_backlog_is_bounded() {
 }
 
 #[simulated(flavor = "current_thread")]
-async fn an_observer_learns_that_the_members_lack_space_although_it_pulls_nothing() {
+async fn any_reply_tells_a_stuck_observer_whether_the_members_have_space() {
     let (cluster, controls) = cluster(RAFT, short_log()).await;
     allow(&cluster, &ObserverAccess::read_write());
     let (dir, mut options) = (tempfile::tempdir().unwrap(), short_log());
