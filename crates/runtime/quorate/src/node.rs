@@ -52,7 +52,7 @@ pub use findings::{Finding, Severity};
 pub(crate) use fitness::Fitness;
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
-pub(crate) use probes::{OVERDUE, ReplicaState};
+pub(crate) use probes::{OVERDUE, ReplicaState, StateOf};
 pub(crate) use protocols::{RAFT, stored as stored_protocol};
 pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{

@@ -89,7 +89,7 @@ pub(crate) struct ReplicaState {
     pub(crate) members: Arc<Members>,
 }
 
-type StateOf = dyn Fn() -> ReplicaState + Send + Sync;
+pub(crate) type StateOf = dyn Fn() -> ReplicaState + Send + Sync;
 
 /// The results of a node's probes.
 #[derive(Default)]

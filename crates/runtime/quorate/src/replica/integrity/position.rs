@@ -8,7 +8,7 @@
 //! even if it cannot decode the message with the change.
 
 use crate::checksums::VERSION;
-use crate::node::{OVERDUE, ReplicaState};
+use crate::node::{OVERDUE, ReplicaState, StateOf};
 use crate::replica::Idle;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
@@ -160,7 +160,7 @@ pub(in crate::replica) fn watch<S: StateMachine>(
     };
     let alarm = node.data_loss_alarm();
     let (reported, shared, begun) = (distance.clone(), watch.shared.clone(), Instant::now());
-    let state_of: Arc<dyn Fn() -> ReplicaState + Send + Sync> = Arc::new(move || ReplicaState {
+    let state_of: Arc<StateOf> = Arc::new(move || ReplicaState {
         // A group without a leader has nothing to catch up with, but a member that has just started may not know its leader yet.
         is_behind: (shared.leader().is_some() || begun.elapsed() < OVERDUE) && reported.is_behind(),
         members: shared.members().borrow().members.clone(),

@@ -6,9 +6,10 @@ use super::messages::Channel;
 use super::serve::{ObserverQuestion, Source};
 use super::{Store, StoredReplica, cut, export};
 use crate::checksums::Rounds;
-use crate::node::GroupFile;
+use crate::node::{GroupFile, ReplicaState, StateOf};
 use crate::{GroupId, NodeId};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -36,7 +37,15 @@ impl<S: Store> StoredReplica<S> {
         let rounds = rounds
             .pausing(self.log().0.idle.clone())
             .run(ComparedStore::new(self.clone(), Lineage::in_dir(&dir)));
+        let (progress, shared) = (self.0.copy.progress.clone(), self.log().0.shared.clone());
+        // A member whose store is down soon knows no leader, so its log alone would not show that it is behind.
+        let state_of: Arc<StateOf> = Arc::new(move || ReplicaState {
+            is_behind: progress.is_down(),
+            members: shared.members().borrow().members.clone(),
+        });
+        node.report_replica(Arc::downgrade(&state_of));
         node.tasks().spawn("store upkeep", async move {
+            let _reported = state_of;
             let (progress, engine) = (&replica.0.copy.progress, &replica.log().0.engine);
             let end = engine.look(|machine| machine.last_index).await.ok();
             progress.change(|state| state.replay_end = end);

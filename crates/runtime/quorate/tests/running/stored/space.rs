@@ -1,8 +1,9 @@
-//! A stored replica on a disk that another group fills.
+//! Stored replicas on disks that are short of space.
 
+use crate::fitness::limit_disk;
 use crate::long_commands::Sum;
 use crate::stored::list::List;
-use crate::stored::{DEADLINE, GROUP, RAFT};
+use crate::stored::{DEADLINE, GROUP, RAFT, cluster};
 use quorate::stored::StoreOptions;
 use quorate::{Bytes, GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_lockstep::Host;
@@ -10,6 +11,8 @@ use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
 use std::fs;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 use tokio::time::sleep;
 
 #[simulated(flavor = "current_thread")]
@@ -42,4 +45,22 @@ async fn a_quiet_store_does_not_keep_the_log_on_a_full_disk() {
     assert!(log_mib() <= 4, "{} MiB", log_mib());
     quiet.apply(2).await.unwrap();
     node.shutdown().await.unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_member_whose_store_is_stuck_does_not_count_as_having_room() {
+    let mut options = StoreOptions::default();
+    options.stall_timeout = Duration::from_secs(1);
+    let (cluster, controls) = cluster(RAFT, options).await;
+    let leader = cluster.leader().await.unwrap();
+    let [short, stuck] = [0, 1].map(|offset| NodeId((leader.0 + offset) % 3 + 1));
+    limit_disk(cluster.node(short), true);
+    controls.blocked.store(stuck.0.into(), Relaxed);
+    cluster[leader].apply(1).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    let refusal = cluster[leader].check_space();
+    controls.blocked.store(0, Relaxed);
+    assert_eq!(refusal.map_err(|full| full.member), Err(short));
+    let accepts = async || cluster[leader].check_space().is_ok();
+    cluster.wait_until("it accepts", accepts).await.unwrap();
 }
