@@ -389,9 +389,9 @@ async fn failure(server: &Server) -> Fatal {
         loss = node.data_loss() => format!("{loss}. {advice}").into(),
         () = replica.stopped() => match node.check_space() {
             Ok(()) => fault().into(),
-            // fjall does not report why a write has failed.
-            Err(full) => {
-                let (fault, free_mib) = (fault(), full.free_bytes >> 20);
+            // fjall does not always report why a write has failed.
+            Err(_) => {
+                let (fault, free_mib) = (fault(), server.free_bytes() >> 20);
                 format!("{fault}. A full disk may be the cause: it has {free_mib} MiB free").into()
             }
         },
