@@ -137,7 +137,7 @@ pub struct CheckArgs {
     shard: Option<Shard>,
 
     /// After the scope's seeds, continue each simulation until it has taken about this many steps, half of them in aimed
-    /// runs and a quarter in other scrambled runs. By default 6000000 in the scope quick, and 0 for Quorate's own protocols.
+    /// runs and a quarter in scrambled runs. By default 6000000 in the scope quick, and 0 for Quorate's own protocols.
     #[arg(long, value_name = "STEPS", conflicts_with = "replay")]
     step_budget: Option<u64>,
 

@@ -66,7 +66,7 @@ pub struct SimulateArgs {
     runs: Option<u64>,
 
     /// After the planned seeds, continue until about this many steps are taken, half of them in aimed runs and a quarter in
-    /// other scrambled runs. By default 6000000, and 0 with --runs or for Quorate's own protocols.
+    /// scrambled runs. By default 6000000, and 0 with --runs or for Quorate's own protocols.
     #[arg(long, value_name = "STEPS", conflicts_with_all = ["only", "until", "log"])]
     step_budget: Option<u64>,
 

@@ -10,7 +10,7 @@ use crate::report::{Failure, RunReport, progress_counter};
 use crate::scramble::{AIMED, SCRAMBLED, Tempo, is_aimed, is_scrambled};
 use crate::stated::Stated;
 use crate::subject::{Subject, Violation};
-use crate::trial::{Account, SHARED};
+use crate::trial::{Account, LARGE, REPEATED, SHARED};
 use crate::world::aimed::Aimed;
 use crate::world::{Streams, World};
 use crate::{Random, Time};
@@ -137,12 +137,22 @@ pub fn run_measured<S: Subject>(
     durations: &mut Durations,
 ) -> (RunReport, S) {
     let mut run = |account| run_once(plan, make(), encoding, Some(&mut *durations), account);
-    let (report, subject, account) = run(Account::default());
-    let is_doubtful = report.failure.is_some() || account.is_spoiled;
-    // The first run has printed its panic.
-    let repeated = (account.for_repetition().filter(|_| is_doubtful))
-        .and_then(|account| quietly(|| run(account)));
-    repeated.map_or((report, subject), |(report, subject, _)| (report, subject))
+    // A panic is printed only once the repetition has confirmed it.
+    let has_trials = is_aimed(plan.seed) && S::Machine::ALLOWS_TRIALS;
+    let first = has_trials.then(|| quietly(|| run(Account::default())));
+    let Some((first, subject, account)) = first.flatten() else {
+        let (report, subject, _) = run(Account::default());
+        return (report, subject);
+    };
+    if first.failure.is_none() && !account.is_spoiled {
+        return (first, subject);
+    }
+    let (mut report, subject, _) = run(account.for_repetition());
+    let end = |report: &RunReport| (report.steps, report.failure.is_some());
+    if end(&report) != end(&first) {
+        report.coverage.push((REPEATED, 1));
+    }
+    (report, subject)
 }
 
 fn run_once<S: Subject>(
@@ -207,6 +217,7 @@ fn run_once<S: Subject>(
     coverage.extend(world.driver.coverage());
     coverage.extend(tempo.map(|tempo| (tempo.aim.map_or(SCRAMBLED, |_| AIMED), 1)));
     coverage.extend(world.aimed.trials.is_spoiled.then_some((SHARED, 1)));
+    coverage.extend(world.aimed.trials.was_too_large.then_some((LARGE, 1)));
     if world.has_settled {
         for name in world.subject.judged_liveness() {
             coverage.push((progress_counter(name), 1));

@@ -16,6 +16,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The name of the coverage counter of the runs that ended early because a trial changed the real machine.
 pub(crate) const SHARED: &str = "runs ended by clones that share state";
+/// The name of the coverage counter of the runs that took another course when they were repeated without trials.
+pub(crate) const REPEATED: &str = "runs repeated because clones share state";
+/// The name of the coverage counter of the runs in which the size of a machine has prevented a trial.
+pub(crate) const LARGE: &str = "runs with fewer trials for a large machine";
 
 /// The bytes that a run may try before its first step.
 const INITIAL_BYTES: u64 = 64 << 10;
@@ -30,6 +34,10 @@ pub(crate) struct Account {
     spent_bytes: u64,
     /// Whether a trial has changed the hash of the real machine, after which the run proves nothing.
     pub(crate) is_spoiled: bool,
+    /// Whether the machine of the latest trial has cost more than a step pays for.
+    is_large: bool,
+    /// Whether a trial was left out because of such a machine.
+    pub(crate) was_too_large: bool,
     /// The results of [`Trials::first_effective`] so far.
     answers: Vec<Option<usize>>,
     /// The answers of an earlier run, which replace all trials.
@@ -37,12 +45,13 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// The account for a run that makes the same choices without trials; `None` if this run had none.
-    pub(crate) fn for_repetition(self) -> Option<Account> {
-        (self.spent_bytes > 0).then(|| Account {
+    /// The account for a run that makes the same choices without trials.
+    pub(crate) fn for_repetition(self) -> Account {
+        Account {
             recorded: Some(self.answers.into_iter()),
+            was_too_large: self.was_too_large,
             ..Account::default()
-        })
+        }
     }
 }
 
@@ -85,6 +94,7 @@ impl<M: Machine> Trials<'_, M> {
         events: &mut dyn Iterator<Item = Event<M>>,
     ) -> Option<usize> {
         let is_in_debt = self.account.spent_bytes > INITIAL_BYTES + self.steps * STEP_BYTES;
+        self.account.was_too_large |= is_in_debt && self.account.is_large;
         if !M::ALLOWS_TRIALS || is_in_debt {
             return Some(0);
         }
@@ -108,6 +118,7 @@ impl<M: Machine> Trials<'_, M> {
         let has_effect = has_effect.unwrap_or(true);
         let tried = ignored as u64 + u64::from(has_effect);
         self.account.spent_bytes += tried * before.bytes.max(TRIAL_BYTES_MIN);
+        self.account.is_large = before.bytes > STEP_BYTES;
         self.account.is_spoiled |= quietly(|| Digest::of(machine)) != Some(before);
         has_effect.then_some(ignored)
     }

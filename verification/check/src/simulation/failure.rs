@@ -13,7 +13,7 @@ use crate::{Evidence, Finding, Run};
 use quorate_model::{Counterexample, Effect, RunModel, Trace, TraceStep, What};
 use quorate_simulator::{
     COMPACTION, Cause, Consequence, DETERMINISTIC, DRIVER_COUNTERS, Keep, LoggedEvent, PROGRESS,
-    Plan, RunReport, Runner, Time, clock_advice, is_scrambled, minimise, quietly,
+    Plan, RunReport, Runner, Time, clock_advice, is_aimed, is_scrambled, minimise, quietly,
 };
 use std::cell::LazyCell;
 use std::collections::{HashMap, VecDeque};
@@ -250,6 +250,8 @@ fn shorten_either(
         let lines = match timing {
             Some(timing) if !timing.allows(&trace) => return None,
             Some(timing) => timing.causes(&model, &goal, &trace),
+            // Nearly every aimed run takes another course without its jumps, so that says nothing about these steps.
+            None if has_timeout(&trace) && is_aimed(plan.seed) => vec![NO_CLOCK.to_owned()],
             None if has_timeout(&trace) => {
                 vec![
                     clock_advice(&runner(source), plan)

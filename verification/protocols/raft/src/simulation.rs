@@ -12,8 +12,10 @@
 //! other step can violate them.
 //!
 //! `operator.rs` checks the answers to the operator's requests, and `received.rs` the accessors that the runtime calls
-//! for each message. After some turns, `probing.rs` runs a probe on a copy of the node.
+//! for each message. After some turns, `probing.rs` runs a probe on a copy of the node. `confirmations.rs` checks the
+//! quorum behind each answer to a read.
 
+mod confirmations;
 pub mod leases;
 mod operator;
 mod probing;
@@ -21,6 +23,7 @@ mod received;
 
 pub use quorate_verify_consensus::simulation::{Entries, Ledger, Mutant};
 
+use self::confirmations::Confirmations;
 use self::leases::Leases;
 use self::operator::Operator;
 use self::received::Received;
@@ -73,6 +76,8 @@ pub struct RaftRun {
     changes_members: bool,
     operator: Operator,
     received: Received,
+    /// One for each node, or none if the run has leases.
+    confirmations: Vec<Confirmations>,
     /// The nodes that have lost their disks.
     restored: BTreeSet<usize>,
     turns: u64,
@@ -143,6 +148,11 @@ impl RaftRun {
             past: invariants::History::new(founders),
             operator,
             received: Received::new(ids.len()),
+            confirmations: Vec::from_iter(
+                ids.iter()
+                    .filter(|_| lease == 0)
+                    .map(|_| Confirmations::default()),
+            ),
             restored: BTreeSet::new(),
             turns: 0,
             ids,
@@ -268,6 +278,9 @@ impl Simulate for RaftRun {
         let Some(raft) = view.machine(node) else {
             return Ok(());
         };
+        if let Some(confirmations) = self.confirmations.get_mut(node) {
+            confirmations.stepped(raft);
+        }
         let own = invariants::node(raft);
         own.map_err(|reason| Violation::new(reason, who.to_string()))?;
         let safe = invariants::election_safety(view.machines().map(|(_, raft)| raft));
@@ -288,6 +301,9 @@ impl Simulate for RaftRun {
         from: NodeId,
         message: &Message<u64>,
     ) {
+        if let Some(confirmations) = self.confirmations.get_mut(node) {
+            confirmations.receives(from);
+        }
         if self.checks_accessors() {
             let sender = from.0 as usize - 1;
             let is_intact = !self.damaged.contains(&sender) && !self.restored.contains(&sender);
@@ -299,6 +315,9 @@ impl Simulate for RaftRun {
     fn turn_ended(&mut self, view: View<'_, Raft<Ledger>>, node: usize) -> Result<(), Violation> {
         let founders = &self.configs[node].members;
         self.operator.check_report(view, node, founders)?;
+        if let Some(confirmations) = self.confirmations.get_mut(node) {
+            confirmations.turn_ended(self.ids[node])?;
+        }
         if self.checks_accessors() {
             probing::probe(view, node, &self.configs, self.turns)?;
             self.turns += 1;
@@ -312,6 +331,9 @@ impl Simulate for RaftRun {
     fn told(&mut self, node: usize, output: &Output<Ledger>) {
         if let (Some(leases), Output::Answered { id, .. }) = (&mut self.leases, output) {
             leases.answered(node, *id);
+        }
+        if let Some(confirmations) = self.confirmations.get_mut(node) {
+            confirmations.output(output);
         }
         self.operator.output(node, output);
     }

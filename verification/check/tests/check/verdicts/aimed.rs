@@ -9,8 +9,8 @@ use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict;
 use quorate_simulator::fault::{Fault, Kind};
 use quorate_simulator::{
-    Cause, Consequence, Keep, Plan, RunReport, Subject, Time, aimed_seed, minimise, run,
-    scrambled_seed,
+    Cause, Consequence, Keep, Plan, Random, RunReport, Subject, Time, aimed_seed, clock_advice,
+    minimise, run, scrambled_seed,
 };
 use std::collections::BTreeMap;
 
@@ -331,7 +331,7 @@ fn a_failure_that_vanishes_without_jumps_is_not_said_to_need_them() {
         toy.count += u8::from(input.is_some());
         fx.arm(Timer::Tick, 5_000..=5_000);
     };
-    let make = move |_: &mut _| {
+    let make = move |_: &mut Random| {
         let is_early = |state: &_| toy::highest_count(state) < 2;
         only(model(1, step).always(HARM, is_early), &[Kind::Jump])
     };
@@ -339,5 +339,10 @@ fn a_failure_that_vanishes_without_jumps_is_not_said_to_need_them() {
         seed: aimed_seed(0),
         ..toy::settings()
     });
-    toy::expect_because(&runs, HARM, Verdict::Violated, "may need no jump");
+    toy::expect_because(&runs, HARM, Verdict::Violated, "these steps have no clock");
+    let advice = clock_advice(&move |plan| run(plan, make), &Plan::new(aimed_seed(0), 20));
+    assert!(
+        advice.is_some_and(|text| text.contains("may need no jump")),
+        "{advice:?}"
+    );
 }

@@ -40,6 +40,7 @@ pub fn drawn(random: &mut Random) -> RaftGroup {
             config.heartbeat_ticks = defaults.heartbeat_ticks;
         }
     }
+    run.confirmations.clear();
     run.leases = Some(Leases {
         waiting: vec![Vec::new(); setup.configs.len()],
         local_reads: 0,

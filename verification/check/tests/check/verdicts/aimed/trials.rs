@@ -135,6 +135,8 @@ fn a_large_machine_has_fewer_trials() {
     assert!((100..=80 + 4 * small.steps).contains(&trials), "{trials}");
     let (large, trials) = tried(Design::Inert(1 << 20));
     assert_eq!(large.failure, None);
+    let counter = ("runs with fewer trials for a large machine", 1);
+    assert!(large.coverage.contains(&counter) && !small.coverage.contains(&counter));
     assert!(large.steps > 200 && large.counts.replayed > 0);
     assert!((1..=8 + large.steps / 256).contains(&trials), "{trials}");
 }
@@ -149,6 +151,8 @@ fn clones_that_share_state_cause_no_failure() {
         });
         assert!(passed(&runs), "{}", Table(&runs));
         assert!(runs[0].count("steps") > Some(600), "{}", Table(&runs));
+        let repeated = "reached: runs repeated because clones share state";
+        assert_eq!(runs[0].count(repeated), Some(2));
     }
 }
 
@@ -166,6 +170,9 @@ fn a_run_that_cannot_be_repeated_ends_when_a_trial_changes_its_machine() {
 #[test]
 fn a_panic_in_a_trial_leads_to_the_real_one() {
     let (report, trials) = tried(Design::Panicking);
+    let checks = checks().simulation("probes", |_| probes(Design::Panicking));
+    let simulate = checks.tasks()[0].simulation().expect("a simulation").run;
+    assert_eq!(simulate(&Plan::new(aimed_seed(0), 20)), report);
     let violation = report.failure.expect("a failure").violation;
     assert_eq!(
         (&*violation.property, &*violation.reason),
@@ -182,5 +189,6 @@ fn only_the_real_panic_is_printed() {
         .output()
         .expect("the program runs");
     let text = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(text.matches(PANIC).count(), 1, "{text}");
+    // The test makes the run twice, once through `Checks`.
+    assert_eq!(text.matches(PANIC).count(), 2, "{text}");
 }
