@@ -9,7 +9,7 @@ use crate::committed::disagreement;
 use crate::inspect::{is_leader, snapshot_index};
 use crate::properties::{AGREEMENT, DURABLE, MEMORY};
 use crate::{Committed, Inspect};
-use quorate_machine::{Machine, NodeId, majority};
+use quorate_machine::{Machine, NodeId, Promise, majority};
 use quorate_replicated::{Command, Consensus, Index, Output, Refusal, Snapshot, Term};
 use quorate_simulator::{
     Happened, Random, Subject, Time, Trials, View, Violation, Wake, draw_core,
@@ -42,6 +42,8 @@ pub struct Group<P: Simulate> {
     /// The parts of snapshots that the operator has yet to pass to their nodes.
     saving: VecDeque<(usize, Command<Ledger>)>,
     snapshots: u64,
+    /// Whether the present event has released a copy of its node's state.
+    has_copied: bool,
     installed: u64,
     is_calm: bool,
     /// The number of nodes that stay down after the last fault, in half of the runs.
@@ -75,6 +77,7 @@ impl<P: Simulate> Group<P> {
             terms: BTreeSet::new(),
             saving: VecDeque::new(),
             snapshots: 0,
+            has_copied: false,
             installed: 0,
             is_calm: false,
             staying_down: match setup.joins {
@@ -339,6 +342,7 @@ impl<P: Simulate> Subject for Group<P> {
                 let commands = parts.map(|part| (node, Command::Save(Box::new(part))));
                 self.saving.extend(commands);
                 self.snapshots += 1;
+                self.has_copied = true;
             }
             Output::Installed { .. } => self.installed += 1,
             _ => {
@@ -383,6 +387,16 @@ impl<P: Simulate> Subject for Group<P> {
     }
 
     fn event_ended(&mut self, view: View<'_, MachineOf<P>>, node: usize) -> Result<(), Violation> {
+        // The copy overtakes the outputs that wait for a sync. A peer that installs it can output later writes before any
+        // node has output those, and the history needs all writes in their order.
+        let has_copied = std::mem::take(&mut self.has_copied);
+        if let Some(host) = view.host(node).filter(|_| has_copied) {
+            for promise in host.gate().waiting() {
+                if let Promise::Output(output) = promise {
+                    self.history.told(output)?;
+                }
+            }
+        }
         let config = &self.setup.configs[node];
         self.outputs.event_ended(view, node, config, self.is_calm)
     }
