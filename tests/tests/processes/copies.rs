@@ -364,6 +364,19 @@ async fn a_restarted_cluster_of_one_refuses_clients_until_the_earlier_one_stops_
 }
 
 #[simulated]
+async fn the_status_of_the_earlier_cluster_names_both_ways_out_for_its_founder() {
+    let mut cluster = original().await;
+    rebuild_alone(&mut cluster).await;
+    [2, 3].into_iter().for_each(|id| cluster.start_member(id));
+    sleep(NOTICED_AFTER).await;
+    let (_, said) = run(&cluster.endpoints(), "cluster status").await;
+    for advice in ["start it with that volume", "accept-older-copy"] {
+        assert!(said.contains(advice), "{said}");
+    }
+    cluster.finish().await;
+}
+
+#[simulated]
 async fn a_cluster_of_one_that_has_received_a_backup_ignores_the_earlier_one() {
     let mut cluster = original().await;
     let file = cluster.dir().join("backup").display().to_string();

@@ -146,10 +146,17 @@ impl Survey {
         let is_stranger = |seen: &&MemberStatus| {
             seen.details.cluster_id.is_some() && seen.details.cluster_id != self.cluster_id
         };
-        let address = &self.members.iter().find(is_stranger)?.address;
-        Some(format!(
-            "the member at {address} belongs to another cluster"
-        ))
+        let stranger = self.members.iter().find(is_stranger)?;
+        let mut verdict = format!(
+            "the member at {} belongs to another cluster",
+            stranger.address
+        );
+        // A founder that has started without its volume reports what the operator can do.
+        let findings = stranger.findings();
+        if let Some(finding) = findings.iter().find(|it| it.kind == "second_cluster") {
+            verdict = format!("{verdict}: {}", finding.message);
+        }
+        Some(verdict)
     }
 
     /// The voting members of the key-value store, as the leader knows them; `None` if it does not report them.
