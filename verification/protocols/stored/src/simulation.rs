@@ -23,6 +23,9 @@ use std::marker::PhantomData;
 
 /// The operations that a client still begins after the faults have ended.
 const LAST_OPERATIONS: u32 = 2;
+/// The time after the last fault from which members forget their offers again, as the runtime does after each failed fetch.
+/// Otherwise a member could wait for ever for an image that only a former leader has.
+const STALLED: Time = Time::seconds(30);
 
 const COUNTED: [Situation; 8] = [
     Situation::Skipped,
@@ -106,7 +109,8 @@ struct Group<M: Ordering> {
     /// Whether a store has been written or a command committed since the last check.
     has_changed: bool,
     has_losses: bool,
-    is_calm: bool,
+    /// The time at which the faults have ended.
+    calm_since: Option<Time>,
     random: Random,
     counts: BTreeMap<Situation, u64>,
     lost_stores: u64,
@@ -165,7 +169,7 @@ impl<M: Ordering> Group<M> {
             marks: vec![None; ids.len()],
             has_changed: false,
             has_losses: random.percent(50),
-            is_calm: false,
+            calm_since: None,
             random: Random::new(random.below(u64::MAX), 0),
             counts: BTreeMap::new(),
             lost_stores: 0,
@@ -188,11 +192,13 @@ impl<M: Ordering> Group<M> {
     }
 
     /// The operator opens the stores, and now and then hurries a cut or has an offer forgotten.
-    fn operate(&mut self, random: &mut Random) -> Wake<Member<M>> {
+    fn operate(&mut self, now: Time, random: &mut Random) -> Wake<Member<M>> {
+        let is_stalled = self.calm_since.is_some_and(|since| now - since > STALLED);
         let node = random.below(self.ids.len() as u64) as usize;
         let command = match self.unopened.get(&node) {
             Some(store) => Some(Command::OpenStore(store.clone())),
-            None if self.is_calm || random.percent(95) => None,
+            None if is_stalled && random.percent(2) => Some(Command::ForgetOffer),
+            None if self.calm_since.is_some() || random.percent(95) => None,
             None if random.percent(50) => Some(Command::Cut),
             None => Some(Command::ForgetOffer),
         };
@@ -268,7 +274,7 @@ impl<M: Ordering> Subject for Group<M> {
 
     fn wake(&mut self, client: usize, now: Time, random: &mut Random) -> Wake<Member<M>> {
         let Some(state) = self.clients.get(client) else {
-            return self.operate(random);
+            return self.operate(now, random);
         };
         if state.pending.is_none() && state.left != Some(0) {
             self.begin_operation(client, random);
@@ -276,7 +282,7 @@ impl<M: Ordering> Subject for Group<M> {
         let pending = self.clients[client].pending.as_mut();
         let ask = pending.filter(|one| one.retry_at <= now).map(|pending| {
             pending.retry_at = now + Time::millis(random.within(200..=1_000));
-            pending.loses_answer = !self.is_calm && random.percent(15);
+            pending.loses_answer = self.calm_since.is_none() && random.percent(15);
             let any = random.below(self.ids.len() as u64) as usize;
             let leader = if random.percent(90) { self.leader } else { any };
             match pending.operation {
@@ -381,8 +387,8 @@ impl<M: Ordering> Subject for Group<M> {
         nodes
     }
 
-    fn calm(&mut self, _: Time) {
-        self.is_calm = true;
+    fn calm(&mut self, now: Time) {
+        self.calm_since = Some(now);
         for client in &mut self.clients {
             client.left = Some(LAST_OPERATIONS);
         }

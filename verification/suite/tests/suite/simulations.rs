@@ -4,7 +4,7 @@ mod kinds;
 mod leases;
 mod outages;
 
-use quorate_simulator::{Keep, Plan, Simulated, minimise};
+use quorate_simulator::{Keep, Plan, Simulated, aimed_seed, minimise};
 use quorate_suite::PROTOCOLS;
 
 const SECONDS: u64 = 10;
@@ -72,6 +72,13 @@ fn simulations_reach_everything_that_they_count() {
         let coverage = runs_until(protocol, 100, is_reached);
         assert!(is_reached(&coverage), "{}: {coverage:?}", protocol.name);
     });
+}
+
+/// A member of ZAB is offered the marker of a leader that then stays down, and the next leader has only an earlier one.
+#[test]
+fn a_stored_member_forgets_the_offer_of_a_former_leader() {
+    let report = (protocol("stored").run)(&Plan::new(aimed_seed(24), 20));
+    assert_eq!(report.failure, None);
 }
 
 fn each_protocol(test: fn(&Simulated)) {
