@@ -17,6 +17,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// A quiet group cuts its log early if that keeps this much of the node's log on the disk, and eight times its own length.
 const HELD_BACK_BYTES_MIN: u64 = 128 << 20;
 
+/// Replaces that rule while the disk is short of space. The driver cannot compact a long log, or one whose marker waits to be saved.
+const HELD_BACK_BYTES_MIN_IF_SHORT: u64 = 1 << 20;
+
 /// The protocol writes its uncommitted entries again when it copies a marker. After a start, these are the whole log.
 const UNCOMMITTED_MAX: u64 = 4096;
 
@@ -37,11 +40,13 @@ async fn is_held(progress: &Progress, engine: &EngineHandle<Ordered>) -> Result<
     Ok(!is_congested || engine.look(|machine| machine.is_leader).await?)
 }
 
-/// Runs until the driver has stopped. `held_back` returns the bytes of the node's log that this group keeps on the disk.
+/// Runs until the driver has stopped. `held_back` returns the bytes of the node's log that this group keeps on the disk, and
+/// `is_short` whether that disk is short of space.
 pub(super) async fn run(
     progress: &Progress,
     engine: &EngineHandle<Ordered>,
     held_back: impl Fn() -> u64,
+    is_short: impl Fn() -> bool,
 ) -> Result<Infallible, Closed> {
     loop {
         if timeout(CHECK_EVERY, progress.has_commands.notified())
@@ -49,7 +54,11 @@ pub(super) async fn run(
             .is_err()
         {
             let own = progress.look(|applier| applier.log_bytes());
-            if held_back() >= HELD_BACK_BYTES_MIN.max(own.saturating_mul(8)) {
+            let bytes_min = match is_short() {
+                true => HELD_BACK_BYTES_MIN_IF_SHORT,
+                false => HELD_BACK_BYTES_MIN.max(own.saturating_mul(8)),
+            };
+            if held_back() >= bytes_min {
                 progress.change(|state| state.applier.hurry_cut());
             }
             continue;

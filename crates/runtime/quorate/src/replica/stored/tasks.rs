@@ -53,9 +53,10 @@ impl<S: Store> StoredReplica<S> {
                 channel: &channel,
                 replies,
             };
+            let is_short = || replica.node().check_space().is_err();
             tokio::select! {
                 () = progress.closed() => {}
-                _ = cut::run(progress, engine, held_back) => {}
+                _ = cut::run(progress, engine, held_back, is_short) => {}
                 () = source.run(&channel, questions, observers) => {}
                 () = catch_up::run(&replica, &dir, peers, &first_voters) => {}
                 () = replica.negotiate_versions() => {}

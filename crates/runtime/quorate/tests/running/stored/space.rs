@@ -23,12 +23,23 @@ async fn a_quiet_store_does_not_keep_the_log_on_a_full_disk() {
     Host::TEST.limit_disk(Some(32 << 20));
     let options = NodeOptions::new("test", me, crate::reserve_peers(1), &data);
     let node = Node::open(options).await.unwrap();
-    let store = List::open(temp.path(), me, Arc::default()).unwrap();
-    let quiet = RAFT(&node, GROUP, StoreOptions::default(), store).unwrap();
+    // Whatever the commands' size is, one of these stores has then copied a marker that it has not saved yet.
+    let quiet = Vec::from_iter((6..=13).map(|power| {
+        let dir = temp.path().join(format!("store{power}"));
+        fs::create_dir(&dir).unwrap();
+        let mut options = StoreOptions::default();
+        options.log_bytes = 1 << power;
+        let store = List::open(&dir, me, Arc::default()).unwrap();
+        RAFT(&node, GroupId(GROUP.0 + power), options, store).unwrap()
+    }));
     let filler = Replica::start(&node, FILLER, Tuning::default(), Sum::default()).unwrap();
     node.connect();
-    quiet.ready(DEADLINE).await.unwrap();
-    quiet.apply(1).await.unwrap();
+    for store in &quiet {
+        store.ready(DEADLINE).await.unwrap();
+        for command in 0..8 {
+            store.apply(command).await.unwrap();
+        }
+    }
     let log_mib = || {
         let files = fs::read_dir(data.join("segments")).unwrap();
         let lengths = files.map(|file| file.unwrap().metadata().unwrap().len());
@@ -43,7 +54,9 @@ async fn a_quiet_store_does_not_keep_the_log_on_a_full_disk() {
     node.remove_group(FILLER).await.unwrap();
     sleep(DEADLINE).await;
     assert!(log_mib() <= 4, "{} MiB", log_mib());
-    quiet.apply(2).await.unwrap();
+    for store in &quiet {
+        store.apply(8).await.unwrap();
+    }
     node.shutdown().await.unwrap();
 }
 
