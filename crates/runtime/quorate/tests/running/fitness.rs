@@ -119,7 +119,7 @@ async fn a_member_that_returns_does_not_count_itself_until_it_has_caught_up() {
     cluster.cut(leader, returning);
     cluster.restart(returning).await.unwrap();
     sleep(3 * SECOND).await;
-    // It reaches only two other members with room.
+    // The returning member is behind, and reaches only two members with room, which are no majority of five.
     let refusal = cluster[returning].check_space();
     assert_eq!(refusal.map_err(|full| full.member), Err(short));
     cluster.heal_all();

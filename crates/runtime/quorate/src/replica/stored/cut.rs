@@ -1,7 +1,7 @@
 //! The task that submits the applier's commands, which cut the log.
 //!
 //! Groups share the files of the node's log. So a quiet group with more than 16 MiB of log can keep eight times its own log on the
-//! disk, and deleting the data of other groups does not free that space.
+//! disk, until the disk is short of space.
 
 use super::Ordered;
 use super::progress::Progress;
