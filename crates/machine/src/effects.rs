@@ -37,12 +37,18 @@ pub struct Effects<M: Machine> {
     pub(crate) batch_starts: Vec<usize>,
     /// Each promise with the number of this step's records that precede it.
     pub(crate) promises: VecDeque<(u64, Promise<M>)>,
+    /// If all of this step's records are [entries](Effects::persist_entries), the lowest index after which they begin.
+    pub(crate) entries_after: Option<u64>,
+    /// For each output of [`Effects::output_up_to`], its position in `promises` and its index.
+    pub(crate) outputs_up_to: Vec<(usize, u64)>,
     pub(crate) immediate: Vec<Promise<M>>,
     pub(crate) timers: Vec<TimerEffect<M::Timer>>,
+    /// The gate's buffer for the messages that an output overtakes. It is empty between steps.
+    pub(crate) overtaken: Vec<(u64, Promise<M>)>,
     allowance: Attached,
 }
 
-/// Event logs of format 1 contain this text, so it omits the batches and the allowance.
+/// Event logs of format 1 contain this text, so it omits the batches, the indices of entries and the allowance.
 impl<M: Machine> fmt::Debug for Effects<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Effects")
@@ -67,15 +73,35 @@ impl<M: Machine> Effects<M> {
             records: Vec::new(),
             batch_starts: Vec::new(),
             promises: VecDeque::new(),
+            entries_after: None,
+            outputs_up_to: Vec::new(),
             immediate: Vec::new(),
             timers: Vec::new(),
+            overtaken: Vec::new(),
             allowance: Attached::default(),
         }
     }
 
     /// Makes `record` durable before anything promised after it.
     pub fn persist(&mut self, record: M::Record) {
+        self.entries_after = None;
         self.records.push(record);
+    }
+
+    /// Like [`Effects::persist`], for a record that only adds, replaces or removes the entries of a log after the index
+    /// `after`. An [output about earlier entries](Effects::output_up_to) does not wait for it.
+    pub fn persist_entries(&mut self, after: u64, record: M::Record) {
+        self.note_entries(Some(after));
+        self.records.push(record);
+    }
+
+    /// Call this before adding records that change only the entries after `after`, or anything if that is `None`.
+    fn note_entries(&mut self, after: Option<u64>) {
+        self.entries_after = match self.records.is_empty() {
+            true => after,
+            // `None` is the smallest value.
+            false => self.entries_after.min(after),
+        };
     }
 
     /// Like [`Effects::persist`], but `record` begins a new batch. A crash can lose it and keep this step's earlier records,
@@ -85,7 +111,7 @@ impl<M: Machine> Effects<M> {
     /// see [`Environment::separates_writes`](crate::Environment::separates_writes).
     pub fn persist_separately(&mut self, record: M::Record) {
         self.batch_starts.push(self.records.len());
-        self.records.push(record);
+        self.persist(record);
     }
 
     /// Promises `message` to `to`: it leaves after every record persisted so far is durable.
@@ -106,6 +132,17 @@ impl<M: Machine> Effects<M> {
     pub fn output(&mut self, output: M::Output) {
         self.promises
             .push_back((self.records.len() as u64, Promise::Output(output)));
+    }
+
+    /// Like [`Effects::output`], for an output that relies on no entry of the log after `index`, such as the result of
+    /// applying that entry.
+    ///
+    /// The output does not wait for the [records of later entries](Effects::persist_entries), or for the messages that
+    /// do. It waits for every other record that was persisted before it, and never overtakes a promised output.
+    #[inline]
+    pub fn output_up_to(&mut self, index: u64, output: M::Output) {
+        self.outputs_up_to.push((self.promises.len(), index));
+        self.output(output);
     }
 
     /// Hands `output` to the application at once, ahead of records and promises that still wait.
@@ -269,6 +306,9 @@ impl<M: Machine> Effects<M> {
         timer: impl Fn(N::Timer) -> M::Timer,
         mut output: impl FnMut(N::Output),
     ) {
+        // The part's indices are not those of this machine's log.
+        part.entries_after = None;
+        part.outputs_up_to.clear();
         self.take_over(part, record, message, timer, |told| {
             output(told);
             None
@@ -276,6 +316,9 @@ impl<M: Machine> Effects<M> {
     }
 
     /// Takes over the effects of a machine that this one wraps, each translated, in their order, outputs included.
+    ///
+    /// An output of [`Effects::output_up_to`] still does not wait for the inner machine's later entries, but it waits
+    /// for the records that this machine has persisted itself.
     pub fn enclose<N: Machine>(
         &mut self,
         inner: &mut Effects<N>,
@@ -288,6 +331,7 @@ impl<M: Machine> Effects<M> {
     }
 
     /// Takes over the effects of another machine; those outputs too of which `output` makes one of this machine.
+    /// `output` must keep all outputs, unless `part.outputs_up_to` is empty.
     fn take_over<N: Machine>(
         &mut self,
         part: &mut Effects<N>,
@@ -303,7 +347,12 @@ impl<M: Machine> Effects<M> {
             }),
             Promise::Output(told) => output(told).map(Promise::Output),
         };
-        let before = self.records.len();
+        let (before, promised) = (self.records.len(), self.promises.len());
+        let outputs_up_to = part.outputs_up_to.drain(..);
+        (self.outputs_up_to).extend(outputs_up_to.map(|(at, index)| (promised + at, index)));
+        if !part.records.is_empty() {
+            self.note_entries(part.entries_after.take());
+        }
         for (records_before, promise) in part.promises.drain(..) {
             if let Some(promise) = translated(promise) {
                 self.promises

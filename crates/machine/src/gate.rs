@@ -1,5 +1,6 @@
 //! The only code that knows "persist before send".
 
+use crate::unsynced_entries::UnsyncedEntries;
 use crate::{Effects, Machine, Promise};
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -20,6 +21,9 @@ use std::hash::{Hash, Hasher};
 /// ```
 ///
 /// Records are counted, not kept: the caller writes them in the order in which they were absorbed.
+///
+/// Messages leave in the order in which they were promised, and so do outputs. An output of [`Effects::output_up_to`] can
+/// overtake the messages that wait for later entries.
 #[derive(Clone, Debug)]
 pub struct Gate<M: Machine> {
     /// Records absorbed since the start.
@@ -31,6 +35,7 @@ pub struct Gate<M: Machine> {
     /// For each batch that is not the first of its step, the number of records before it. Durable batches stay here
     /// until the next such step, so that a sync has no more work.
     later_batches: Vec<u64>,
+    entries: UnsyncedEntries,
 }
 
 /// Gates are equal when the same promises wait for the same number of outstanding records; how many
@@ -40,6 +45,7 @@ impl<M: Machine> PartialEq for Gate<M> {
         self.unsynced() == other.unsynced()
             && self.waiting_for_records().eq(other.waiting_for_records())
             && self.later_batches().eq(other.later_batches())
+            && (self.entries.outstanding(self.durable)).eq(other.entries.outstanding(other.durable))
     }
 }
 
@@ -54,6 +60,9 @@ impl<M: Machine> Hash for Gate<M> {
         }
         for start in self.later_batches() {
             start.hash(state);
+        }
+        for suffix in self.entries.outstanding(self.durable) {
+            suffix.hash(state);
         }
     }
 }
@@ -76,6 +85,7 @@ impl<M: Machine> Gate<M> {
             durable: self.durable,
             waiting: waiting.map(|(needs, one)| (*needs, promise(one))).collect(),
             later_batches: self.later_batches.clone(),
+            entries: self.entries.clone(),
         }
     }
 
@@ -86,6 +96,7 @@ impl<M: Machine> Gate<M> {
             durable: 0,
             waiting: VecDeque::new(),
             later_batches: Vec::new(),
+            entries: UnsyncedEntries::default(),
         }
     }
 
@@ -104,12 +115,58 @@ impl<M: Machine> Gate<M> {
             // them; one before the first waits only for earlier steps.
             *records = if *records == 0 { before } else { self.absorbed };
         }
-        self.waiting.append(&mut effects.promises);
+        if self.absorbed > before {
+            self.entries.add(before, effects.entries_after.take());
+        }
+        if effects.outputs_up_to.is_empty() || self.entries.is_empty() {
+            self.waiting.append(&mut effects.promises);
+        } else {
+            self.ignore_later_entries(effects);
+            self.insert_by_need(effects);
+        }
+        effects.outputs_up_to.clear();
         effects.batch_starts.clear();
         effects.records.drain(..)
     }
 
+    /// Lowers the number of records that each output of [`Effects::output_up_to`] needs, as far as the order of outputs
+    /// allows.
+    fn ignore_later_entries(&self, effects: &mut Effects<M>) {
+        let is_output = |promise: &Promise<M>| matches!(promise, Promise::Output(_));
+        let last_output = self.waiting.iter().rfind(|(_, promise)| is_output(promise));
+        // No output overtakes a promise that is due already.
+        let mut least = last_output.map_or(0, |(needs, _)| *needs).max(self.durable);
+        let mut outputs_up_to = effects.outputs_up_to.iter().peekable();
+        for (position, (needs, promise)) in effects.promises.iter_mut().enumerate() {
+            if let Some((_, index)) = outputs_up_to.next_if(|(at, _)| *at == position) {
+                let relied_on = self.entries.needed_for(*index, self.absorbed);
+                *needs = relied_on.min(*needs).max(least);
+            }
+            if is_output(promise) {
+                least = *needs;
+            }
+        }
+    }
+
+    /// Puts each promise of a step after the last one that needs no more records than it does.
+    fn insert_by_need(&mut self, effects: &mut Effects<M>) {
+        // The end of the queue, in reverse. It stays there from one promise to the next, so that many outputs pass
+        // many messages in linear time.
+        let overtaken = &mut effects.overtaken;
+        for (needs, promise) in effects.promises.drain(..) {
+            while let Some(later) = self.waiting.pop_back_if(|(other, _)| *other > needs) {
+                overtaken.push(later);
+            }
+            while let Some(earlier) = overtaken.pop_if(|(other, _)| *other <= needs) {
+                self.waiting.push_back(earlier);
+            }
+            self.waiting.push_back((needs, promise));
+        }
+        self.waiting.extend(overtaken.drain(..).rev());
+    }
+
     /// Like [`Gate::absorb`], but a promise waits only for the batches that begin before it. Returns the batches.
+    /// The outputs of such a step wait for all entries before them.
     pub(crate) fn absorb_batches(&mut self, effects: &mut Effects<M>) -> Vec<Vec<M::Record>> {
         let (before, durable) = (self.absorbed, self.durable);
         let ends = Vec::from_iter(effects.batch_ends());
@@ -120,6 +177,9 @@ impl<M: Machine> Gate<M> {
             self.waiting.push_back((before + *needs as u64, promise));
         }
         self.absorbed += effects.records.len() as u64;
+        self.entries.add(before, None);
+        effects.entries_after = None;
+        effects.outputs_up_to.clear();
         self.later_batches.retain(|start| *start >= durable);
         effects.batch_starts.clear();
         let (mut records, mut batches, mut start) = (effects.records.drain(..), Vec::new(), 0);
@@ -152,9 +212,10 @@ impl<M: Machine> Gate<M> {
             self.unsynced()
         );
         self.durable += records;
+        self.entries.synced(self.durable, self.absorbed);
     }
 
-    /// Takes the next promise that is due, in the order in which promises were made.
+    /// Takes the next promise that is due.
     pub fn release(&mut self) -> Option<Promise<M>> {
         match self.waiting.front() {
             Some((needs, _)) if *needs <= self.durable => {
@@ -178,7 +239,7 @@ impl<M: Machine> Gate<M> {
         self.absorbed - self.durable
     }
 
-    /// Promises held back.
+    /// Promises held back, in the order in which they will leave.
     pub fn waiting(&self) -> impl ExactSizeIterator<Item = &Promise<M>> {
         self.waiting.iter().map(|(_, promise)| promise)
     }
@@ -209,6 +270,9 @@ impl<M: Machine> Gate<M> {
         })
     }
 }
+
+#[cfg(test)]
+mod entries_tests;
 
 #[cfg(test)]
 mod tests {

@@ -31,6 +31,9 @@
 //! accident. [`Effects::send_before_sync`] and [`Effects::output_before_sync`] are the exception, named so that they
 //! can be searched for; they are right only for what claims nothing about the sender's disk.
 //!
+//! A replicated log need not delay an answer for the entries that follow it. Its machine writes them with
+//! [`Effects::persist_entries`], and answers with [`Effects::output_up_to`].
+//!
 //! A machine learns that its own write is durable in the same way: it promises itself an acknowledgement, and counts
 //! itself when that message arrives. [`Machine`] lists [all that a driver guarantees](Machine#what-a-driver-guarantees).
 //!
@@ -117,6 +120,7 @@ mod repair;
 mod retransmissions;
 mod step_log;
 mod timers;
+mod unsynced_entries;
 
 pub use allowance::{Allowance, Work};
 #[allow(deprecated)]

@@ -102,7 +102,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         self.learn(accept.chosen, through);
         if !run.values.is_empty() {
             let chosen = self.chosen;
-            fx.persist(Record::Accepted { run, chosen });
+            fx.persist_entries(run.after.0, Record::Accepted { run, chosen });
         }
         let accepted = Accepted {
             ballot,

@@ -25,7 +25,7 @@ impl<S: StateMachine> MultiPaxos<S> {
                 return fx.arm(Timer::Execute, 0..=0);
             }
             if let Some(output) = self.replicated.execute(slot, &vote.value) {
-                fx.output(output);
+                fx.output_up_to(slot.0, output);
             }
             self.executed = slot;
         }

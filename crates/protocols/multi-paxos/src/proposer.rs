@@ -37,7 +37,7 @@ impl<S: StateMachine> MultiPaxos<S> {
             _ => Some(Output::not_leader(request, self.leader)),
         };
         match refusal {
-            Some(refusal) => fx.output(refusal),
+            Some(refusal) => fx.output_up_to(0, refusal),
             None => fx.arm(Timer::Propose, 0..=0),
         }
     }
@@ -74,7 +74,7 @@ impl<S: StateMachine> MultiPaxos<S> {
             };
             self.slots.insert(run.clone());
             let chosen = self.chosen;
-            fx.persist(Record::Accepted { run, chosen });
+            fx.persist_entries(run.after.0, Record::Accepted { run, chosen });
             // The leader's own vote counts when this message arrives, which is after the sync.
             fx.send(config.id, Message::Accepted(own));
         }

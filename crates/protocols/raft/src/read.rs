@@ -30,7 +30,7 @@ impl<S: StateMachine> Raft<S> {
             index: commit.max(leader.first),
         };
         match leader.reads.queue(config, read) {
-            Some(refusal) => fx.output(refusal),
+            Some(refusal) => fx.output_up_to(0, refusal),
             None => fx.arm(Timer::Replicate, 0..=0),
         }
     }

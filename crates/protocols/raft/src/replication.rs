@@ -40,7 +40,7 @@ impl<S: StateMachine> Raft<S> {
         let leader = self.leader;
         let Role::Leader(leading) = &mut self.role else {
             let refusal = Refusal::NotLeader { leader };
-            return fx.output(Output::Refused { request, refusal });
+            return fx.output_up_to(0, Output::Refused { request, refusal });
         };
         if let Request::Read { id } = request {
             return self.on_read(config, id, command.into_query(), fx);
@@ -73,7 +73,7 @@ impl<S: StateMachine> Raft<S> {
         };
         if !leading.propose(config, payload) {
             let refusal = Refusal::Busy;
-            fx.output(Output::Refused { request, refusal });
+            fx.output_up_to(0, Output::Refused { request, refusal });
         } else if leading.successor.is_none() {
             fx.arm(Timer::Replicate, 0..=0);
         }
@@ -97,7 +97,7 @@ impl<S: StateMachine> Raft<S> {
             if self.members.splice(after, &entries) {
                 leader.track_members(&self.members.latest().1, config.id, after.next());
             }
-            fx.persist(Record::Append { after, entries });
+            fx.persist_entries(after.0, Record::Append { after, entries });
             // The leader acknowledges the entries to itself. The message arrives once the record is durable, so the
             // leader counts towards a majority only from then on.
             let message = Message::Appended {
@@ -252,7 +252,7 @@ impl<S: StateMachine> Raft<S> {
             let entries: Vec<_> = news.collect();
             self.log.splice(after, entries.iter().cloned());
             self.members.splice(after, &entries);
-            fx.persist(Record::Append { after, entries });
+            fx.persist_entries(after.0, Record::Append { after, entries });
         }
         let message = Message::Appended {
             term: self.term,
@@ -447,7 +447,7 @@ impl<S: StateMachine> Raft<S> {
                 self.members.commit(index);
             }
             if let Some(output) = self.replicated.execute(index, &entry.payload) {
-                fx.output(output);
+                fx.output_up_to(index.0, output);
             }
             self.commit = index;
         }

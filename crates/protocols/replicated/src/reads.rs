@@ -141,7 +141,8 @@ impl<S: StateMachine> Reads<S> {
             let id = read.without_query().id;
             let answer = fx.catch_panic(|| self.answer_next(confirmed, applied, state));
             // The answer follows the outputs of the commands that it reflects, which may still wait for this disk.
-            fx.output(
+            fx.output_up_to(
+                applied.0,
                 answer
                     .flatten()
                     .unwrap_or(Output::busy(Request::Read { id })),

@@ -25,7 +25,7 @@ impl<S: StateMachine> Zab<S> {
         let (request, known) = (command.request(), self.leader());
         let leader = match &mut self.role {
             Role::Leading(leader) if leader.phase == Phase::Broadcast => leader,
-            _ => return fx.output(Output::not_leader(request, known)),
+            _ => return fx.output_up_to(0, Output::not_leader(request, known)),
         };
         let refusal = if let Request::Read { id } = request {
             let query = command.into_query();
@@ -42,7 +42,7 @@ impl<S: StateMachine> Zab<S> {
             (!is_queued).then(|| Output::busy(request))
         };
         match refusal {
-            Some(refusal) => fx.output(refusal),
+            Some(refusal) => fx.output_up_to(0, refusal),
             None => fx.arm(Timer::Propose, 0..=0),
         }
     }
@@ -268,7 +268,7 @@ impl<S: StateMachine> Zab<S> {
             }
             self.commit = self.commit.next();
             if let Some(output) = self.replicated.execute(self.commit, &entry.payload) {
-                fx.output(output);
+                fx.output_up_to(self.commit.0, output);
             }
         }
     }

@@ -113,7 +113,7 @@ impl<S: StateMachine> Zab<S> {
         fx: &mut Effects<Self>,
     ) {
         self.log.splice(after, entries.iter().cloned());
-        fx.persist(Record::Append { after, entries });
+        fx.persist_entries(after.0, Record::Append { after, entries });
         // Abandon a SNAP in progress if delayed messages have supplied the transactions that it covers.
         self.incoming
             .take_if(|i| i.leader.is_some() && self.log.contains(i.snapshot.at));
