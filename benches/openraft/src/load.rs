@@ -1,18 +1,23 @@
 //! The load that both systems get: clients that each wait for an answer before they write again.
 
 use crate::Result;
+use crate::pauses::Pauses;
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 const WARM_UP: Duration = Duration::from_secs(1);
+/// The default seed of `quorate bench kv`.
+const SEED: u64 = 1;
 
 #[derive(Clone, Copy)]
 pub struct Load {
     pub clients: usize,
     pub duration: Duration,
     pub command_bytes: usize,
+    /// The upper bound of the random pause before each write, if the clients pause.
+    pub longest_pause: Option<Duration>,
 }
 
 pub trait Client: Send + 'static {
@@ -30,9 +35,12 @@ impl Load {
     pub async fn run(self, clients: Vec<impl Client>, syncs: impl Fn() -> u64) -> Result {
         let begin = Instant::now() + WARM_UP;
         let end = begin + self.duration;
+        let start = |longest| Pauses::start(longest, SEED);
+        let mut pauses = self.longest_pause.map(start).transpose()?;
         let mut tasks = JoinSet::new();
         for client in clients {
-            tasks.spawn(self.write_until(client, begin, end));
+            let pauses = pauses.as_mut().and_then(Iterator::next);
+            tasks.spawn(self.write_until(client, pauses, begin, end));
         }
         sleep_until(begin.into()).await;
         println!("begin");
@@ -50,7 +58,10 @@ impl Load {
         let (p50, p99) = percentile(50)
             .zip(percentile(99))
             .ok_or("no write was answered")?;
-        println!(r#"{{"writes": {writes}, "syncs": {syncs}, "p50_ms": {p50}, "p99_ms": {p99}}}"#);
+        let pause = self.longest_pause.unwrap_or_default().as_millis();
+        println!(
+            r#"{{"writes": {writes}, "syncs": {syncs}, "p50_ms": {p50}, "p99_ms": {p99}, "max_pause_ms": {pause}}}"#
+        );
         std::future::pending().await
     }
 
@@ -58,11 +69,20 @@ impl Load {
     async fn write_until(
         self,
         mut client: impl Client,
+        mut pauses: Option<Pauses>,
         begin: Instant,
         end: Instant,
     ) -> Result<Vec<f32>> {
         let (mut latencies, mut sent) = (Vec::new(), Instant::now());
         while sent < end {
+            if let Some(pauses) = &mut pauses {
+                let pause = pauses.draw();
+                if sent + pause >= end {
+                    break;
+                }
+                pauses.sleep(pause).await;
+                sent = Instant::now();
+            }
             client.write(vec![7; self.command_bytes].into()).await?;
             let answered = Instant::now();
             if (begin..end).contains(&answered) {

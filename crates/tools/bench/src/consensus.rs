@@ -169,15 +169,14 @@ impl ConsensusArgs {
             Some(members) => members.counters().await.map(Some),
             None => Ok(None),
         };
-        let gets = self.requests.gets;
-        if gets {
+        if self.requests.gets {
             self.shape.fill(target).await?;
         }
         let mut levels = Vec::new();
         for &clients in &self.shape.clients {
-            let connected = self.shape.warm_up(target, clients, gets).await?;
+            let connected = self.shape.warm_up(target, clients, self.requests).await?;
             let before = counters().await?;
-            let level = self.shape.measure(connected, pids, gets).await?;
+            let level = self.shape.measure(connected, pids, self.requests).await?;
             if let Some(error) = &level.first_error {
                 tracing::warn!(
                     error,

@@ -6,7 +6,8 @@
 //! The loop is closed: each of N clients has at most one put outstanding, so the rate at N clients is what
 //! N callers who wait for their answers get. One level of concurrency after another runs against the
 //! leader; each level connects afresh, warms up unmeasured, then measures. The same loop drives every
-//! target, so the figures of two targets differ by the targets alone.
+//! target, so the figures of two targets differ by the targets alone. With `--max-pause-ms`, the clients pause between
+//! their requests; [`pauses`] explains why.
 //!
 //! CPU is counted beside time because on one machine the members and the clients share its cores: a rate
 //! depends on how many cores there are, CPU seconds per put much less.
@@ -20,6 +21,7 @@ mod kv;
 mod load;
 mod lock;
 mod otlp;
+mod pauses;
 mod registers;
 mod report;
 mod txn;
@@ -122,6 +124,12 @@ struct Requests {
     #[arg(long, conflicts_with = "unary")]
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "level_name")]
     level: Option<quorate_kv::Level>,
+
+    /// Let each client pause before each request, for a random time of up to MS milliseconds. The clients then act
+    /// independently instead of writing in step. Latencies exclude the pauses.
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_pause_ms: Option<u64>,
 }
 
 fn level_name<S: serde::Serializer>(
@@ -272,18 +280,18 @@ impl LoadArgs {
         target: &T,
         mut report: Report,
     ) -> Result<Report, Failure> {
-        let gets = report.requests.gets;
-        print(&Report::table_header(if gets {
+        let requests = report.requests;
+        print(&Report::table_header(if requests.gets {
             "gets/s"
         } else {
             "puts/s"
         }))?;
-        if gets {
+        if requests.gets {
             self.shape.fill(target).await?;
         }
         for &clients in &self.shape.clients {
-            let connected = self.shape.warm_up(target, clients, gets).await?;
-            let level = self.shape.measure(connected, &self.pids, gets).await?;
+            let connected = self.shape.warm_up(target, clients, requests).await?;
+            let level = self.shape.measure(connected, &self.pids, requests).await?;
             print(&level.table_row())?;
             report.levels.push(level);
         }
@@ -295,7 +303,7 @@ impl Shape {
     /// Writes every key once.
     async fn fill<T: KvTarget>(&self, target: &T) -> Result<(), Failure> {
         let writers = target.connect(FILLING_CLIENTS, 1).await?;
-        load::fill(writers.clients, &self.workload(false)).await
+        load::fill(writers.clients, &self.workload(Requests::default())).await
     }
 
     /// Connects the clients of one level, and runs them unmeasured.
@@ -303,7 +311,7 @@ impl Shape {
         &self,
         target: &T,
         clients: u16,
-        gets: bool,
+        requests: Requests,
     ) -> Result<Connected<T::Client>, Failure> {
         let connections = self.connections.min(clients);
         let mut connected = target.connect(clients, connections).await?;
@@ -312,7 +320,7 @@ impl Shape {
             prove_round_trip(client, self.seed).await?;
         }
         let limit = Limit::Time(Duration::from_secs(self.warmup_seconds));
-        connected.clients = load::run(connected.clients, &self.workload(gets), limit)
+        connected.clients = load::run(connected.clients, &self.workload(requests), limit)
             .await?
             .clients;
         Ok(connected)
@@ -323,10 +331,10 @@ impl Shape {
         &self,
         connected: Connected<C>,
         pids: &[u32],
-        gets: bool,
+        requests: Requests,
     ) -> Result<Level, Failure> {
         let meter = CpuMeter::start(pids)?;
-        let run = load::run(connected.clients, &self.workload(gets), self.limit()).await?;
+        let run = load::run(connected.clients, &self.workload(requests), self.limit()).await?;
         let used = meter.stop()?;
         let clients = run.clients.len() as u16;
         Ok(Level::new(
@@ -338,12 +346,13 @@ impl Shape {
         ))
     }
 
-    fn workload(&self, gets: bool) -> Workload {
+    fn workload(&self, requests: Requests) -> Workload {
         Workload {
-            gets,
+            gets: requests.gets,
             keys: self.keys,
             value_bytes: self.value_bytes,
             timeout: Duration::from_secs(self.timeout_seconds),
+            longest_pause: requests.max_pause_ms.map(Duration::from_millis),
             seed: self.seed,
         }
     }

@@ -13,6 +13,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
 use tokio::task::JoinSet;
 
+use crate::pauses::Pauses;
+
 /// Prefix of every key that is written, so that a shared cluster can be cleaned up afterwards.
 const KEY_PREFIX: &str = "bench/";
 
@@ -74,7 +76,9 @@ pub(crate) struct Workload {
     pub(crate) value_bytes: u32,
     /// When a put is given up.
     pub(crate) timeout: Duration,
-    /// Seed of keys and values.
+    /// The upper bound of the random pause before each request, if the clients pause.
+    pub(crate) longest_pause: Option<Duration>,
+    /// Seed of keys, values and pauses.
     pub(crate) seed: u64,
 }
 
@@ -103,16 +107,19 @@ pub(crate) struct Run<C> {
     /// The clients, for the next run.
     pub(crate) clients: Vec<C>,
     pub(crate) tally: Tally,
-    /// From the first put's beginning to the last one's end.
+    /// From the start of the clients to the end of the last put.
     pub(crate) elapsed: Duration,
 }
 
-/// Lets every client put as fast as it is answered until the limit.
+/// Lets every client make one request after another until the limit.
 pub(crate) async fn run<C: KvClient>(
     clients: Vec<C>,
     workload: &Workload,
     limit: Limit,
 ) -> Result<Run<C>, Failure> {
+    let start = |longest| Pauses::start(longest, workload.seed);
+    let pauses = workload.longest_pause.map(start).transpose();
+    let mut pauses = pauses.map_err(Failure::local("starting the thread that times the pauses"))?;
     let begun = Instant::now();
     let allowance = Arc::new(Allowance::new(begun, limit));
     let mut tasks = JoinSet::new();
@@ -121,6 +128,7 @@ pub(crate) async fn run<C: KvClient>(
         tasks.spawn_boxed(closed_loop(
             client,
             source,
+            pauses.as_mut().and_then(Iterator::next),
             workload.clone(),
             allowance.clone(),
         ));
@@ -165,11 +173,19 @@ pub(crate) async fn fill<C: KvClient>(clients: Vec<C>, workload: &Workload) -> R
 async fn closed_loop<C: KvClient>(
     mut client: C,
     mut source: Source,
+    mut pauses: Option<Pauses>,
     Workload { gets, timeout, .. }: Workload,
     allowance: Arc<Allowance>,
 ) -> (C, Tally) {
     let mut tally = Tally::new();
-    while allowance.take() {
+    loop {
+        let pause = pauses.as_mut().map_or(Duration::ZERO, Pauses::draw);
+        if !allowance.take(pause) {
+            return (client, tally);
+        }
+        if let Some(pauses) = &pauses {
+            pauses.sleep(pause).await;
+        }
         let (key, value) = source.next();
         let begun = Instant::now();
         let request = async {
@@ -188,7 +204,6 @@ async fn closed_loop<C: KvClient>(
             Err(_) => tally.failed(ClientError(format!("no answer within {timeout:?}"))),
         }
     }
-    (client, tally)
 }
 
 /// The limit, shared by all clients of a run.
@@ -207,10 +222,10 @@ impl Allowance {
         }
     }
 
-    /// Whether one more put may begin.
-    fn take(&self) -> bool {
+    /// Whether one more put may begin after `pause`.
+    fn take(&self, pause: Duration) -> bool {
         match self.limit {
-            Limit::Time(length) => self.begun.elapsed() < length,
+            Limit::Time(length) => self.begun.elapsed() + pause < length,
             Limit::Operations(most) => self.taken.fetch_add(1, Ordering::Relaxed) < most,
         }
     }
@@ -314,6 +329,7 @@ mod tests {
             keys: 10,
             value_bytes: 16,
             timeout: Duration::from_secs(5),
+            longest_pause: None,
             seed: 7,
         }
     }
@@ -357,6 +373,43 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(puts.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test]
+    async fn a_client_pauses_before_each_put_and_the_latencies_exclude_the_pauses() {
+        let (longest, puts) = (Duration::from_millis(10), 10);
+        let workload = Workload {
+            longest_pause: Some(longest),
+            ..workload()
+        };
+        let (clients, _) = scripted(1, u64::MAX);
+        let run = run(clients, &workload, Limit::Operations(puts))
+            .await
+            .unwrap();
+        let latencies = &run.tally.latencies_ns;
+        assert_eq!(latencies.len(), puts);
+
+        let mut of_clients = Pauses::start(longest, workload.seed).unwrap();
+        let mut pauses = of_clients.next().unwrap();
+        let paused: Duration = (0..puts).map(|_| pauses.draw()).sum();
+        let waited_ns = latencies.iter_recorded().map(|it| {
+            latencies.lowest_equivalent(it.value_iterated_to()) * it.count_since_last_iteration()
+        });
+        let waited = Duration::from_nanos(waited_ns.sum());
+        // The pauses and the puts of one client do not overlap, however slow the machine is.
+        assert!(
+            paused + waited <= run.elapsed,
+            "{paused:?} + {waited:?} > {:?}",
+            run.elapsed
+        );
+    }
+
+    #[test]
+    fn no_put_begins_after_a_pause_that_outlasts_the_run() {
+        let length = Duration::from_secs(86_400);
+        let allowance = Allowance::new(Instant::now(), Limit::Time(length));
+        assert!(allowance.take(length / 2));
+        assert!(!allowance.take(length));
     }
 
     #[test]

@@ -107,9 +107,34 @@ fn numbers_out_of_range_are_refused_with_the_range() {
         ("--operations 0", "0 is not in 1..=1000000000"),
         ("--seconds 0", "0 is not in 1..=86400"),
         ("--pids 0", "0 is not in 1..=4194304"),
+        ("--max-pause-ms 0", "0 is not in 1..=60000"),
+        ("--max-pause-ms 60001", "60001 is not in 1..=60000"),
     ] {
         let message = complaint(words);
         assert!(message.contains(range), "{words}: {message}");
+    }
+}
+
+#[test]
+fn clients_of_both_targets_pause_only_if_asked_to() {
+    for target in ["quorate", "etcd"] {
+        for (words, pause_ms) in [("", None), ("--max-pause-ms 40", Some(40))] {
+            let args = parse(&format!("--target {target} --endpoints a:1 {words}")).unwrap();
+            let workload = args.load.shape.workload(args.requests);
+            assert_eq!(workload.longest_pause, pause_ms.map(Duration::from_millis));
+            let json = serde_json::to_value(args.requests).unwrap();
+            let reported = pause_ms.map(serde_json::Value::from);
+            assert_eq!(json.get("max_pause_ms"), reported.as_ref());
+        }
+    }
+}
+
+#[test]
+fn a_pause_is_a_whole_number_of_milliseconds() {
+    for value in ["-1", "0.5", "5ms", ""] {
+        let message = complaint(&format!("--max-pause-ms={value}"));
+        let expected = format!("invalid value '{value}' for '--max-pause-ms <MS>'");
+        assert!(message.contains(&expected), "{message}");
     }
 }
 

@@ -58,6 +58,10 @@ pub(super) fn render(comparison: &Comparison) -> String {
     } else {
         "Puts"
     };
+    let load = match comparison.requests.max_pause_ms {
+        Some(longest) => format!("with random pauses of up to {longest} ms"),
+        None => "in a closed loop".to_owned(),
+    };
     let medians = match rounds {
         1 => "One round".to_owned(),
         _ => format!("Medians of {rounds} rounds"),
@@ -65,7 +69,7 @@ pub(super) fn render(comparison: &Comparison) -> String {
     let mut page = format!(
         "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>\n\
          <title>Consensus protocols compared</title><style>{STYLE}</style>\n<h1>Consensus protocols compared</h1>\n\
-         <p>{requests} of {value_bytes} bytes on {keys} keys, in a closed loop. Three members and the clients share \
+         <p>{requests} of {value_bytes} bytes on {keys} keys, {load}. Three members and the clients share \
          {cores} cores. {medians}.</p>\n<p class=legend>"
     );
     for series in &comparison.protocols {
@@ -290,6 +294,14 @@ mod tests {
         for values in [&[][..], &[3.0], &[1.0, 9.0], &[0.0, 500.0]] {
             assert!(!Axis::fitting(values).is_logarithmic, "{values:?}");
         }
+    }
+
+    #[test]
+    fn the_page_says_whether_the_clients_paused() {
+        let mut comparison = example();
+        assert!(render(&comparison).contains("in a closed loop."));
+        comparison.requests.max_pause_ms = Some(40);
+        assert!(render(&comparison).contains("with random pauses of up to 40 ms."));
     }
 
     #[test]
