@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures the figures of the manual beside the peers, and writes them into its pages.
 
-The command first builds the programs that are not given as options. Measuring then takes about 40 minutes, on an idle
-machine with Linux. Only a complete run writes the manual. docs/benchmarks.md explains the method.
+The command first builds the programs that are not given as options. Measuring then takes about 45 minutes, on an idle
+machine with Linux. Only a complete run writes the manual, unless --write is given. docs/benchmarks.md explains the method.
 """
 
 import argparse
@@ -21,6 +21,7 @@ from suite import (
     WORK,
     checkers,
     collector,
+    independent,
     machine,
     openraft,
     pages,
@@ -39,23 +40,27 @@ from suite.rounds import Run
 class Part:
     measure: Callable[[Run], None]
     programs: list[str]
+    # The README repeats figures of this part.
+    is_in_headline: bool = False
 
 
 # The important parts come first, because the time for repetitions may run out.
 PARTS = {
-    "puts": Part(stores.puts, ["quorate", "etcd"]),
+    "puts": Part(stores.puts, ["quorate", "etcd"], is_in_headline=True),
     "etcd": Part(stores.quorate_etcd, ["quorate-etcd", "etcd", "etcd-bench"]),
-    "openraft": Part(openraft.writes, ["openraft"]),
-    "collector": Part(collector.one_node, ["quorate"]),
-    "tlc": Part(tlc.two_phase, ["two-phase", "tlc", "java"]),
+    "openraft": Part(openraft.writes, ["openraft"], is_in_headline=True),
+    "independent": Part(independent.beside_peers, ["quorate", "etcd", "openraft", "strace"]),
+    "collector": Part(collector.one_node, ["quorate"], is_in_headline=True),
+    "tlc": Part(tlc.two_phase, ["two-phase", "tlc", "java"], is_in_headline=True),
     "cluster": Part(collector.cluster, ["quorate", "otelcol"]),
     "searches": Part(searches.searches, ["quorate", "duckdb"]),
     "services": Part(stores.services, ["quorate", "etcd"]),
     "tracing": Part(tracing.puts, ["quorate"]),
-    "checkers": Part(checkers.checkers, ["quorate", "z3"]),
+    "checkers": Part(checkers.checkers, ["quorate", "z3"], is_in_headline=True),
 }
 BASELINE_PARTS = {
     "puts": Part(stores.puts_beside_baseline, ["quorate", "baseline"]),
+    "independent": Part(independent.beside_baseline, ["quorate", "baseline", "strace"]),
     "collector": Part(collector.one_node_beside_baseline, ["quorate", "baseline"]),
     "cluster": Part(collector.cluster_beside_baseline, ["quorate", "baseline"]),
 }
@@ -78,6 +83,7 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("--only", action="append", choices=PARTS, metavar="PART", help=f"one of {', '.join(PARTS)}; may be repeated")
     add("--print", action="store_true", help="print the tables without writing the manual, also after a complete run")
+    add("--write", action="store_true", help="write the tables of the parts of --only into the manual, each with its conditions")
     add("--from", dest="file", type=Path, help="take the results from this file, and measure only the parts that it lacks")
     add("--baseline", type=executable, metavar="PROGRAM", help="compare with this build of quorate instead of the peers")
     add("--quick", action="store_true", help="try the command: one short round of small loads, also on a busy machine")
@@ -87,6 +93,16 @@ def parse_options() -> argparse.Namespace:
     for name in programs.OPTIONS:
         ready.add_argument(f"--{name}", dest=name, type=executable, metavar="PROGRAM")
     return parser.parse_args()
+
+
+def check_write(options: argparse.Namespace, results: Results) -> None:
+    """Fails unless `--write` would leave the manual consistent."""
+    if not options.only or options.print or results.is_quick or results.has_baseline:
+        raise Failure("--write needs --only, and cannot be used with --print, or for a run with --quick or --baseline")
+    if repeated := [name for name in [*options.only, *results.finished_parts] if PARTS[name].is_in_headline]:
+        raise Failure(f"only a complete run writes {repeated[0]}, because the README repeats its figures")
+    if others := [name for name in results.finished_parts if name not in options.only]:
+        raise Failure(f"--write writes all tables of {options.file}, so add `--only {others[0]}`")
 
 
 def prepare(options: argparse.Namespace, parts: dict[str, Part], results: Results) -> dict[str, Path]:
@@ -144,7 +160,9 @@ def main() -> None:
     if unknown := set(options.only or []) - set(known):
         raise Failure(f"--baseline has the parts {', '.join(known)}, but not {', '.join(unknown)}")
     writes_manual = not (options.only or options.print or results.is_quick or results.has_baseline)
-    if writes_manual:
+    if options.write:
+        check_write(options, results)
+    if writes_manual or options.write:
         pages.updated(ROOT, None)
 
     def missing() -> dict[str, Part]:
@@ -160,7 +178,9 @@ def main() -> None:
         raise Failure(f"these parts have failed: {', '.join(missing())}. To measure them again, add `--from {file}`")
     if writes_manual:
         pages.write(ROOT, results)
-    print("\nThe manual is updated." if writes_manual else "\nThe manual is unchanged.")
+    elif options.write:
+        pages.write_some(ROOT, results)
+    print("\nThe manual is updated." if writes_manual or options.write else "\nThe manual is unchanged.")
 
 
 if __name__ == "__main__":

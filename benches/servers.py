@@ -3,9 +3,11 @@
 The scripts in this folder share this module. It needs Linux. All data is kept below TMPDIR.
 """
 
+import contextlib
 import itertools
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -95,6 +97,7 @@ class Process:
         with self.log.open("w") as log:
             output = subprocess.PIPE if self.is_piped else log
             self.child = subprocess.Popen(self.words, env=self.env, stdin=subprocess.DEVNULL, stdout=output, stderr=log, bufsize=0)
+        self.pid = self.child.pid
 
     def kill(self) -> None:
         if self.child.poll() is None:
@@ -105,15 +108,58 @@ class Process:
     def cpu_seconds(self) -> float:
         """The user and system time, including that of earlier starts."""
         # This is the id that clock_getcpuclockid returns. The times in /proc have a resolution of only 10 ms.
-        return self.earlier_cpu_seconds + time.clock_gettime(~self.child.pid << 3 | 2)
+        return self.earlier_cpu_seconds + time.clock_gettime(~self.pid << 3 | 2)
 
     def counter(self, file: str, name: str) -> int:
         """The number after `name` in a file of /proc/PID."""
-        return int(Path(f"/proc/{self.child.pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
+        return int(Path(f"/proc/{self.pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
+
+
+class SlowSyncProcess(Process):
+    """A server whose syncs strace delays. `child` is strace, which exits with the server's status, and `pid` is the server's.
+
+    A preloaded library would not reach a Go program. With a seccomp filter, other system calls do not stop the server.
+    """
+
+    def __init__(self, words: Sequence[object], log: Path, env: Mapping[str, str] | None, is_piped: bool, delay_ms: int) -> None:
+        if not shutil.which("strace"):
+            raise Failure("strace is not installed; it is needed to slow the syncs")
+        # strace stops a new thread at every system call until it has made a traced one. Each thread of Rust or Go begins with
+        # one of the last two.
+        traced = "fsync,fdatasync,set_robust_list,sigaltstack"
+        strace = ["strace", "--follow-forks", "--seccomp-bpf", "--output=/dev/null", f"--trace={traced}"]
+        strace += [f"--inject=fsync,fdatasync:delay_exit={delay_ms * 1000}"]
+        self.pid_file = log.with_suffix(".pid")
+        super().__init__([*strace, "sh", "-c", 'echo $$ >"$0" && exec "$@"', self.pid_file, *words], log, env, is_piped)
+
+    def start(self) -> None:
+        self.pid_file.write_text("")
+        super().start()
+        while not (pid := self.pid_file.read_text()) and self.child.poll() is None:
+            time.sleep(0.005)
+        self.pid = int(pid) if pid else self.child.pid
+        # Without seccomp, strace only warns, and then stops the server at every system call.
+        if not pid or "strace: " in self.log.read_text(errors="replace"):
+            self.kill()
+            raise Failure(f"strace cannot slow the syncs:\n{self.log.read_text(errors='replace')[-2000:]}")
+
+    def kill(self) -> None:
+        # The server would outlive strace. It may also have ended just before strace does.
+        with self.child, contextlib.suppress(OSError):
+            if self.child.poll() is None:
+                self.earlier_cpu_seconds = self.cpu_seconds()
+                os.kill(self.pid, signal.SIGKILL)
 
 
 class Servers:
     """Processes with a temporary folder. A `with` statement starts and awaits them, and at its end removes both."""
+
+    sync_delay_ms = 0
+
+    def with_slow_syncs(self, delay_ms: int) -> Self:
+        """Adds this time to each fsync and fdatasync of the processes, which must not have started yet."""
+        self.sync_delay_ms = delay_ms
+        return self
 
     def __enter__(self) -> Self:
         self.temporary = tempfile.TemporaryDirectory(prefix="quorate-bench-")
@@ -139,7 +185,8 @@ class Servers:
         raise NotImplementedError
 
     def spawn(self, *words: object, env: Mapping[str, str] | None = None, is_piped: bool = False) -> None:
-        self.processes.append(Process(words, self.folder / f"{len(self.processes)}.log", env, is_piped))
+        log, delay_ms = self.folder / f"{len(self.processes)}.log", self.sync_delay_ms
+        self.processes.append(SlowSyncProcess(words, log, env, is_piped, delay_ms) if delay_ms else Process(words, log, env, is_piped))
 
     def check_running(self) -> None:
         for process in self.processes:
@@ -164,7 +211,7 @@ class Servers:
         raise Failure(f"{problem} after {TIMEOUT_SECONDS} s")
 
     def pids(self) -> str:
-        return ",".join(str(process.child.pid) for process in self.processes)
+        return ",".join(str(process.pid) for process in self.processes)
 
     def cpu_seconds(self) -> float:
         """The sum over all processes."""

@@ -1,8 +1,10 @@
 """Tests of figures.py that start no servers and measure no time: python3 -m unittest discover benches"""
 
+import argparse
 import contextlib
 import io
 import math
+import os
 import subprocess
 import sys
 import tempfile
@@ -12,9 +14,10 @@ from functools import partial
 from pathlib import Path
 from unittest import mock
 
+import figures
 import servers
 from servers import Failure
-from suite import ROOT, machine, pages, rounds, tables, tlc
+from suite import ROOT, independent, machine, pages, rounds, tables, tlc
 from suite.results import Results, Sample, spread
 
 CALM = {"foreign": 0.0, "stolen": 0.0}
@@ -47,6 +50,33 @@ class Regions(unittest.TestCase):
     def test_each_table_is_in_one_region(self) -> None:
         written = [name for name in tables.TABLES if not name.startswith("baseline-")]
         self.assertCountEqual([name for names in pages.REGIONS.values() for name in names], [*written, "run", "headline"])
+
+    def test_a_separate_run_writes_only_its_tables_and_their_conditions(self) -> None:
+        text = "<!-- figures: puts -->\nold\n<!-- end -->\n<!-- figures: feed -->\nold\n<!-- end -->\n"
+        sample: Sample = {"rate": 7, "p50": 1, "p99": 2, **CALM}
+        results = Results(False, False, {"cores": "2", "`quorate`": "1.0"}, samples={"feed": {"3": {"Quorate": [sample]}}})
+        with tempfile.TemporaryDirectory() as folder, mock.patch.object(pages, "REGIONS", {"page.md": ["puts", "feed"]}):
+            (page := Path(folder) / "page.md").write_text(text)
+            pages.write_some(Path(folder), results)
+            kept, table, conditions, end = page.read_text().split("\n\n")
+        self.assertEqual(f"{kept}\nold\n{end}", text)
+        self.assertEqual(table.splitlines()[-1], "| 7.0 | unknown (1) | 1.0 | 2.0 |")
+        self.assertEqual(conditions, "This table is from a separate run: cores 2; `quorate` 1.0.")
+
+    def test_a_separate_run_must_leave_the_manual_consistent(self) -> None:
+        def check(only: list[str], results: Results) -> None:
+            figures.check_write(argparse.Namespace(only=only, print=False, file="file"), results)
+
+        check(["independent"], Results(False, False, finished_parts=["independent"]))
+        for only, results, problem in (
+            ([], Results(False, False), "needs --only"),
+            (["independent"], Results(True, False), "--quick"),
+            (["independent"], Results(False, True), "--baseline"),
+            (["independent", "puts"], Results(False, False), "only a complete run writes puts"),
+            (["independent"], Results(False, False, finished_parts=["tracing"]), "add `--only tracing`"),
+        ):
+            with self.subTest(problem), self.assertRaisesRegex(Failure, problem):
+                check(only, results)
 
 
 class Statistics(unittest.TestCase):
@@ -164,6 +194,60 @@ class Environment(unittest.TestCase):
             server = servers.Process(words, Path(folder) / "log", env, is_piped=False)
             server.child.wait()
             self.assertEqual(server.log.read_text(), ",b,c\n")
+
+
+class SlowSyncs(unittest.TestCase):
+    def start(self, strace: str | None) -> servers.Process:
+        """Starts a server that prints its id, under a script that stands in for strace and gets only the server's command."""
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "sh").symlink_to("/bin/sh")
+        if strace:
+            (folder / "strace").write_text(f'#!/bin/sh\nwhile [ "$1" != sh ]; do shift; done\n{strace}\n')
+            (folder / "strace").chmod(0o755)
+        server = [sys.executable, "-S", "-c", "import os, signal; print(os.getpid(), flush=True); signal.pause()"]
+        with mock.patch.dict("os.environ", PATH=str(folder)):
+            return servers.SlowSyncProcess(server, folder / "log", None, True, 5)
+
+    def test_the_server_is_measured_and_killed_instead_of_strace(self) -> None:
+        process = self.start('"$@"; exit $?')
+        assert process.child.stdout
+        pid = int(process.child.stdout.readline())
+        process.kill()
+        self.assertEqual(process.pid, pid)
+        self.assertRaises(ProcessLookupError, os.kill, pid, 0)
+
+    def test_a_missing_failing_or_warning_strace_is_reported(self) -> None:
+        for strace, problem in (
+            (None, "strace is not installed"),
+            ("echo not permitted >&2; exit 1", "cannot slow the syncs:\nnot permitted"),
+            ('echo strace: no seccomp >&2; "$@"; exit $?', "cannot slow the syncs:\nstrace: no seccomp"),
+        ):
+            with self.subTest(problem), self.assertRaisesRegex(Failure, problem):
+                self.start(strace)
+
+    def test_a_system_that_escapes_the_delay_is_not_measured(self) -> None:
+        run, slowed, fast = mock.Mock(), mock.Mock(return_value={"p50": 5.3}), mock.Mock(return_value={"p50": 0.6})
+        with self.assertRaisesRegex(Failure, "syncs of b: one caller waits only 0.60 ms"):
+            independent.compare(run, "table", "load", {"a": slowed, "b": fast})
+        fast.assert_called_once_with(1, None, 1)
+        run.compare.assert_not_called()
+
+
+class FileSystem(unittest.TestCase):
+    def test_ext4_is_described_with_its_journal(self) -> None:
+        with tempfile.TemporaryDirectory() as name:
+            folder = Path(name)
+            self.assertIn("does not say", machine.ext4_journal(folder, folder))
+            for path in ("dev/block", "fs/ext4/vdb"):
+                (folder / path).mkdir(parents=True)
+            number = folder.stat().st_dev
+            (folder / f"dev/block/{os.major(number)}:{os.minor(number)}").symlink_to("../../devices/vdb")
+            for task, text in (("<none>", "without a journal"), ("412", "with a journal")):
+                (folder / "fs/ext4/vdb/journal_task").write_text(f"{task}\n")
+                self.assertEqual(machine.ext4_journal(folder, folder), text)
+            for kind, pattern in (("ext4", "^ext4 with.* a journal"), ("xfs", "^xfs$")):
+                with mock.patch.object(machine, "run", return_value=kind):
+                    self.assertRegex(machine.file_system(folder), pattern)
 
 
 class BusyMachine(unittest.TestCase):

@@ -98,7 +98,18 @@ def file_system(folder: Path) -> str:
     name = run("findmnt", "--noheadings", "--output", "FSTYPE", "--target", folder).split()[-1]
     if name in ("tmpfs", "ramfs"):
         raise Failure(f"{folder} is on {name}, where a sync costs nothing; choose a folder on a disk with --data")
-    return name
+    return f"{name} {ext4_journal(folder)}" if name == "ext4" else name
+
+
+def ext4_journal(folder: Path, sysfs: Path = Path("/sys")) -> str:
+    """With a journal, the sync of a file that has grown also needs a journal commit."""
+    number = folder.stat().st_dev
+    device = (sysfs / f"dev/block/{os.major(number)}:{os.minor(number)}").resolve().name
+    try:
+        task = (sysfs / "fs/ext4" / device / "journal_task").read_text().strip()
+    except OSError:
+        return "with or without a journal (/sys does not say)"
+    return "without a journal" if task == "<none>" else "with a journal"
 
 
 def describe(data: Path) -> dict[str, str]:

@@ -22,8 +22,8 @@ MEMORY_FOLDER = "/dev/shm"
 class Replicas(Servers):
     """Three members, each in a process. The load begins as soon as they have a leader."""
 
-    def __init__(self, command: list[object], command_bytes: int, data: Path) -> None:
-        self.command, self.command_bytes, self.data = command, command_bytes, data
+    def __init__(self, command: list[object], env: dict[str, str], data: Path) -> None:
+        self.command, self.env, self.data = command, env, data
 
     def start(self) -> None:
         ports = ",".join(free_address().split(":")[1] for _ in range(3))
@@ -31,7 +31,7 @@ class Replicas(Servers):
             if member == 1:
                 # Member 1 founds openraft's cluster, so the others should listen by then.
                 time.sleep(0.2)
-            self.spawn(*self.command, member, self.data / str(member), ports, env={"COMMAND_BYTES": str(self.command_bytes)}, is_piped=True)
+            self.spawn(*self.command, member, self.data / str(member), ports, env=self.env, is_piped=True)
 
     def is_ready(self) -> bool:
         return True
@@ -49,18 +49,23 @@ class Replicas(Servers):
         return sum(process.counter("io", "write_bytes") for process in self.processes)
 
 
-def write(run: Run, system: str, clients: int, has_disk: bool) -> Sample:
-    seconds, threads = run.size(SECONDS), 1
+def write(
+    run: Run, system: str, clients: int, has_disk: bool, seconds: int = SECONDS, max_pause_ms: int | None = None, sync_delay_ms: int = 0
+) -> Sample:
+    seconds, threads = run.size(seconds), 1
+    env = {"COMMAND_BYTES": "256" if has_disk else "0"} | ({"MAX_PAUSE_MS": str(max_pause_ms)} if max_pause_ms else {})
     command = [run.programs["openraft"], system, threads, clients, seconds]
     with (
         tempfile.TemporaryDirectory(prefix="quorate-bench-", dir=None if has_disk else MEMORY_FOLDER) as data,
-        Replicas(command, 256 if has_disk else 0, Path(data)) as replicas,
+        Replicas(command, env, Path(data)).with_slow_syncs(sync_delay_ms) as replicas,
     ):
         replicas.next_line()
         cpu_before, written_before = replicas.cpu_seconds(), replicas.written_bytes()
         replicas.next_line()
         cpu, written = replicas.cpu_seconds() - cpu_before, replicas.written_bytes() - written_before
         report = json.loads(replicas.next_line())
+    if report.get("max_pause_ms", 0) != (max_pause_ms or 0):
+        raise Failure(f"{command[0]} has not used the requested pauses; it may be an older build, or MAX_PAUSE_MS is set")
     writes = report["writes"]
     return {
         "rate": writes / seconds,

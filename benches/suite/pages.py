@@ -1,6 +1,7 @@
 """Replaces the generated regions of the manual. A region is the text between `<!-- figures: NAME -->` and `<!-- end -->`."""
 
 import re
+import textwrap
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -15,7 +16,7 @@ REGIONS = {
     "docs/benchmarks.md": [
         "run",
         *("puts", "levels", "tracing", "restart", "locks", "transactions", "feed"),
-        *("openraft-disk", "openraft-memory", "etcd-transactions", "etcd-watchers"),
+        *("openraft-disk", "openraft-memory", "independent-puts", "independent-openraft", "etcd-transactions", "etcd-watchers"),
         *("collector", "searches", "cluster", "tlc", "symmetry", "actors", "proofs"),
     ],
 }
@@ -47,3 +48,16 @@ def write(root: Path, results: Results) -> None:
     """Writes all pages, or none if one lacks a region."""
     for path, text in updated(root, results).items():
         path.write_text(text)
+
+
+def write_some(root: Path, results: Results) -> None:
+    """Writes only the tables that `results` has. Each states its conditions, because the page's conditions are those of another run."""
+    facts = "; ".join(f"{name} {value}" for name, value in results.facts.items())
+    conditions = textwrap.fill(f"This table is from a separate run: {facts}.", 150, break_on_hyphens=False)
+
+    def rewrite(region: re.Match[str]) -> str:
+        name = region[1]
+        return replace(region[0], {name: f"{tables.render(results, name)}\n{conditions}\n"}) if name in results.samples else region[0]
+
+    for path in updated(root, None):
+        path.write_text(REGION.sub(rewrite, path.read_text()))

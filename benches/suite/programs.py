@@ -89,7 +89,7 @@ def version(name: str, path: Path) -> str | None:
             return printed(r"quorate (.*)")
         case "quorate-etcd":
             return printed(r"quorate-etcd Version: (.*)")
-        case "etcd" | "z3":
+        case "etcd" | "z3" | "strace":
             return printed(r"[Vv]ersion:? (\S+)")
         case "openraft":
             return find(r'name = "openraft"\nversion = "(.*)"', (ROOT / "benches/openraft/Cargo.lock").read_text())

@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from .independent import CALLERS, MAX_PAUSE_MS, SYNC_DELAY_MS
 from .results import Figure, Results, Sample
 
 DISTURBED = "‡"
@@ -114,6 +115,10 @@ def cpu_with_spread(title: str, *peers: str) -> list[Median]:
     return [Median("cpu", title), Spread("cpu"), *(ratio("cpu", peer) for peer in peers)]
 
 
+def latency(unit: str, peer: str) -> list[Median]:
+    return [P50, Spread("p50"), ratio("p50", peer), P99, ratio("p99", peer), Median("rate", f"{unit}/s")]
+
+
 P50, P99, MEMORY = Median("p50", "p50, ms"), Median("p99", "p99, ms"), Median("memory", "peak memory, MiB")
 PER_PUT, PER_SPAN = "CPU per put, µs", "CPU per span, µs"
 WRITES = [*rate("writes", "openraft"), Median("cpu", "CPU per write, µs")]
@@ -122,6 +127,7 @@ TLC_CAPTION = """\
 Each checker searches two-phase commit with one worker thread, and must count the same states. Times include the start of the process. TLC
 interprets a TLA+ specification. The others run one compiled stateright `Model`, which Quorate checks as a `ModelScenario`. A `Machine`, with
 its network and disks, costs more for each state."""
+INDEPENDENT = f"{CALLERS} callers pause for 0 to {MAX_PAUSE_MS} ms before each request, and each sync takes {SYNC_DELAY_MS} ms longer."
 
 TABLES = {
     "puts": Table("clients", "system", [*rate("puts", "etcd"), Median("cpu", PER_PUT), P50, P99]),
@@ -131,6 +137,8 @@ TABLES = {
         "clients", "system", [*WRITES, Median("syncs", "syncs per write"), Median("bytes", "disk bytes per write"), P50, P99]
     ),
     "openraft-memory": Table("clients", "system", WRITES),
+    "independent-puts": Table("", "system", latency("puts", "etcd"), f"Puts over the network: {INDEPENDENT}"),
+    "independent-openraft": Table("", "system", latency("writes", "openraft"), f"An embedded replica: {INDEPENDENT}"),
     "collector": Table("", "", [*rate("spans"), Median("cpu", PER_SPAN), P99, MEMORY]),
     "cluster": Table(
         "fault", "setup", [*LOST, *cpu_with_spread(PER_SPAN, "one node", "two tiers"), P50, Highest("longest", "longest request, ms"), MEMORY]
@@ -147,6 +155,10 @@ TABLES = {
     "actors": Table("", "engine", cpu_with_spread("CPU, s", "`safety`")),
     "proofs": Table("command", "", cpu_with_spread("CPU, s")),
     "baseline-puts": Table("clients", "build", [*rate("puts", "baseline"), *cpu_with_spread(PER_PUT, "baseline")]),
+    "baseline-independent": Table("protocol", "build", latency("puts", "baseline"), INDEPENDENT),
+    "baseline-slow-syncs": Table(
+        "clients", "build", [*rate("puts", "baseline"), P50, P99], f"Raft's clients do not pause, and each sync takes {SYNC_DELAY_MS} ms longer."
+    ),
     "baseline-collector": Table("", "build", [*rate("spans", "baseline"), *cpu_with_spread(PER_SPAN, "baseline"), MEMORY]),
     "baseline-cluster": Table("nodes", "build", [*LOST, *cpu_with_spread(PER_SPAN, "baseline"), P50, MEMORY]),
 }
