@@ -43,8 +43,6 @@ pub struct Effects<M: Machine> {
     pub(crate) outputs_up_to: Vec<(usize, u64)>,
     pub(crate) immediate: Vec<Promise<M>>,
     pub(crate) timers: Vec<TimerEffect<M::Timer>>,
-    /// The gate's buffer for the messages that an output overtakes. It is empty between steps.
-    pub(crate) overtaken: Vec<(u64, Promise<M>)>,
     allowance: Attached,
 }
 
@@ -77,7 +75,6 @@ impl<M: Machine> Effects<M> {
             outputs_up_to: Vec::new(),
             immediate: Vec::new(),
             timers: Vec::new(),
-            overtaken: Vec::new(),
             allowance: Attached::default(),
         }
     }
@@ -88,8 +85,9 @@ impl<M: Machine> Effects<M> {
         self.records.push(record);
     }
 
-    /// Like [`Effects::persist`], for a record that only adds, replaces or removes the entries of a log after the index
-    /// `after`. An [output about earlier entries](Effects::output_up_to) does not wait for it.
+    /// Like [`Effects::persist`], for a record that adds, replaces or removes the entries of a log after the index
+    /// `after`. An [output about earlier entries](Effects::output_up_to) does not wait for it, so it must not rely on
+    /// anything else in the record.
     pub fn persist_entries(&mut self, after: u64, record: M::Record) {
         self.note_entries(Some(after));
         self.records.push(record);
@@ -306,9 +304,7 @@ impl<M: Machine> Effects<M> {
         timer: impl Fn(N::Timer) -> M::Timer,
         mut output: impl FnMut(N::Output),
     ) {
-        // The part's indices are not those of this machine's log.
-        part.entries_after = None;
-        part.outputs_up_to.clear();
+        part.forget_indices();
         self.take_over(part, record, message, timer, |told| {
             output(told);
             None
@@ -317,8 +313,8 @@ impl<M: Machine> Effects<M> {
 
     /// Takes over the effects of a machine that this one wraps, each translated, in their order, outputs included.
     ///
-    /// An output of [`Effects::output_up_to`] still does not wait for the inner machine's later entries, but it waits
-    /// for the records that this machine has persisted itself.
+    /// The translations may add this machine's own state to the records and the outputs. So every promised output waits
+    /// for all earlier records, even one of [`Effects::output_up_to`].
     pub fn enclose<N: Machine>(
         &mut self,
         inner: &mut Effects<N>,
@@ -327,7 +323,28 @@ impl<M: Machine> Effects<M> {
         timer: impl Fn(N::Timer) -> M::Timer,
         output: impl Fn(N::Output) -> M::Output,
     ) {
+        inner.forget_indices();
+        self.enclose_transparently(inner, record, message, timer, output);
+    }
+
+    /// Like [`Effects::enclose`], for translations that add no state. An output of [`Effects::output_up_to`] still does
+    /// not wait for the inner machine's later entries, but it waits for the records that this machine has persisted.
+    #[doc(hidden)]
+    pub fn enclose_transparently<N: Machine>(
+        &mut self,
+        inner: &mut Effects<N>,
+        record: impl Fn(N::Record) -> M::Record,
+        message: impl Fn(N::Message) -> M::Message,
+        timer: impl Fn(N::Timer) -> M::Timer,
+        output: impl Fn(N::Output) -> M::Output,
+    ) {
         self.take_over(inner, record, message, timer, |told| Some(output(told)));
+    }
+
+    /// Makes this step's records and outputs ordinary ones.
+    pub(crate) fn forget_indices(&mut self) {
+        self.entries_after = None;
+        self.outputs_up_to.clear();
     }
 
     /// Takes over the effects of another machine; those outputs too of which `output` makes one of this machine.

@@ -36,6 +36,9 @@ pub struct Gate<M: Machine> {
     /// until the next such step, so that a sync has no more work.
     later_batches: Vec<u64>,
     entries: UnsyncedEntries,
+    /// The records that the last output needs, among the outputs that were promised while `entries` was not empty. The
+    /// others need no record that a later output can pass.
+    last_output_needs: u64,
 }
 
 /// Gates are equal when the same promises wait for the same number of outstanding records; how many
@@ -86,6 +89,7 @@ impl<M: Machine> Gate<M> {
             waiting: waiting.map(|(needs, one)| (*needs, promise(one))).collect(),
             later_batches: self.later_batches.clone(),
             entries: self.entries.clone(),
+            last_output_needs: self.last_output_needs,
         }
     }
 
@@ -97,6 +101,7 @@ impl<M: Machine> Gate<M> {
             waiting: VecDeque::new(),
             later_batches: Vec::new(),
             entries: UnsyncedEntries::default(),
+            last_output_needs: 0,
         }
     }
 
@@ -118,10 +123,9 @@ impl<M: Machine> Gate<M> {
         if self.absorbed > before {
             self.entries.add(before, effects.entries_after.take());
         }
-        if effects.outputs_up_to.is_empty() || self.entries.is_empty() {
+        if self.entries.is_empty() {
             self.waiting.append(&mut effects.promises);
         } else {
-            self.ignore_later_entries(effects);
             self.insert_by_need(effects);
         }
         effects.outputs_up_to.clear();
@@ -129,40 +133,25 @@ impl<M: Machine> Gate<M> {
         effects.records.drain(..)
     }
 
-    /// Lowers the number of records that each output of [`Effects::output_up_to`] needs, as far as the order of outputs
-    /// allows.
-    fn ignore_later_entries(&self, effects: &mut Effects<M>) {
-        let is_output = |promise: &Promise<M>| matches!(promise, Promise::Output(_));
-        let last_output = self.waiting.iter().rfind(|(_, promise)| is_output(promise));
-        // No output overtakes a promise that is due already.
-        let mut least = last_output.map_or(0, |(needs, _)| *needs).max(self.durable);
-        let mut outputs_up_to = effects.outputs_up_to.iter().peekable();
-        for (position, (needs, promise)) in effects.promises.iter_mut().enumerate() {
-            if let Some((_, index)) = outputs_up_to.next_if(|(at, _)| *at == position) {
-                let relied_on = self.entries.needed_for(*index, self.absorbed);
-                *needs = relied_on.min(*needs).max(least);
-            }
-            if is_output(promise) {
-                least = *needs;
-            }
-        }
-    }
-
     /// Puts each promise of a step after the last one that needs no more records than it does.
     fn insert_by_need(&mut self, effects: &mut Effects<M>) {
-        // The end of the queue, in reverse. It stays there from one promise to the next, so that many outputs pass
-        // many messages in linear time.
-        let overtaken = &mut effects.overtaken;
-        for (needs, promise) in effects.promises.drain(..) {
-            while let Some(later) = self.waiting.pop_back_if(|(other, _)| *other > needs) {
-                overtaken.push(later);
+        let mut outputs_up_to = effects.outputs_up_to.iter().peekable();
+        for (position, (mut needs, promise)) in effects.promises.drain(..).enumerate() {
+            if let Some((_, index)) = outputs_up_to.next_if(|(at, _)| *at == position) {
+                needs = needs.min(self.entries.needed_for(*index, self.absorbed));
+                // It overtakes no output, and no message that is due already.
+                needs = needs.max(self.last_output_needs).max(self.durable);
             }
-            while let Some(earlier) = overtaken.pop_if(|(other, _)| *other <= needs) {
-                self.waiting.push_back(earlier);
+            if let Promise::Output(_) = promise {
+                self.last_output_needs = needs;
             }
-            self.waiting.push_back((needs, promise));
+            if self.waiting.back().is_none_or(|(last, _)| *last <= needs) {
+                self.waiting.push_back((needs, promise));
+            } else {
+                let place = self.waiting.partition_point(|(other, _)| *other <= needs);
+                self.waiting.insert(place, (needs, promise));
+            }
         }
-        self.waiting.extend(overtaken.drain(..).rev());
     }
 
     /// Like [`Gate::absorb`], but a promise waits only for the batches that begin before it. Returns the batches.
@@ -178,8 +167,7 @@ impl<M: Machine> Gate<M> {
         }
         self.absorbed += effects.records.len() as u64;
         self.entries.add(before, None);
-        effects.entries_after = None;
-        effects.outputs_up_to.clear();
+        effects.forget_indices();
         self.later_batches.retain(|start| *start >= durable);
         effects.batch_starts.clear();
         let (mut records, mut batches, mut start) = (effects.records.drain(..), Vec::new(), 0);

@@ -28,7 +28,7 @@
 //! [`Effects::send`] and [`Effects::output`] are *promises*: they leave the node only after every record
 //! that was persisted before them, in this step or an earlier one, is durable. A vote that leaves
 //! before it is on disk lets a restarted node vote twice; with this order it cannot be written by
-//! accident. [`Effects::send_before_sync`] and [`Effects::output_before_sync`] are the exception, named so that they
+//! accident. [`Effects::send_before_sync`] and [`Effects::output_before_sync`] wait for nothing, and are named so that they
 //! can be searched for; they are right only for what claims nothing about the sender's disk.
 //!
 //! A replicated log need not delay an answer for the entries that follow it. Its machine writes them with
@@ -190,7 +190,7 @@ pub enum Checkpoint {
 /// 1. The records of a step become durable together or not at all, and in the order of the steps. The model of a storage
 ///    without such batches calls [`Effects::persist_separately`].
 /// 2. Promises leave in their order, and only once all earlier records are durable. After a failed write, none leaves that
-///    was waiting for it.
+///    was waiting for it. Only an output of [`Effects::output_up_to`] may pass later entries, and the messages that wait for them.
 /// 3. [`Machine::start`] gets the fold of all durable records. Records are deleted only once the
 ///    [checkpoint](Machine::checkpoint) or [compaction](Machine::compact) that replaces them is durable.
 ///

@@ -87,7 +87,7 @@ impl<C: Core> Adapter<C> {
 
     fn after(step: Arc<Step<C>>, fx: &mut Effects<Self>) -> Self {
         let mut effects = step.effects.clone();
-        fx.enclose(&mut effects, |r| r, |m| m, |t| t, |o| o);
+        fx.enclose_transparently(&mut effects, |r| r, |m| m, |t| t, |o| o);
         Adapter(step)
     }
 }

@@ -200,17 +200,23 @@ fn due_when_wrapped(wrap: fn(&mut Effects<Inert>, &mut Effects<Inert>)) -> usize
 }
 
 #[test]
-fn an_enclosed_output_waits_for_the_records_of_the_wrapper() {
+fn a_transparently_enclosed_output_waits_only_for_the_records_of_the_wrapper() {
     let after_a_message = due_when_wrapped(|outer, inner| {
         outer.send(NodeId(3), 0);
-        outer.enclose(inner, |r| r, |m| m, |t| t, |o| o);
+        outer.enclose_transparently(inner, |r| r, |m| m, |t| t, |o| o);
     });
     assert_eq!(after_a_message, 2);
     let after_a_record = due_when_wrapped(|outer, inner| {
         outer.persist(0);
-        outer.enclose(inner, |r| r, |m| m, |t| t, |o| o);
+        outer.enclose_transparently(inner, |r| r, |m| m, |t| t, |o| o);
     });
     assert_eq!(after_a_record, 0);
+}
+
+#[test]
+fn an_enclosed_output_waits_for_all_records() {
+    let due = due_when_wrapped(|outer, inner| outer.enclose(inner, |r| r, |m| m, |t| t, |o| o));
+    assert_eq!(due, 0);
 }
 
 #[test]

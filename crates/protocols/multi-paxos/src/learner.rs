@@ -17,6 +17,9 @@ impl<S: StateMachine> MultiPaxos<S> {
     }
 
     /// Executes the chosen slots in order, a bounded number in each step.
+    ///
+    /// An output relies on this member's vote for its slot, but not on the `chosen` of a later record. A member that has
+    /// lost that number learns it again from a leader.
     pub(crate) fn execute(&mut self, fx: &mut Effects<Self>) {
         let last = self.chosen.min(self.executed.plus(batch::APPLIED_MAX));
         let due = self.slots.after(self.executed);

@@ -186,7 +186,7 @@ impl<M: Machine> Views<M> {
     /// Takes over the effects of the protocol's machine.
     fn adopt(&self, inner: Effects<M>, fx: &mut Effects<Self>) {
         let view = self.view.number;
-        fx.enclose(
+        fx.enclose_transparently(
             &mut names::effects(&self.view, inner),
             Record::Part,
             |message| Message::Part { view, message },

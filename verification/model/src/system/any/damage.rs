@@ -197,7 +197,7 @@ fn end_step(
         // The machine has no outline of the state between two batches.
         Some([record.clone(), written(batch, None)])
     });
-    fx.enclose(own, identity, identity, identity, identity);
+    fx.enclose_transparently(own, identity, identity, identity, identity);
     if !records.is_empty() {
         fx.persist(written(records[start..].to_vec(), rules.outline(machine)));
     }

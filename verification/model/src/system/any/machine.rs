@@ -146,7 +146,7 @@ fn finish<M: Machine>(
     own: &mut Effects<M>,
     fx: &mut Effects<AnyMachine>,
 ) -> AnyMachine {
-    fx.enclose(own, record::<M>, message::<M>, AnyTimer::new, AnyValue::new);
+    fx.enclose_transparently(own, record::<M>, message::<M>, AnyTimer::new, AnyValue::new);
     AnyMachine(AnyValue::new(machine))
 }
 
