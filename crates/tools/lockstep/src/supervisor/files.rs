@@ -17,6 +17,9 @@ use std::path::{Path, PathBuf};
 /// The time of a sync on a healthy disk.
 const SYNC_TIME: Range<Time> = 200 * MICROSECOND..2_000 * MICROSECOND;
 
+/// The type that `statfs` reports, which is that of ext4. Programs must not behave differently because the files are on a tmpfs.
+const FILE_SYSTEM: u64 = 0xef53;
+
 /// The calls that read or change the file of their first argument.
 #[rustfmt::skip]
 const DESCRIPTOR_CALLS: [i64; 12] = [
@@ -59,6 +62,20 @@ impl OpenFile {
         let end = range.end.min(limit);
         let bytes = blocks(end).saturating_sub(blocks(hole)) * BLOCK_BYTES;
         Ok((range.start..end, bytes))
+    }
+
+    /// Makes the holes in `range` occupy space, so that cutting them off returns it.
+    fn fill_holes(&self, mut range: Range<u64>) -> Result<()> {
+        let file = File::open(self.path())?;
+        while let Ok(hole) = seek(&file, SeekFrom::Hole(range.start))
+            && hole < range.end
+        {
+            let data = seek(&file, SeekFrom::Data(hole)).unwrap_or(range.end);
+            range.start = data.min(range.end);
+            let zeros = vec![0; (range.start - hole) as usize];
+            self.file.write_all_at(&zeros, hole)?;
+        }
+        Ok(())
     }
 
     /// Whether this is a program's log. No fault of the disk hits that, because it must explain the fault.
@@ -386,10 +403,9 @@ impl World<'_> {
             if self.thread().has_ended {
                 return Ok(Action::Pass);
             }
-            if self.host().device.free_bytes.is_some() {
-                let zeros = vec![0; (end - size) as usize];
-                file.file.write_all_at(&zeros, size)?;
-            }
+        }
+        if mode == 0 && self.host().device.free_bytes.is_some() {
+            file.fill_holes(offset..end)?;
         }
         Ok(Action::Return(0))
     }
@@ -437,8 +453,8 @@ impl World<'_> {
     pub(super) fn free_space(&mut self, call: &Call) -> Result<Action> {
         let (result, output) = (call.execute()?, call.entry.arguments[1]);
         let [size, free] = self.host().device.space().map(|it| it / BLOCK_BYTES);
-        // The fields of `statfs` from the block size to the number of free inodes.
-        let fields = [BLOCK_BYTES, size, free, free, 1 << 20, 1 << 20];
-        self.fill(if result == 0 { output + 8 } else { 0 }, &fields, result)
+        // The fields of `statfs` from the type to the number of free inodes.
+        let fields = [FILE_SYSTEM, BLOCK_BYTES, size, free, free, 1 << 20, 1 << 20];
+        self.fill(if result == 0 { output } else { 0 }, &fields, result)
     }
 }
