@@ -6,11 +6,13 @@
 
 mod faults;
 mod freeing;
+mod zeros;
 
 pub use faults::{DiskError, Faults};
 
 use crate::log::LogId;
 use crate::pace::Pace;
+use crate::scan::Scan;
 use crate::space::Space;
 use crate::tail;
 use freeing::Freeing;
@@ -22,8 +24,10 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
+use zeros::Zeros;
 
 /// How much is read and written at once when a file is written anew.
 const REWRITE_BYTES: usize = 1 << 20;
@@ -71,10 +75,14 @@ struct State {
     failure: Mutex<Option<Failure>>,
     /// While recovering: how much of each file is known to be acknowledged.
     acknowledged: HashMap<PathBuf, u64>,
+    /// Where the zeros begin that a crash has left in a file. They are hidden from the engine, which would warn of a broken write.
+    zeros_from: Mutex<HashMap<PathBuf, u64>>,
     refused: Mutex<Option<RefusedCut>>,
     /// The open files by their numbers.
     opened: Mutex<BTreeMap<u64, Opened>>,
     freeing: Freeing,
+    /// Whether rounds are followed by [`zeros`].
+    writes_zeros: AtomicBool,
 }
 
 #[derive(Clone, Debug)]
@@ -123,13 +131,13 @@ fn copy(error: &io::Error) -> io::Error {
 pub(crate) struct LogFiles(Arc<State>);
 
 impl LogFiles {
-    /// `acknowledged` says how much of each file recovery has to leave alone.
+    /// `scan` says how much of each file recovery has to leave alone.
     pub(crate) fn new(
         disk: Disk,
         id: LogId,
         space: Arc<Space>,
         pace: Pace,
-        acknowledged: HashMap<PathBuf, u64>,
+        scan: &Scan,
     ) -> LogFiles {
         LogFiles(Arc::new(State {
             id,
@@ -137,11 +145,26 @@ impl LogFiles {
             space,
             pace,
             failure: Mutex::default(),
-            acknowledged,
+            acknowledged: scan.acknowledged.clone(),
+            zeros_from: Mutex::new(scan.zeros_from.clone()),
             refused: Mutex::default(),
             opened: Mutex::default(),
             freeing: Freeing::default(),
+            writes_zeros: AtomicBool::new(false),
         }))
+    }
+
+    /// Writes [`zeros`] ahead from now on, if they pay off in `dir`. The log must have its id, because a long file without
+    /// one counts as damage.
+    pub(crate) fn start_zeroing(&self, dir: &Path) {
+        // Injected faults must meet the zeros on any file system.
+        let is_on = self.0.faults.is_some() || zeros::pay_off_in(dir);
+        self.0.writes_zeros.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Makes the next round cut off the zeros.
+    pub(crate) fn stop_zeroing(&self) {
+        self.0.writes_zeros.store(false, Ordering::Relaxed);
     }
 
     /// Writes what a file holds after `from` once more, and syncs it: after a failed sync the kernel shows bytes
@@ -281,11 +304,17 @@ impl FileSystem for LogFiles {
     }
 
     fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<Cursor> {
-        Ok(Cursor { handle, at: 0 })
+        Ok(Cursor::new(handle))
     }
 
     fn new_writer(&self, handle: Arc<LogFile>) -> io::Result<Cursor> {
-        Ok(Cursor { handle, at: 0 })
+        let zeros_from = self.0.zeros_from.lock().remove(&handle.path);
+        if let Some(length) = zeros_from
+            && length < handle.file.metadata()?.len()
+        {
+            handle.set_len(length)?;
+        }
+        Ok(Cursor::new(handle))
     }
 }
 
@@ -308,17 +337,10 @@ impl LogFile {
         Ok(())
     }
 
-    /// Whether the round at `offset` is damaged, and not torn.
-    fn was_written_from(&self, offset: u64) -> io::Result<bool> {
+    fn read_from(&self, offset: u64) -> io::Result<Vec<u8>> {
         let mut rest = vec![0; self.file.metadata()?.len().saturating_sub(offset) as usize];
         self.file.read_exact_at(&mut rest, offset)?;
-        let number = tail::file_number(&self.path).unwrap_or_default();
-        Ok(tail::was_written(
-            self.state.id,
-            number,
-            offset as usize,
-            &rest,
-        ))
+        Ok(rest)
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<usize> {
@@ -329,10 +351,9 @@ impl LogFile {
     fn write_once(&self, at: u64, bytes: &[u8]) -> io::Result<usize> {
         if let Some(faults) = &self.state.faults {
             let end = at + bytes.len() as u64;
-            let growth = end.saturating_sub(self.file.metadata()?.len());
-            if let Some((prefix, error)) = faults.before_write(&self.path, at..end, growth) {
-                self.file
-                    .write_all_at(&bytes[..prefix.min(bytes.len())], at)?;
+            let length = self.file.metadata()?.len();
+            if let Some((prefix, error)) = faults.before_write(&self.path, at..end, length) {
+                self.file.write_all_at(&bytes[..prefix], at)?;
                 return Err(error);
             }
         }
@@ -345,14 +366,18 @@ impl Handle for LogFile {
     fn truncate(&self, offset: usize) -> io::Result<()> {
         let offset = offset as u64;
         let acknowledged = self.state.acknowledged.get(&self.path);
-        if acknowledged.is_some_and(|bytes| offset < *bytes) || self.was_written_from(offset)? {
+        let rest = self.read_from(offset)?;
+        let number = tail::file_number(&self.path).unwrap_or_default();
+        if acknowledged.is_some_and(|bytes| offset < *bytes)
+            || tail::was_written(self.state.id, number, offset as usize, &rest)
+        {
             self.state.refused.lock().get_or_insert(RefusedCut {
                 file: self.path.clone(),
                 offset,
             });
             return Err(io::Error::other("acknowledged records would be cut off"));
         }
-        let bytes = self.file.metadata()?.len().saturating_sub(offset);
+        let bytes = tail::length_without_zeros(&rest);
         if bytes > 0 {
             tracing::warn!(file = %self.path.display(), offset, bytes, "discarding an incomplete write at the end of the log");
         }
@@ -360,7 +385,8 @@ impl Handle for LogFile {
     }
 
     fn file_size(&self) -> io::Result<usize> {
-        let bytes = self.file.metadata()?.len();
+        let zeros_from = self.state.zeros_from.lock().get(&self.path).copied();
+        let bytes = (self.file.metadata()?.len()).min(zeros_from.unwrap_or(u64::MAX));
         usize::try_from(bytes).map_err(io::Error::other)
     }
 
@@ -370,7 +396,7 @@ impl Handle for LogFile {
         let began = Instant::now();
         let synced = self.state.attempt("syncing", || {
             if let Some(faults) = &self.state.faults {
-                faults.before_sync(&self.path, self.file.metadata()?.len())?;
+                faults.before_sync(&self.path)?;
             }
             self.file.sync_data()
         });
@@ -389,6 +415,17 @@ impl Handle for LogFile {
 pub(crate) struct Cursor {
     handle: Arc<LogFile>,
     at: u64,
+    zeros: Zeros,
+}
+
+impl Cursor {
+    fn new(handle: Arc<LogFile>) -> Cursor {
+        Cursor {
+            handle,
+            at: 0,
+            zeros: Zeros::default(),
+        }
+    }
 }
 
 impl Read for Cursor {
@@ -401,8 +438,14 @@ impl Read for Cursor {
 
 impl Write for Cursor {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.handle.write(self.at, bytes)?;
+        let (file, start) = (&self.handle, self.at);
+        let written = file.write(start, bytes)?;
         self.at += written as u64;
+        if !file.state.writes_zeros.load(Ordering::Relaxed) {
+            self.zeros.cut(file, self.at)?;
+        } else if written == bytes.len() {
+            self.zeros.extend(file, start..self.at);
+        }
         Ok(written)
     }
 
@@ -425,13 +468,13 @@ impl Seek for Cursor {
 
 impl WriteExt for Cursor {
     fn truncate(&mut self, offset: usize) -> io::Result<()> {
-        self.at = offset as u64;
+        (self.at, self.zeros) = (offset as u64, Zeros::default());
         self.handle.set_len(self.at)
     }
 
-    /// Files are not allocated ahead: they end where the records end, so that a tail of zeros is
-    /// damage and not a habit.
-    fn allocate(&mut self, _offset: usize, _size: usize) -> io::Result<()> {
+    /// Allocates nothing, but limits the zeros: the engine cuts a file only if it believes that file to be longer than its rounds.
+    fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
+        self.zeros.allocate((offset + size) as u64);
         Ok(())
     }
 }

@@ -60,7 +60,7 @@
 //! `scan.rs` what a crash may have taken, `listing.rs` the frames of damaged files, `directory.rs` lock and identity,
 //! `end.rs` the known end of the log, in a file of `hint.rs`,
 //! `space.rs` what is left on the disk, `room.rs` the part of it that housekeeping needs,
-//! `pace.rs` how slow it is, `disk/` the files and their fsync, real or failing on
+//! `pace.rs` how slow it is, `disk/` the files, the zeros ahead of their last round and their fsync, real or failing on
 //! purpose. `tail.rs`, `survey.rs`, `salvage.rs`, `pieces.rs` and `damage.rs` deal with damage. [`lsm`] is for stores that keep their state in fjall.
 
 mod damage;
@@ -106,4 +106,6 @@ pub use room::{Claim, Room};
 pub use space::Shortage;
 #[doc(hidden)]
 pub use survey::{is_unreadable, read_leniently};
+#[doc(hidden)]
+pub use tail::without_zeros_ahead;
 pub use unused::Move;

@@ -131,8 +131,7 @@ impl RecordLog {
         let space = Space::new(dir, options.spare_bytes, disk.faults.clone());
         let space = Arc::new(space);
         let pace = Pace::new(dir.to_owned(), options.slow_sync);
-        let acknowledged = scan.acknowledged.clone();
-        let files = LogFiles::new(disk, id, Arc::clone(&space), pace, acknowledged);
+        let files = LogFiles::new(disk, id, Arc::clone(&space), pace, &scan);
         let engine = open_engine(&directory, &options, &files)?;
         let recovered = check_recovery(&engine, &mut scan, &directory)?;
         for (path, from) in scan.unsynced() {
@@ -176,6 +175,9 @@ impl RecordLog {
             .write_first_round()
             .map_err(|error| io_error(dir, "writing", &error))?;
         shared.space.set_waits_for_space(waits_for_space);
+        if shared.options.sync {
+            shared.files.start_zeroing(&shared.directory.segments());
+        }
         let writer = std::thread::Builder::new()
             .name("record-log".to_owned())
             .spawn(move || writer.run())

@@ -35,7 +35,7 @@ use crate::frame::{self, Header};
 use crate::log::{LogId, OWN_GROUP};
 use crate::retention::{Marks, Progress, Segment};
 use crate::search::{Found, Search};
-use crate::{GroupId, OpenError};
+use crate::{GroupId, OpenError, tail};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -50,6 +50,8 @@ pub(crate) struct Scan {
     files: Vec<PathBuf>,
     /// How much of each file was acknowledged: everything before the last round, and that round too if `log-end` names it.
     pub(crate) acknowledged: HashMap<PathBuf, u64>,
+    /// The files that have zeros after their last round, each with its length without them.
+    pub(crate) zeros_from: HashMap<PathBuf, u64>,
     /// The last acknowledged batch of each group.
     pub(crate) batches: BTreeMap<u64, u64>,
     /// The last batch of each group in the last round.
@@ -161,7 +163,10 @@ impl Scanner {
         };
         let mut at = 0;
         let unread = |error| OpenError::io("reading", path)(error);
-        let mut search = Search::new(fs::File::open(path).map_err(unread)?, id);
+        let file = fs::File::open(path).map_err(unread)?;
+        let mut search = Search::new(&file, id);
+        // The first frame of the file's last round.
+        let mut first_frame = None;
         while let Some(found) = search.next_frame().map_err(unread)? {
             let Found {
                 offset,
@@ -180,8 +185,17 @@ impl Scanner {
             }
             at = offset + bytes.len();
             self.end = Some((path.to_owned(), at as u64));
+            if header.position == 0 {
+                first_frame = Some(offset..at);
+            }
         }
-        segment.bytes = search.bytes_read() as u64;
+        if let Some(frame) = first_frame
+            && let Some(start) = tail::start_of_zeros(&file, frame).map_err(unread)?
+        {
+            self.found.zeros_from.insert(path.to_owned(), start);
+        }
+        // Recovery cuts off the zeros and the torn write that may follow the last frame.
+        segment.bytes = at as u64;
         if segment.first_round > 0 {
             self.found.segments.push(segment);
         }
@@ -285,7 +299,7 @@ pub(crate) fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, OpenError> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).map_err(OpenError::io("reading", dir))? {
         let path = entry.map_err(OpenError::io("reading", dir))?.path();
-        if let Some(number) = crate::tail::file_number(&path) {
+        if let Some(number) = tail::file_number(&path) {
             found.push((number, path));
         }
     }

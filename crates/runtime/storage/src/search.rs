@@ -37,11 +37,6 @@ impl<R: Read> Search<R> {
         }
     }
 
-    /// The bytes that were read: those of the whole file once there are no more frames.
-    pub(crate) fn bytes_read(&self) -> usize {
-        self.passed + self.window.len()
-    }
-
     /// Skips damage and the engine's own bytes, up to the next intact frame.
     pub(crate) fn next_frame(&mut self) -> io::Result<Option<Found<'_>>> {
         while self.has(HEADER_BYTES)? {
@@ -117,7 +112,6 @@ mod tests {
                 );
             }
             assert!(search.next_frame().unwrap().is_none());
-            assert_eq!(search.bytes_read(), file.len());
         }
     }
 }

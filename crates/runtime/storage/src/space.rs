@@ -18,9 +18,10 @@ use crate::{Faults, GroupId};
 use parking_lot::Mutex;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
@@ -46,6 +47,9 @@ const RESERVED_PART: u64 = 4;
 /// The free space is also measured whenever the log has written the spare bytes divided by this.
 const UNMEASURED_PART: u64 = 16;
 
+/// A disk has plenty of space if it is at least this far from a shortage.
+const PLENTY_BYTES: u64 = 16 << 20;
+
 /// A disk that is nearly full: client writes should be refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortage {
@@ -64,6 +68,8 @@ pub(crate) struct Space {
     spare_bytes: u64,
     /// As last seen.
     shortage: Mutex<Option<Shortage>>,
+    /// The free space below which the last measurement would have found a shortage.
+    needed_bytes: AtomicU64,
     /// Whether the disk was filling up when last looked at.
     is_filling: AtomicBool,
     reserve: Mutex<Reserve>,
@@ -88,6 +94,7 @@ impl Space {
             spare_bytes: spare_bytes.min(disk_bytes(dir) / LARGEST_PART),
             faults,
             shortage: Mutex::default(),
+            needed_bytes: AtomicU64::new(0),
             is_filling: AtomicBool::new(false),
             reserve: Mutex::default(),
             waits_for_space: AtomicBool::new(false),
@@ -95,7 +102,7 @@ impl Space {
             watcher: OnceLock::new(),
         };
         if space.spare_bytes > 0 {
-            space.reserve.lock().open(dir);
+            space.reserve.lock().open(dir, space.faults.is_some());
             space.look(&|_| 0);
         }
         space
@@ -104,6 +111,15 @@ impl Space {
     /// The shortage, if there was one when last looked.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         *self.shortage.lock()
+    }
+
+    /// Whether space can be used for something optional. An incomplete reserve forbids that, because it is the only sign of an
+    /// exhausted quota.
+    pub(crate) fn has_plenty(&self) -> bool {
+        let needed_bytes = self.needed_bytes.load(Ordering::Relaxed);
+        let is_plenty = |free: u64| free.saturating_sub(needed_bytes) >= PLENTY_BYTES;
+        self.reserve.lock().missing(self.reserved_bytes()) == 0
+            && self.ask_free_bytes().is_some_and(is_plenty)
     }
 
     /// Whether writes on a full disk wait until there is space; otherwise they fail after a second.
@@ -136,6 +152,7 @@ impl Space {
         };
         let needed_bytes = (self.spare_bytes + missing).saturating_add(room_bytes);
         self.rooms.record(free, needed_bytes);
+        self.needed_bytes.store(needed_bytes, Ordering::Relaxed);
         let shortage = Shortage {
             free_bytes: free,
             needed_bytes,
@@ -210,13 +227,19 @@ impl Space {
 }
 
 impl Reserve {
-    /// Takes over the reserve of an earlier start. It is a help: a log without one works as well.
-    fn open(&mut self, dir: &Path) {
+    /// Takes over the reserve of an earlier start. A log also works without one.
+    ///
+    /// Only the blocks that the file occupies count, because a copy of the directory may have turned them into holes. A reserve
+    /// that [`Faults`] has simulated never has any blocks.
+    fn open(&mut self, dir: &Path, is_simulated: bool) {
         let mut options = File::options();
         let options = options.read(true).write(true).create(true).truncate(false);
         match options.open(dir.join("reserve")) {
             Ok(file) => {
-                self.bytes = file.metadata().map_or(0, |metadata| metadata.len());
+                self.bytes = file.metadata().map_or(0, |metadata| match is_simulated {
+                    true => metadata.len(),
+                    false => metadata.len().min(metadata.blocks() * 512),
+                });
                 self.file = Some(file);
             }
             Err(error) => {

@@ -18,6 +18,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+/// The byte that stands for the contents of a sector that cannot be read.
+const UNREADABLE: u8 = 0xff;
+
 /// Reads a whole file. Sectors that the disk cannot read become bytes that no checksum accepts.
 ///
 /// # Errors
@@ -66,7 +69,7 @@ fn read_part(file: &File, offset: usize, length: usize) -> io::Result<Read> {
     for part in tail::sectors(offset, length) {
         let (at, sector) = ((offset + part.start) as u64, &mut bytes[part.clone()]);
         if file.read_exact_at(sector, at).is_err() {
-            sector.fill(0xff);
+            sector.fill(UNREADABLE);
             unreadable_to = part.end;
         }
     }
@@ -260,6 +263,10 @@ fn find_end(files: &Files, frames: &[Listed], durable: u64) -> io::Result<End> {
             0 => tail::end_of_round(&file, first.offset, first.bytes as usize),
             _ => Some(0),
         };
+        // A bad sector among the zeros ahead of the last round hides nothing.
+        if end.is_some_and(|end| tail::is_unused(end, &file[end..], UNREADABLE)) && later == 0 {
+            continue;
+        }
         // An unreadable sector after the next round may hold further ones, with the headers that would say so.
         let next = end.map_or(first.offset, |end| {
             end + tail::length_of_round(&file[end..])

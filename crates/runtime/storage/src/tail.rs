@@ -1,6 +1,6 @@
 //! Tells a torn last round from a damaged one, when nothing says whether that round was synced.
 //!
-//! Files are never allocated ahead. So an interrupted write leaves a file that ends early, or sectors that still read as
+//! A round is appended, or overwrites zeros. So an interrupted write leaves a file that ends early, or sectors that still read as
 //! zeros. A round of full length without such a sector was written completely, and has changed since. etcd's
 //! `isTornEntry` makes the same distinction.
 //!
@@ -21,16 +21,25 @@
 
 use crate::listing;
 use crate::log::LogId;
-use std::ops::Range;
+use std::fs::File;
+use std::io;
+use std::ops::{Range, RangeInclusive};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The length of the header with which the engine begins a file.
 pub(crate) const FILE_HEADER_BYTES: usize = 69;
 
+/// The most zeros that are written after a round.
+pub(crate) const AHEAD_BYTES: u64 = 256 << 10;
+
 const ROUND_HEADER_BYTES: usize = 16;
 
+/// A round ends with a checksum, so up to this many of the zeros at the end of a file may belong to its last round.
+const CHECKSUM_BYTES: usize = 4;
+
 /// The smallest unit that a disk writes whole or not at all.
-const SECTOR_BYTES: usize = 512;
+pub(crate) const SECTOR_BYTES: usize = 512;
 
 /// The polynomial of CRC-32, with the lowest bit first.
 const POLYNOMIAL: u32 = 0xedb8_8320;
@@ -52,13 +61,65 @@ fn number_at(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?)).ok()
 }
 
-/// Where the round ends whose first frame has `frame_bytes` and begins at `frame_offset` of `file`.
-pub(crate) fn end_of_round(file: &[u8], frame_offset: usize, frame_bytes: usize) -> Option<usize> {
+/// The length of `bytes` without the zeros at their end.
+pub(crate) fn length_without_zeros(bytes: &[u8]) -> usize {
+    bytes.iter().rposition(|it| *it != 0).map_or(0, |at| at + 1)
+}
+
+/// The places at which a round can end if only zeros follow it in `bytes`.
+fn last_ends(bytes: &[u8]) -> RangeInclusive<usize> {
+    let shortest = length_without_zeros(bytes);
+    shortest..=bytes.len().min(shortest + CHECKSUM_BYTES)
+}
+
+/// A file of the log up to the end of its last round. Tests that damage or measure a file use this, because the newest file may
+/// continue with zeros.
+pub fn without_zeros_ahead(file: &[u8]) -> &[u8] {
+    let (ends, mut end) = (last_ends(file), FILE_HEADER_BYTES);
+    while let Some(length @ 1..) = file.get(end..).map(length_of_round) {
+        end += length;
+    }
+    // The lengths in a damaged file may lead anywhere.
+    &file[..end.clamp(*ends.start(), *ends.end())]
+}
+
+/// Whether no round follows in `tail`, which begins at `offset` of a file: it has only zeros and sectors that consist of the byte
+/// `unreadable`, and none of those is where the next round would begin.
+pub(crate) fn is_unused(offset: usize, tail: &[u8], unreadable: u8) -> bool {
+    let is_filled = |part: &Range<usize>, byte| tail[part.clone()].iter().all(|it| *it == byte);
+    tail.starts_with(&[0; ROUND_HEADER_BYTES])
+        && sectors(offset, tail.len()).all(|it| is_filled(&it, 0) || is_filled(&it, unreadable))
+}
+
+/// Where the round begins whose first frame has `frame_bytes` and begins at `frame_offset`.
+fn start_of_round(frame_offset: usize, frame_bytes: usize) -> Option<usize> {
     // The frame follows a protobuf tag, and its length in groups of seven bits.
     let prefix = 1 + (frame_bytes.ilog2() as usize / 7 + 1);
-    let start = frame_offset.checked_sub(ROUND_HEADER_BYTES + prefix)?;
+    frame_offset.checked_sub(ROUND_HEADER_BYTES + prefix)
+}
+
+/// Where the round ends whose first frame has `frame_bytes` and begins at `frame_offset` of `file`.
+pub(crate) fn end_of_round(file: &[u8], frame_offset: usize, frame_bytes: usize) -> Option<usize> {
+    let start = start_of_round(frame_offset, frame_bytes)?;
     let end = start.checked_add(number_at(file, start)? >> 8)?;
-    (frame_offset + frame_bytes < end && end <= file.len()).then_some(end)
+    (frame_offset + frame_bytes < end && end <= *last_ends(file).end()).then_some(end)
+}
+
+/// Where the zeros begin, if they fill `file` after the round whose first frame is at `frame`.
+pub(crate) fn start_of_zeros(file: &File, frame: Range<usize>) -> io::Result<Option<u64>> {
+    let Some(start) = start_of_round(frame.start, frame.len()) else {
+        return Ok(None);
+    };
+    let mut header = [0; 8];
+    file.read_exact_at(&mut header, start as u64)?;
+    let end = start as u64 + (u64::from_be_bytes(header) >> 8);
+    let rest_bytes = file.metadata()?.len().saturating_sub(end);
+    if !(1..=AHEAD_BYTES).contains(&rest_bytes) {
+        return Ok(None);
+    }
+    let mut rest = vec![0; rest_bytes as usize];
+    file.read_exact_at(&mut rest, end)?;
+    Ok((length_without_zeros(&rest) == 0).then_some(end))
 }
 
 /// The length of the round with which `tail` begins; 0 if its header is missing or names more bytes than there are.
@@ -76,15 +137,15 @@ pub(crate) fn was_written(id: LogId, number: u64, offset: usize, tail: &[u8]) ->
     let Some(tail) = tail else {
         return false;
     };
-    let length = match intact_index(number, tail) {
-        Some(_) => tail.len(),
-        None => number_at(tail, 0).unwrap_or(0) >> 8,
-    };
+    let written = length_without_zeros(tail);
+    let length = last_ends(tail)
+        .find(|end| intact_index(number, &tail[..*end]).is_some())
+        .unwrap_or(number_at(tail, 0).unwrap_or(0) >> 8);
     let Some(round) = tail.get(..length).filter(|_| length > ROUND_HEADER_BYTES) else {
         return false;
     };
     // A round begins with a few zeros of its own.
-    let parts = sectors(offset, length).filter(|part| part.end > 6 || length < tail.len());
+    let parts = sectors(offset, length).filter(|part| part.end > 6 || length < written);
     let zeros = Vec::from_iter(parts.filter(|part| round[part.clone()].iter().all(|it| *it == 0)));
     let confirms_zeros = |round: &[u8]| {
         let frames = listing::frames(round, id).filter(|frame| frame.is_intact);

@@ -301,6 +301,7 @@ impl Writer {
             self.check_disk()?;
         }
         self.end.record(self.next_round - 1);
+        self.shared.files.stop_zeroing();
         self.write_empty_round()?;
         if self.shared.options.sync {
             self.record_table();

@@ -1,5 +1,6 @@
 //! Disk faults that a test injects while it runs.
 
+use crate::tail::SECTOR_BYTES;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -43,12 +44,40 @@ struct Plan {
     sync_failure: Option<(u64, DiskError)>,
     sync_delay: Duration,
     without_power: bool,
-    /// How much of each file has been synced.
-    synced: BTreeMap<PathBuf, u64>,
+    /// The attempts to write zeros ahead, which do not count as `writes`.
+    zeroings: u64,
+    zeroing_failure: Option<DiskError>,
+    files: BTreeMap<PathBuf, Durability>,
     /// Ranges that a failed sync left in memory only: reads show them, and no later sync writes them.
     dropped: BTreeMap<PathBuf, Vec<Range<u64>>>,
     /// Space that is left; without a limit if `None`.
     free_bytes: Option<u64>,
+}
+
+/// What a power failure can take from one file.
+#[derive(Clone, Debug, Default)]
+struct Durability {
+    /// The records that no sync has covered. All before them are durable, and only zeros follow them.
+    unsynced: Range<u64>,
+    /// The length of the file at its last sync. Up to here, the disk has zeros in the place of the unsynced records.
+    length: u64,
+}
+
+impl Durability {
+    fn truncate(&mut self, length: u64) {
+        self.unsynced = self.unsynced.start.min(length)..self.unsynced.end.min(length);
+        self.length = self.length.min(length);
+    }
+}
+
+/// Where a write of `bytes` to a file of `length` ends if it is interrupted after `prefix` bytes. An append can end anywhere, but a
+/// sector is overwritten whole or not at all.
+fn interrupted(bytes: &Range<u64>, prefix: u64, length: u64) -> u64 {
+    let end = bytes.end.min(bytes.start.saturating_add(prefix));
+    match end < bytes.end.min(length) {
+        true => bytes.start.max(end - end % SECTOR_BYTES as u64),
+        false => end,
+    }
 }
 
 impl Faults {
@@ -57,7 +86,8 @@ impl Faults {
         Faults::default()
     }
 
-    /// The `nth` write from now, from 1, writes `prefix` bytes and fails.
+    /// The `nth` write from now, from 1, writes `prefix` bytes and fails. Where it overwrites the zeros that the log has written
+    /// ahead, it ends with the last whole sector of that prefix. The writes of those zeros are not counted.
     pub fn fail_write(&self, nth: u64, prefix: usize, error: DiskError) {
         let mut plan = self.0.lock();
         plan.write_failure = Some((plan.writes + nth, prefix, error));
@@ -71,11 +101,24 @@ impl Faults {
         plan.sync_failure = Some((plan.syncs + nth, error));
     }
 
+    /// All writes of zeros ahead fail from now on.
+    #[doc(hidden)]
+    pub fn fail_zeroing(&self, error: DiskError) {
+        self.0.lock().zeroing_failure = Some(error);
+    }
+
+    /// The writes of zeros ahead that were tried so far.
+    #[doc(hidden)]
+    pub fn zeroings(&self) -> u64 {
+        self.0.lock().zeroings
+    }
+
     /// Forgets the failures that were planned and did not happen yet.
     pub fn heal(&self) {
         let mut plan = self.0.lock();
         plan.write_failure = None;
         plan.sync_failure = None;
+        plan.zeroing_failure = None;
     }
 
     /// Every sync from now on takes at least `delay`.
@@ -89,7 +132,8 @@ impl Faults {
     }
 
     /// Simulates a power failure. Of the unsynced bytes, in file order, the first `keep` stay and the rest are lost;
-    /// bytes dropped by a failed sync become zeros. All later operations fail.
+    /// bytes dropped by a failed sync become zeros. Sectors that had zeros at the last sync are kept whole, or have zeros
+    /// again. All later operations fail.
     ///
     /// # Errors
     ///
@@ -104,25 +148,26 @@ impl Faults {
                 file.write_all_at(&zeros, range.start)?;
             }
         }
-        for (path, synced) in &plan.synced {
+        for (path, Durability { unsynced, length }) in &plan.files {
             let file = File::options().write(true).open(path)?;
-            let unsynced = file.metadata()?.len().saturating_sub(*synced);
-            let kept = unsynced.min(keep);
-            file.set_len(synced + kept)?;
+            let kept = keep.min(file.metadata()?.len().saturating_sub(unsynced.start));
+            let end = interrupted(unsynced, kept, *length);
+            file.write_all_at(&vec![0; (unsynced.end - end) as usize], end)?;
+            file.set_len((unsynced.start + kept).max(*length))?;
             keep -= kept;
         }
         Ok(())
     }
 
-    /// How many bytes at the end of `file` no sync has covered.
+    /// How many bytes at the end of the records in `file` no sync has covered. Zeros may follow them.
     ///
     /// # Errors
     ///
     /// If the file is not there.
     pub fn unsynced_bytes(&self, file: &Path) -> io::Result<u64> {
-        let bytes = file.metadata()?.len();
-        let synced = self.0.lock().synced.get(file).copied();
-        Ok(bytes.saturating_sub(synced.unwrap_or(bytes)))
+        file.metadata()?;
+        let known = self.0.lock().files.get(file).cloned().unwrap_or_default();
+        Ok(known.unsynced.end - known.unsynced.start)
     }
 
     /// Writes tried so far.
@@ -152,35 +197,39 @@ impl Faults {
     /// last one has written, on the disk or not.
     pub(super) fn opened(&self, path: &Path, bytes: u64) {
         let mut plan = self.0.lock();
-        let synced = plan.synced.entry(path.to_owned()).or_insert(bytes);
-        *synced = bytes.min(*synced);
+        let file = plan.files.entry(path.to_owned()).or_insert(Durability {
+            unsynced: bytes..bytes,
+            length: bytes,
+        });
+        file.truncate(bytes);
     }
 
     pub(super) fn truncated(&self, path: &Path, bytes: u64) {
         let mut plan = self.0.lock();
-        if let Some(synced) = plan.synced.get_mut(path) {
-            *synced = bytes.min(*synced);
+        if let Some(file) = plan.files.get_mut(path) {
+            file.truncate(bytes);
         }
         plan.cover(path, bytes..u64::MAX);
     }
 
     pub(super) fn deleted(&self, path: &Path) {
         let mut plan = self.0.lock();
-        plan.synced.remove(path);
+        plan.files.remove(path);
         plan.dropped.remove(path);
     }
 
     pub(super) fn synced(&self, path: &Path, bytes: u64) {
-        self.0.lock().synced.insert(path.to_owned(), bytes);
+        if let Some(file) = self.0.lock().files.get_mut(path) {
+            (file.unsynced.start, file.length) = (file.unsynced.end, bytes);
+        }
     }
 
-    /// If the write of `bytes`, of which `growth` are beyond the file's end, is to fail: how much of it reaches the
-    /// file, and the error.
+    /// If the write of `bytes` to a file of `length` is to fail: how much of it reaches the file, and the error.
     pub(super) fn before_write(
         &self,
         path: &Path,
         bytes: Range<u64>,
-        growth: u64,
+        length: u64,
     ) -> Option<(usize, io::Error)> {
         let mut plan = self.0.lock();
         if plan.without_power {
@@ -190,13 +239,25 @@ impl Faults {
         if let Some((nth, prefix, error)) = plan.write_failure
             && nth == plan.writes
         {
-            return Some((prefix, error.into_io()));
+            let end = interrupted(&bytes, prefix as u64, length);
+            plan.wrote(path, end);
+            return Some(((end - bytes.start) as usize, error.into_io()));
         }
-        if !plan.take(growth) {
+        if !plan.take(bytes.end.saturating_sub(length)) {
             return Some((0, DiskError::NoSpace.into_io()));
         }
+        plan.wrote(path, bytes.end);
         plan.cover(path, bytes);
         None
+    }
+
+    /// Before so many `bytes` of zeros are appended to a file.
+    pub(super) fn before_zeroing(&self, bytes: u64) -> io::Result<()> {
+        let mut plan = self.0.lock();
+        plan.zeroings += 1;
+        let failure = (plan.without_power.then_some(DiskError::Io)).or(plan.zeroing_failure);
+        let failure = failure.or_else(|| (!plan.take(bytes)).then_some(DiskError::NoSpace));
+        failure.map_or(Ok(()), |error| Err(error.into_io()))
     }
 
     /// Space that is left, if it has a limit.
@@ -214,8 +275,7 @@ impl Faults {
         plan.free_bytes = plan.free_bytes.map(|free| free + bytes);
     }
 
-    /// Before the sync of a file that is `bytes` long.
-    pub(super) fn before_sync(&self, path: &Path, bytes: u64) -> io::Result<()> {
+    pub(super) fn before_sync(&self, path: &Path) -> io::Result<()> {
         let delay = {
             let mut plan = self.0.lock();
             if plan.without_power {
@@ -225,9 +285,9 @@ impl Faults {
             if let Some((nth, error)) = plan.sync_failure
                 && nth == plan.syncs
             {
-                let synced = plan.synced.get(path).copied().unwrap_or(0);
+                let unsynced = plan.files.get(path).map(|file| file.unsynced.clone());
                 let dropped = plan.dropped.entry(path.to_owned()).or_default();
-                dropped.push(synced..bytes);
+                dropped.extend(unsynced);
                 return Err(error.into_io());
             }
             plan.sync_delay
@@ -248,6 +308,13 @@ impl Plan {
         let left = free.checked_sub(bytes);
         *free = left.unwrap_or(*free);
         left.is_some()
+    }
+
+    /// The records of a file now reach at least to `end`.
+    fn wrote(&mut self, path: &Path, end: u64) {
+        if let Some(file) = self.files.get_mut(path) {
+            file.unsynced.end = file.unsynced.end.max(end);
+        }
     }
 
     /// These bytes of a file were written again, or are gone: the next sync is about them.

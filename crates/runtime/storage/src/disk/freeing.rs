@@ -2,7 +2,7 @@
 //!
 //! Closing a deleted file of 64 MiB frees all its blocks at once, and ext4 delays every sync on that disk for up to 200 ms
 //! meanwhile. Shortening the file by a mebibyte at a time causes no such delay. Files are not reused instead, because recovery
-//! relies on a file ending where its records end.
+//! relies on only zeros following the records of a file.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;

@@ -30,7 +30,7 @@ fn a_torn_last_write_is_kept_whole_or_dropped() {
     let acknowledged = batches.len();
     batches.push(last);
 
-    let length = segment.metadata().unwrap().len();
+    let length = end_of_rounds(&segment);
     let mut whole = 0;
     for keep in cuts(unsynced) {
         let copied = tempfile::tempdir().unwrap();

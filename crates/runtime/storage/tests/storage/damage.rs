@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quorate_storage::HintFile;
-use quorate_storage::{Faults, OpenError, Options};
+use quorate_storage::{Faults, OpenError, Options, without_zeros_ahead};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub(crate) fn position_of(dir: &Path, batch: &Batch) -> usize {
 /// Flips one bit at a time: in each record and in every seventh byte, or in every byte in `.ci/release`. Returns for each
 /// byte whether a flip made the log be refused. A log that opens holds everything.
 fn refused(dir: &Path, batches: &[Batch]) -> Vec<bool> {
-    let length = newest_segment(dir).metadata().unwrap().len();
+    let length = end_of_rounds(&newest_segment(dir));
     let flip = |byte: u64| {
         let copied = tempfile::tempdir().unwrap();
         copy(dir, copied.path());
@@ -71,7 +71,7 @@ fn a_flipped_bit_anywhere_in_a_closed_log_loses_nothing() {
 }
 
 /// Waits until the idle writer has recorded its last round, and then crashes.
-fn crash_when_idle(probe: Probe, dir: &Path) {
+pub(crate) fn crash_when_idle(probe: Probe, dir: &Path) {
     let end = dir.join("log-end");
     let began = Instant::now();
     while HintFile::read(&end).unwrap().map(|[_, round]| round) != Some(probe.log.rounds()) {
@@ -115,6 +115,7 @@ fn a_log_that_was_cut_short_is_refused() {
         let mut probe = Probe::open_with(temp.path(), options);
         probe.append_all(&batches);
         let acknowledged = std::fs::read(newest_segment(temp.path())).unwrap();
+        let acknowledged = without_zeros_ahead(&acknowledged);
         match is_closed {
             true => probe.log.close().unwrap(),
             false => crash_when_idle(probe, temp.path()),
@@ -126,7 +127,7 @@ fn a_log_that_was_cut_short_is_refused() {
             assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
             assert_eq!(file.metadata().unwrap().len(), length, "changed");
         }
-        std::fs::write(&file, &acknowledged).unwrap();
+        std::fs::write(&file, acknowledged).unwrap();
         assert!(holds(&reopen(temp.path()).unwrap(), &batches));
     }
 }

@@ -47,7 +47,12 @@ fn a_lone_batch_takes_one_write_and_one_sync() {
     };
     let began = std::time::Instant::now();
     let (before, syncs) = (append(), probe.faults.syncs());
+    let zeroings = probe.faults.zeroings();
     let writes = (0..BATCHES).map(|_| append()).max().unwrap() - before;
+    // Each page is also written once with zeros.
+    let zeroings = probe.faults.zeroings() - zeroings;
+    assert!(zeroings < BATCHES / 8, "{zeroings}");
+    let writes = writes - zeroings;
     // The file `log-end` is written by the clock, in two parts.
     let ends = 2 * (1 + began.elapsed().as_millis() as u64 / 100);
     assert!((BATCHES..=BATCHES + ends).contains(&writes), "{writes}");

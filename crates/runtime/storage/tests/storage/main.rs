@@ -14,3 +14,4 @@ mod salvaging;
 mod space;
 mod support;
 mod unrepaired;
+mod zeros;

@@ -73,7 +73,7 @@ fn a_torn_move_leaves_each_record_once() {
     let unsynced = probe.faults.unsynced_bytes(&segment).unwrap();
     drop(probe);
 
-    let length = segment.metadata().unwrap().len();
+    let length = end_of_rounds(&segment);
     for keep in cuts(unsynced) {
         let copied = tempfile::tempdir().unwrap();
         copy(temp.path(), copied.path());

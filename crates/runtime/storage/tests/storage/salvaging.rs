@@ -72,7 +72,7 @@ fn check(log: &RecordLog, batches: &[Batch], context: &str) -> (usize, usize) {
 
 /// Flips a bit in every `step`th byte in turn, and returns the results of [`check`].
 fn flip_each(dir: &Path, batches: &[Batch], step: usize) -> Vec<(usize, usize)> {
-    let length = newest_segment(dir).metadata().unwrap().len();
+    let length = end_of_rounds(&newest_segment(dir));
     let results = (0..length).step_by(step).map(|byte| {
         let copied = tempfile::tempdir().unwrap();
         copy(dir, copied.path());
@@ -112,7 +112,7 @@ fn without_the_table_the_damaged_header_names_the_group_or_all_are_suspected() {
 fn a_torn_write_after_damage_is_no_gap() {
     let temp = tempfile::tempdir().unwrap();
     let (mut probe, batches) = six_rounds(temp.path());
-    let end = newest_segment(temp.path()).metadata().unwrap().len() as usize;
+    let end = end_of_rounds(&newest_segment(temp.path())) as usize;
     probe.append_all(&[batch(2, &"long".repeat(500))]);
     probe.lose_power(0);
     fs::remove_file(temp.path().join("log-end")).unwrap();
@@ -120,7 +120,15 @@ fn a_torn_write_after_damage_is_no_gap() {
     let whole = fs::read(newest_segment(temp.path())).unwrap();
     let mut with_hole = whole.clone();
     with_hole[end.next_multiple_of(512) + 512..][..512].fill(0);
-    for torn in [&whole[..whole.len() - 100], &whole[..end + 100], &with_hole] {
+    let last = end_of_rounds(&newest_segment(temp.path())) as usize;
+    let mut without_end = whole.clone();
+    without_end[(last - 100) / 512 * 512..].fill(0);
+    for torn in [
+        &whole[..last - 100],
+        &whole[..end + 100],
+        &with_hole,
+        &without_end,
+    ] {
         let copied = tempfile::tempdir().unwrap();
         copy(temp.path(), copied.path());
         fs::write(newest_segment(copied.path()), torn).unwrap();
@@ -167,7 +175,7 @@ fn an_unreadable_end_is_damage_and_may_have_held_batches_of_any_group() {
             probe.lose_power(0);
             fs::remove_file(temp.path().join("log-end")).unwrap();
             let file = newest_segment(temp.path());
-            assert!(host.make_unreadable(&file, file.metadata().unwrap().len() - 1));
+            assert!(host.make_unreadable(&file, end_of_rounds(&file) - 1));
             let log = host.run(|| salvage(temp.path()));
             for (group, batches) in [(1, 2), (2, 1), (3, 1)] {
                 log.suspect(GroupId(group)).unwrap();
@@ -184,7 +192,7 @@ fn a_flipped_bit_beside_zeros_is_damage_and_a_missing_sector_is_torn() {
     let temp = tempfile::tempdir().unwrap();
     let (mut probe, mut batches) = six_rounds(temp.path());
     let file = newest_segment(temp.path());
-    let start = file.metadata().unwrap().len() as usize;
+    let start = end_of_rounds(&file) as usize;
     let mut value = [vec![1; 1100], vec![0; 1100], vec![0; 1100], vec![0; 600]];
     value[2][550] = 4;
     batches.push((2, vec![value.concat()]));
@@ -203,7 +211,8 @@ fn a_flipped_bit_beside_zeros_is_damage_and_a_missing_sector_is_torn() {
         (salvage(copied.path()), copied)
     };
 
-    let around = (start..first).chain(whole.len() - 20..whole.len());
+    let end = end_of_rounds(&file) as usize;
+    let around = (start..first).chain(end - 20..end);
     let within = [first, first + 1650, first + 3800];
     for byte in around.step_by(scaled(5, 1)).chain(within) {
         let (log, _dir) = open(&|bytes| bytes[byte] ^= 1 << (byte % 8));
@@ -211,7 +220,7 @@ fn a_flipped_bit_beside_zeros_is_damage_and_a_missing_sector_is_torn() {
         check(&log, &batches, &format!("byte {byte}"));
     }
     // The second of these sectors has only one bit that is not zero.
-    for byte in [first + 550, first + 2750, whole.len() - 1] {
+    for byte in [first + 550, first + 2750, end - 1] {
         let sector = byte / 512 * 512..whole.len().min(byte / 512 * 512 + 512);
         let (log, _dir) = open(&|bytes| bytes[sector.clone()].fill(0));
         assert_eq!(check(&log, &batches[..6], "torn"), (0, 0), "byte {byte}");
@@ -238,6 +247,7 @@ fn misdirect(dir: &Path, from: usize, to: usize) -> (Probe, Vec<Batch>) {
         found.unwrap()
     };
     let ((_, source, from), (path, mut target, to)) = (find(from), find(to));
+    let source = quorate_storage::without_zeros_ahead(&source);
     let sector = &source[from - 100..source.len().min(from + 412)];
     target[to + 500..][..sector.len()].copy_from_slice(sector);
     fs::write(path, target).unwrap();

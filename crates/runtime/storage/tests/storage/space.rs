@@ -1,7 +1,10 @@
 //! A disk that fills up: clients can be refused before, and writes wait until there is space.
 
 use crate::support::*;
+use quorate_lockstep::{Host, simulate};
 use quorate_storage::{Faults, Options};
+use quorate_test_macros::uses_simulation;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
@@ -84,6 +87,41 @@ fn a_log_opens_on_a_full_disk() {
     probe.append_all(&batches[1..]);
     assert!(holds(&probe.log, &batches));
     probe.log.close().unwrap();
+}
+
+#[uses_simulation]
+#[test]
+fn a_sparse_reserve_is_allocated_again_as_soon_as_there_is_space() {
+    for is_full in [false, true] {
+        simulate(1, || {
+            let (host, temp) = (Host::named("node"), tempfile::tempdir().unwrap());
+            let reserve = temp.path().join("reserve");
+            let occupied = || reserve.metadata().unwrap().blocks() * 512;
+            let open = || {
+                let options = Options {
+                    spare_bytes: 1 << 20,
+                    ..Options::default()
+                };
+                let disk = quorate_storage::Disk::real();
+                quorate_storage::RecordLog::open(temp.path(), options, disk).unwrap()
+            };
+            host.limit_disk(Some(100 << 20));
+            host.run(open).close().unwrap();
+            assert_eq!(occupied(), 256 << 10);
+
+            // `rsync --sparse` leaves such a file.
+            let hole = std::fs::File::create(&reserve).unwrap();
+            hole.set_len(256 << 10).unwrap();
+            host.limit_disk(Some(if is_full { 0 } else { 100 << 20 }));
+            let log = host.run(open);
+            if is_full {
+                assert_eq!(log.shortage().unwrap().needed_bytes, 1280 << 10);
+                host.limit_disk(Some(100 << 20));
+                until("no shortage", || log.shortage().is_none());
+            }
+            assert_eq!(occupied(), 256 << 10);
+        });
+    }
 }
 
 #[test]

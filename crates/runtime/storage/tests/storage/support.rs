@@ -125,6 +125,11 @@ pub(crate) fn newest_segment(dir: &Path) -> PathBuf {
     segments(dir).pop().unwrap()
 }
 
+/// Where the last round of `file` ends. Zeros may follow it.
+pub(crate) fn end_of_rounds(file: &Path) -> u64 {
+    quorate_storage::without_zeros_ahead(&std::fs::read(file).unwrap()).len() as u64
+}
+
 /// The files of the log, oldest first.
 pub(crate) fn segments(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir.join("segments")).unwrap();

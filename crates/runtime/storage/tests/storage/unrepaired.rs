@@ -154,7 +154,7 @@ fn damage_to_the_mark_of_a_repair_does_not_undo_it() {
     let probe = repair(temp.path());
     let file = newest_segment(temp.path());
     // The mark is the last frame, which the checksum and the index of its round follow.
-    let byte = file.metadata().unwrap().len() - 50;
+    let byte = end_of_rounds(&file) - 50;
     drop(probe);
     Faults::flip_bit(&file, byte * 8).unwrap();
     assert!(reopen(temp.path()).is_err());
