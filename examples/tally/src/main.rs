@@ -1,7 +1,7 @@
 //! A whole member with a replicated sum of its own: `tally CONFIG [join | restore]`.
 
 use axum::{Router, extract::Path, http::StatusCode, routing::post};
-use quorate::{GroupId, Index, StateMachine};
+use quorate::{GroupId, Index, RequestError, StateMachine};
 use quorate_server::{Config, Server, Service};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -34,11 +34,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let observed = tally.clone();
     let add = async move |Path(amount)| match tally.apply(amount).await {
         Ok(sum) => Ok(format!("{sum}\n")),
-        // Status 503 invites a retry, which could add the amount twice.
-        Err(error) if error.may_take_effect() => {
-            Err((StatusCode::GATEWAY_TIMEOUT, format!("{error}\n")))
-        }
-        Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))),
+        Err(error) => Err((status(&error), format!("{error}\n"))),
     };
     let service = Service::new("tally").http(Router::new().route("/add/{amount}", post(add)));
     // This matters only on a member with access rules.
@@ -47,4 +43,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         metrics.gauge("tally_voters", "Members that vote", observed.voters().len());
     }));
     Ok(server.run().await?)
+}
+
+pub fn status(error: &RequestError) -> StatusCode {
+    // Status 503 invites a retry, which could add the amount twice.
+    if error.may_take_effect() {
+        return StatusCode::GATEWAY_TIMEOUT;
+    }
+    StatusCode::SERVICE_UNAVAILABLE
 }

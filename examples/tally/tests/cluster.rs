@@ -1,7 +1,12 @@
 //! The example as three processes with TLS: its own state machine beside the built-in services.
 
+#[path = "../src/main.rs"]
+#[expect(dead_code, reason = "the other code runs in the processes")]
+mod program;
+
 use bytes::Bytes;
 use http::Request;
+use quorate::RequestError;
 use quorate_admin::{Cluster, MembershipChange};
 use quorate_certificates::Authority;
 use quorate_http_client::HttpClient;
@@ -150,4 +155,12 @@ async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
     assert_eq!(members.sum(4).await, 12);
     assert_eq!(store.get("key").await.unwrap().unwrap().value, "value");
     drop((third, fourth));
+}
+
+#[test]
+fn an_addition_that_may_take_effect_does_not_invite_a_retry() {
+    assert_eq!(program::status(&RequestError::Unknown(None)), 504);
+    assert_eq!(program::status(&RequestError::ResponseLost), 504);
+    assert_eq!(program::status(&RequestError::Busy), 503);
+    assert_eq!(program::status(&RequestError::Stopped), 503);
 }
