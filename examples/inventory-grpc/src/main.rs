@@ -16,9 +16,11 @@ use inventory::{Command, Goods, Inventory, Response};
 use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use std::error::Error;
 use std::process::ExitCode;
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::ctrl_c;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -66,11 +68,11 @@ async fn serve(
 ) -> Result<(), Box<dyn Error>> {
     let node = shop.node().clone();
     let routes = grpc::routes(shop.clone());
+    let replica = shop.clone();
     let stop = async move {
         tokio::select! {
             () = stop => {}
-            // Only a fault stops the replica before its node, such as a panic in `apply`.
-            () = shop.stopped() => eprintln!("the replica has stopped"),
+            () = replica.stopped() => {}
         }
     };
     if let Some(listener) = listener {
@@ -80,5 +82,11 @@ async fn serve(
         node.connect_with(routes);
         stop.await;
     }
-    Ok(node.shutdown().await?)
+    // Only a fault stops the replica before its node, such as a panic in `apply`.
+    let has_failed = timeout(Duration::ZERO, shop.stopped()).await.is_ok();
+    node.shutdown().await?;
+    if has_failed {
+        return Err("the replica has stopped".into());
+    }
+    Ok(())
 }

@@ -7,6 +7,7 @@ use quorate::replica::NotReady;
 use quorate::{GroupId, Malformed, Node, NodeId, NodeOptions, Replica};
 use quorate::{RequestError, Tuning, Unreadable};
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tonic::Code;
 
@@ -15,16 +16,20 @@ fn apples(pieces: u32) -> Delivery {
     Delivery { item, pieces }
 }
 
-/// Runs a cluster of one member, and delivers apples twice.
-async fn deliver(listener: Option<TcpListener>) {
-    let data = tempfile::tempdir().unwrap();
+async fn start_alone(data: &TempDir) -> Replica<Inventory> {
     let alone = [(NodeId(1), "127.0.0.1:0")];
     let options = NodeOptions::new("shop", NodeId(1), alone, data.path());
     let node = Node::open(options).await.unwrap();
-    let shop = Replica::start(&node, GroupId(1), Tuning::default(), Inventory::default()).unwrap();
+    Replica::start(&node, GroupId(1), Tuning::default(), Inventory::default()).unwrap()
+}
+
+/// Runs a cluster of one member, and delivers apples twice.
+async fn deliver(listener: Option<TcpListener>) {
+    let data = tempfile::tempdir().unwrap();
+    let shop = start_alone(&data).await;
     let address = match &listener {
         Some(listener) => listener.local_addr().unwrap(),
-        None => node.listens_on().unwrap(),
+        None => shop.node().listens_on().unwrap(),
     };
 
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -55,6 +60,19 @@ async fn serves_on_its_own_port() {
 #[tokio::test]
 async fn serves_on_the_port_for_peers() {
     deliver(None).await;
+}
+
+#[tokio::test]
+async fn fails_if_the_replica_stops_without_a_signal() {
+    let data = tempfile::tempdir().unwrap();
+    let shop = start_alone(&data).await;
+    let server = serve(shop.clone(), None, std::future::pending());
+    let fault = async {
+        shop.ready(Duration::from_secs(120)).await.unwrap();
+        shop.node().clone().shutdown().await.unwrap();
+    };
+    let (served, ()) = tokio::join!(server, fault);
+    assert_eq!(served.unwrap_err().to_string(), "the replica has stopped");
 }
 
 #[test]

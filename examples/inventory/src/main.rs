@@ -23,6 +23,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::ctrl_c;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
 type Shop = State<Replica<Inventory>>;
 type Answer = Result<Json<Response>, (StatusCode, String)>;
@@ -65,18 +66,24 @@ async fn serve() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(("127.0.0.1", 8000 + me.0 as u16)).await?;
     println!("member {me} serves at http://{}", listener.local_addr()?);
     let mut terminate = signal(SignalKind::terminate())?;
+    let replica = shop.clone();
     let stop = async move {
         tokio::select! {
             _ = ctrl_c() => {}
             _ = terminate.recv() => {}
-            // Only a fault stops the replica before its node, such as a panic in `apply`.
-            () = shop.stopped() => eprintln!("the replica has stopped"),
+            () = replica.stopped() => {}
         }
     };
     axum::serve(listener, routes)
         .with_graceful_shutdown(stop)
         .await?;
-    Ok(node.shutdown().await?)
+    // Only a fault stops the replica before its node, such as a panic in `apply`.
+    let has_failed = timeout(Duration::ZERO, shop.stopped()).await.is_ok();
+    node.shutdown().await?;
+    if has_failed {
+        return Err("the replica has stopped".into());
+    }
+    Ok(())
 }
 
 async fn stock(State(shop): Shop, Path(item): Path<String>) -> Answer {
