@@ -291,10 +291,10 @@ fn a_request_goes_to_the_node_that_it_would_change() {
 
 #[test]
 fn requests_that_change_no_node_are_made_too() {
-    let step = |_: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
-        if input.is_some() {
-            fx.output(0);
-        }
+    // The timeouts pay for the trials. A run that cannot afford them would make every request.
+    let step = |_: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        Some(Event::Command(_)) => fx.output(0),
+        _ => fx.arm(Timer::Tick, 5..=5),
     };
     let make = || only(model(3, step).client([0; 10]).forget(Vec::clear), &[]);
     for report in logged(3, make) {

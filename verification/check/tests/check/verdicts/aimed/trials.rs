@@ -6,7 +6,7 @@ use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::note::Note;
 use quorate_model::{NO_PANIC, Scenario, State};
 use quorate_simulator::fault::Kind;
-use quorate_simulator::{Campaign, Plan, RunReport, aimed_seed, run};
+use quorate_simulator::{Campaign, Failure, Plan, RunReport, Time, aimed_seed, run};
 use std::cell::Cell;
 use std::hash::{Hash, Hasher};
 use std::process::Command;
@@ -48,7 +48,7 @@ enum Design {
     Inert(usize),
     /// Counts its steps, both in a field of its own and in a shared one.
     Sharing { is_hashed: bool },
-    /// Panics at a request, unless it is the first node.
+    /// The first node changes at each request, and the second panics.
     Panicking,
 }
 
@@ -93,7 +93,11 @@ impl Machine for Probe {
                 self.steps += 1;
                 self.shared.0.fetch_add(1, Ordering::Relaxed);
             }
-            Design::Panicking => assert!(!is_request || *me == NodeId(1), "{PANIC}"),
+            Design::Panicking if is_request => {
+                assert!(*me == NodeId(1), "{PANIC}");
+                self.ballast.push(0);
+            }
+            Design::Panicking => {}
         }
         if is_request {
             fx.send(NodeId(3 - me.0), ());
@@ -173,7 +177,9 @@ fn a_panic_in_a_trial_leads_to_the_real_one() {
     let checks = checks().simulation("probes", |_| probes(Design::Panicking));
     let simulate = checks.tasks()[0].simulation().expect("a simulation").run;
     assert_eq!(simulate(&Plan::new(aimed_seed(0), 20)), report);
-    let violation = report.failure.expect("a failure").violation;
+    let Failure { violation, at, .. } = report.failure.expect("a failure");
+    // After the faults, requests go to any node without a trial.
+    assert!(at < Time::seconds(20), "{at}");
     assert_eq!(
         (&*violation.property, &*violation.reason),
         (NO_PANIC, PANIC)
