@@ -589,9 +589,16 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
     }
 
     fn nodes_staying_down(&self) -> usize {
-        match self.core.is_none() && self.tolerates(Kind::Crash) {
-            true => self.protocol.nodes_staying_down(),
+        match self.tolerates(Kind::Crash) {
+            true => self.stated_nodes_staying_down(),
             false => 0,
+        }
+    }
+
+    fn stated_nodes_staying_down(&self) -> usize {
+        match self.core {
+            Some(_) => 0,
+            None => self.protocol.nodes_staying_down(),
         }
     }
 

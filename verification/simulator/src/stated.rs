@@ -19,6 +19,7 @@ const RATE_MAX: Time = Time::seconds(8);
 // The names of coverage counters, each of which counts runs. A number takes the place of `#`.
 const DRIFT: &str = "runs within # % of drift";
 const DOWN: &str = "runs with # down for ever";
+const TOO_FEW_CRASHES: &str = "runs that cannot have # down";
 const NEVER_CRASHES: &str = "runs without a crash of n#";
 const SCRIPTED: &str = "runs with scripted faults";
 
@@ -29,6 +30,8 @@ pub(crate) struct Stated {
     drift_percent: Option<u32>,
     /// The nodes outside the core, if the subject states that some may stay down.
     staying_down: Vec<usize>,
+    /// The stated number of nodes that may stay down, if fewer can crash.
+    uncovered: Option<usize>,
 }
 
 impl Stated {
@@ -37,7 +40,10 @@ impl Stated {
         let nodes = 0..subject.nodes().len();
         let core = (subject.nodes_staying_down() > 0).then(|| subject.core(&mut core));
         let is_outside = |node: &usize| core.as_ref().is_some_and(|core| !core.contains(node));
+        let crashing = nodes.clone().filter(|node| subject.may_crash(*node));
+        let covered = crashing.count().min(subject.nodes_staying_down());
         Stated {
+            uncovered: Some(subject.stated_nodes_staying_down()).filter(|stated| covered < *stated),
             may_crash: nodes.clone().map(|node| subject.may_crash(node)).collect(),
             drift_percent: subject.drift_percent(),
             staying_down: nodes.filter(is_outside).collect(),
@@ -100,6 +106,7 @@ impl Stated {
         let mut names = Vec::from_iter(stable.map(|(id, _)| named(NEVER_CRASHES, &id.0)));
         names.extend(self.drift_percent.map(|percent| named(DRIFT, &percent)));
         names.extend((down > 0).then(|| named(DOWN, &down)));
+        names.extend(self.uncovered.map(|nodes| named(TOO_FEW_CRASHES, &nodes)));
         names.extend(is_scripted.then(|| SCRIPTED.to_owned()));
         names.iter().map(|name| (counter(name), 1)).collect()
     }
@@ -163,6 +170,7 @@ impl Campaign {
                 .is_some_and(|count| *count > 0)
         };
         let is_drawn = !self.coverage.contains_key(SCRIPTED);
+        let most = |name| self.values(name).map(|(number, _)| number as usize).max();
         let mut notes = Vec::new();
         if self.counts.crashes > 0 {
             let stable = self
@@ -172,18 +180,16 @@ impl Campaign {
             notes.extend((!stable.is_empty()).then(|| Note::never_crashing(&stable)));
             // Only progress depends on restarts.
             if !self.judged_liveness().is_empty() {
-                let most = self.values(DOWN).map(|(nodes, _)| nodes as usize).max();
-                notes.push(most.map_or(Note::Restarts, |nodes| Note::StayingDown { nodes }));
+                notes.push(most(DOWN).map_or(Note::Restarts, |nodes| Note::StayingDown { nodes }));
             }
         }
+        // The seed may decide which nodes can crash, so other runs may have covered the statement.
+        let uncovered = most(TOO_FEW_CRASHES).filter(|nodes| most(DOWN) < Some(*nodes));
+        notes.extend(uncovered.map(|nodes| Note::TooFewCrashes { nodes }));
         let bounded: u64 = self.values(DRIFT).map(|(_, runs)| runs).sum();
         // A script has its own drift, whatever the statement says.
         let is_bounded = is_drawn && bounded >= self.runs;
-        match self
-            .values(DRIFT)
-            .map(|(percent, _)| percent as usize)
-            .max()
-        {
+        match most(DRIFT) {
             Some(percent) if is_bounded && (percent == 0 || has(Kind::Drift)) => {
                 notes.push(Note::Drift { percent });
             }

@@ -127,6 +127,12 @@ pub trait Subject {
         0
     }
 
+    /// The number of nodes that the subject's model allows to stay down, even if this simulation has no crashes.
+    #[doc(hidden)]
+    fn stated_nodes_staying_down(&self) -> usize {
+        self.nodes_staying_down()
+    }
+
     /// Whether `node` can crash; true by default. If not, its syncs do not fail, and its disk is neither lost nor damaged.
     fn may_crash(&self, node: usize) -> bool {
         let _ = node;

@@ -8,7 +8,7 @@ use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Violated};
 use quorate_model::{Bounds, Fairness, NO_DEADLOCK_WITHOUT_LOSSES, Pattern, Replay, State};
 use quorate_simulator::fault::Kind;
-use quorate_simulator::{self as simulator, Plan, scrambled_seed};
+use quorate_simulator::{self as simulator, Plan, Random, scrambled_seed};
 
 const ENDS: &str = "a write ends";
 const RESTARTS: &str = "every crashed node restarts (`staying_down`)";
@@ -144,6 +144,37 @@ fn a_search_with_too_few_crashes_says_that_it_does_not_cover_the_statement() {
     let runs = simulate(20, || write(2).staying_down(1).never_crashing(NODES));
     assert_passes_assuming(&runs, "no node crashes");
     assert!(!assumptions(&runs).contains("restart"));
+}
+
+#[test]
+fn a_simulation_with_too_few_crashes_says_that_it_does_not_cover_the_statement() {
+    let verdict = |make: fn(Model, &mut Random) -> SimulatedModel<Model>| {
+        let make = move |random: &mut _| make(counters(3).staying_down(2), random);
+        let runs = checks().simulation("toy", make).run_all(&Settings {
+            runs: 12,
+            ..toy::settings()
+        });
+        assert!(passed(&runs), "{}", Table(&runs));
+        assumptions(&runs)
+    };
+    let note = "too few nodes crash to cover `staying_down(2)`";
+    for text in [
+        verdict(|model, _| SimulatedModel::new(model.never_crashing(NODES))),
+        verdict(|model, _| SimulatedModel::new(model.never_crashing([NODES[0], NODES[1]]))),
+        verdict(|model, _| SimulatedModel::new(model).without_faults([Kind::Crash])),
+        verdict(|model, _| SimulatedModel::new(model.ordered_without_losses())),
+    ] {
+        assert!(text.contains(note), "{text}");
+    }
+    for text in [
+        verdict(|model, _| SimulatedModel::new(model.never_crashing([NODES[0]]))),
+        verdict(|model, _| SimulatedModel::new(model).core(2)),
+        verdict(|model, random| {
+            SimulatedModel::new(model).without_faults(random.percent(50).then_some(Kind::Crash))
+        }),
+    ] {
+        assert!(!text.contains("too few nodes crash"), "{text}");
+    }
 }
 
 #[test]
