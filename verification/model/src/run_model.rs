@@ -55,7 +55,7 @@ impl RunModel {
     /// debug output of the command, and each sync covers one step, or as many of its records as it lists as durable.
     /// `None` if the model does not fail after these steps.
     pub fn shorten(&self, violates: &str, steps: &[TraceStep]) -> Option<Trace> {
-        self.shorten_within(violates, steps, reduce::STEPS_MAX)
+        Some(self.try_shortening(violates, steps, None)?.0)
     }
 
     /// [`RunModel::shorten`] whose attempts take at most `effort` steps together.
@@ -65,13 +65,27 @@ impl RunModel {
         steps: &[TraceStep],
         effort: usize,
     ) -> Option<Trace> {
+        Some(self.try_shortening(violates, steps, Some(effort))?.0)
+    }
+
+    /// [`RunModel::shorten_within`], with the usual effort by default. Also returns whether the effort was used up, in which
+    /// case the path can have needless steps.
+    #[doc(hidden)]
+    pub fn try_shortening(
+        &self,
+        violates: &str,
+        steps: &[TraceStep],
+        effort: Option<usize>,
+    ) -> Option<(Trace, bool)> {
+        let effort = effort.unwrap_or(reduce::STEPS_MAX);
         let goal = self.goal(violates)?;
         let has_times = steps.iter().all(|step| step.at.is_some());
         let mut walker = Walker::new(&goal, self.clocks.as_ref().filter(|_| has_times));
         let walk = walker.follow(steps, false);
         let walk = walk.or_else(|| walker.follow(steps, true))?;
         let walk = reduce::reduce(&mut walker, walk, effort);
-        Some(goal.trace(&walk.path(), walker.times(&walk)))
+        let trace = goal.trace(&walk.path(), walker.times(&walk));
+        Some((trace, walker.steps_taken >= effort))
     }
 
     /// Takes those steps of `counterexample` that are still possible; `None` if they violate its invariant no longer.

@@ -4,7 +4,8 @@
 //! They keep their [times](super::timing) if no clock jumps in the simulation.
 //!
 //! Otherwise it is the seed, and the trace has the last events of a run with fewer faults. That is so for a lack of
-//! progress, and for a failure that needs an action of the driver which the model does not have, such as a compaction.
+//! progress, for a failure that needs an action of the driver which the model does not have, such as a compaction, and if
+//! the shortening gives up with more steps than the run has.
 
 use super::source::Source;
 use super::timing::has_timeout;
@@ -16,6 +17,7 @@ use quorate_simulator::{
     Plan, RunReport, Runner, Time, clock_advice, is_aimed, is_scrambled, minimise, quietly,
 };
 use std::cell::LazyCell;
+use std::cmp::Ordering;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -28,6 +30,7 @@ const SHORTENED_EVENTS_MAX: usize = 30_000;
 /// The steps that the shortening of a scrambled run may take. Its many timeouts would use up the usual limit, which takes
 /// minutes in an unoptimised build.
 const SCRAMBLED_EFFORT: usize = 60_000;
+const GAVE_UP: &str = "the shortening has reached its limit, so the failure may not need all these steps; another seed may give fewer";
 const NO_CLOCK: &str = "these steps have no clock, so one timer can overtake another; they keep their times with \
                         `drifting(percent)` or `without_faults([Kind::Jump])`";
 /// The end of a configuration's name in the counterexample of a simulation.
@@ -268,7 +271,7 @@ fn shorten_either(
     is_of_states.then(|| quietly(attempt))??
 }
 
-/// The name under which the model knows the violation, and a short path to it.
+/// The name under which the model knows the violation, and a path to it that is no longer than the seed's whole run.
 fn shorten(
     source: &Arc<dyn Source>,
     model: &RunModel,
@@ -284,13 +287,39 @@ fn shorten(
     let violation = &report.failure.as_ref()?.violation;
     let goal = (is_whole && violation.property == property).then(|| violation.signature())?;
     let steps = model_steps(&report);
-    let mut trace = match is_scrambled(plan.seed) {
-        true => model.shorten_within(&goal, &steps, SCRAMBLED_EFFORT)?,
-        false => model.shorten(&goal, &steps)?,
+    let effort = is_scrambled(plan.seed).then_some(SCRAMBLED_EFFORT);
+    let (mut trace, has_given_up) = model.try_shortening(&goal, &steps, effort)?;
+    // A run with fewer faults can have more steps than the one whose failure is reported.
+    let original = match *plan == whole(plan) {
+        true => report.steps,
+        false => source.run(&whole(plan)).steps,
     };
-    let origin = format!("{SEED}{}, shortened from {} steps", plan.seed, report.steps);
+    let origin = origin(plan.seed, original, &trace, has_given_up)?;
     explain(&mut trace, [origin]);
+    explain(&mut trace, has_given_up.then(|| GAVE_UP.to_owned()));
     Some((goal, trace))
+}
+
+/// The line that compares `trace` with the `original` number of steps of its run; `None` if the trace is longer.
+///
+/// A run counts only the steps of machines, while a trace also lists syncs, crashes, restarts and losses. These may exceed
+/// the count only if the shortening was completed, because the failure then needs them.
+fn origin(seed: u64, original: u64, trace: &Trace, has_given_up: bool) -> Option<String> {
+    let is_of_machine = |step: &&TraceStep| {
+        matches!(
+            step.what,
+            What::Request { .. } | What::Deliver { .. } | What::Timeout { .. }
+        )
+    };
+    let counted = trace.steps.iter().filter(is_of_machine).count() as u64;
+    let comparison = match (trace.listed_steps() as u64).cmp(&original) {
+        Ordering::Less => format!("shortened from {original} steps"),
+        Ordering::Greater if has_given_up || counted > original => return None,
+        Ordering::Equal | Ordering::Greater => {
+            format!("whose run has {original} steps apart from syncs, crashes, restarts and losses")
+        }
+    };
+    Some(format!("{SEED}{seed}, {comparison}"))
 }
 
 /// The events after the start of each node, with which every run begins.

@@ -21,6 +21,7 @@ mod progress;
 mod random;
 mod replays;
 mod scrambled;
+mod shortening;
 mod simulated;
 mod skipped;
 mod timed;

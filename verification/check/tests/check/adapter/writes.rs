@@ -112,7 +112,12 @@ fn a_counterexample_with_one_sync_for_each_step_still_fails() {
 #[test]
 fn a_simulated_failure_with_separate_writes_is_shortened() {
     let checks = checks().simulation("toy", |_| SimulatedModel::new(counter()));
-    toy::expect_because(&toy::run(checks), "few", Verdict::Violated, "shortened");
+    toy::expect_because(
+        &toy::run(checks),
+        "few",
+        Verdict::Violated,
+        "whose run has 3 steps",
+    );
 }
 
 #[test]

@@ -267,7 +267,7 @@ fn a_failure_is_the_same_on_two_threads_and_its_steps_replay_and_pass_with_the_f
             ..toy::settings()
         });
         toy::expect_because(&runs, HARM, Verdict::Violated, "seed 9002000000000");
-        toy::expect_because(&runs, HARM, Verdict::Violated, "shortened from");
+        toy::expect_because(&runs, HARM, Verdict::Violated, "whose run has 8 steps");
         toy::counterexamples(&runs).remove(0)
     });
     assert_eq!(one, two);

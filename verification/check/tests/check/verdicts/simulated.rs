@@ -268,7 +268,7 @@ fn panics_when_ready(early: impl Fn() + Clone + Send + Sync + 'static) -> Checks
 fn a_shortened_run_has_the_same_panic() {
     let runs = run(panics_when_ready(|| panic!("another bug")));
     expect_because(&runs, NO_PANIC, Violated, "the original bug");
-    expect_because(&runs, NO_PANIC, Violated, "shortened from");
+    expect_because(&runs, NO_PANIC, Violated, "whose run has 5 steps");
 }
 
 #[test]
