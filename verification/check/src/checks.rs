@@ -97,6 +97,15 @@ pub trait Task {
         None
     }
 
+    /// The runner of a simulation, whose runs are among the `activities` of a watchdog while they last.
+    #[doc(hidden)]
+    fn watched_runner(
+        &self,
+        _activities: &Arc<quorate_model::Activities>,
+    ) -> Option<Box<quorate_simulator::Runner>> {
+        None
+    }
+
     /// Makes a simulation use `encoding`, if that is the `Encoding` of its machine.
     #[doc(hidden)]
     fn encode(&mut self, _encoding: &dyn Any) {}

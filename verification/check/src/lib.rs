@@ -119,7 +119,7 @@ pub use run::{Count, Engine, Evidence, Finding, Run, passed};
 pub use shard::{InvalidShard, Shard};
 pub use simulated_model::{IDLE, REQUESTS, RunEvent, SimulatedModel};
 #[doc(hidden)]
-pub use simulation::{Searched, StepBudget, seed_counterexample};
+pub use simulation::{Searched, StepBudget, run_time_max, seed_counterexample};
 pub use table::Table;
 #[doc(hidden)]
 pub use tuned::PLAYGROUND;

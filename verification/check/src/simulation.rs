@@ -20,12 +20,12 @@ use crate::{
 };
 use quorate_model::note::{Note, texts};
 use quorate_model::{
-    Abandoned, Bound, Category, Counterexample, Coverage, Explorable, Replay, ReplayMismatch, Stop,
-    Trace, Verdict, Watchdog, What,
+    Abandoned, Activities, Bound, Category, Counterexample, Coverage, Explorable, Replay,
+    ReplayMismatch, Stop, Trace, Verdict, Watchdog, What,
 };
 use quorate_simulator::{
     Campaign, ENCODED, Limits, Plan, Random, RunReport, Simulated, Subject, UNBOUNDED_CRASHES,
-    campaign, is_aimed,
+    campaign, describe_run, is_aimed,
 };
 use std::any::Any;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const AIMED_COST: u64 = 2;
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A run that takes longer than this on the wall clock is taken for an endless loop.
+/// A run with [`SECONDS`] of faults that takes longer than this on the wall clock is taken for an endless loop.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 /// The name under which a run records the seed that has failed.
 const FAILED_SEED: &str = "failed seed";
@@ -163,6 +163,14 @@ impl SimulationTask {
         self.searched.judge(self, reached, is_idle)
     }
 
+    fn watched(&self, activities: &Arc<Activities>) -> impl Fn(&Plan) -> RunReport + use<> {
+        let (runner, activities) = (Arc::clone(&self.runner), Arc::clone(activities));
+        move |plan| {
+            let _activity = activities.begin(describe_run(plan.seed));
+            runner(plan)
+        }
+    }
+
     /// Runs the planned seeds and those of the budget, until one fails or a limit is reached. Also returns whether the
     /// budget was used.
     fn campaign(
@@ -175,12 +183,7 @@ impl SimulationTask {
         let budget = StepBudget::new(self.step_budget, self.shard).with_aimed_runs(aimed);
         let with_aimed = runs + self.shard.seeds(0, aimed).1;
         let watchdog = watchdog(settings);
-        let (runner, activities) = (Arc::clone(&self.runner), Arc::clone(&watchdog.activities));
-        let watched = move |plan: &Plan| {
-            let seed = plan.seed;
-            let _activity = activities.begin(Box::new(move || format!("the run of seed {seed}")));
-            runner(plan)
-        };
+        let watched = self.watched(&watchdog.activities);
         let settings = settings.clone();
         watchdog.run(Box::new(move || {
             let limits = Limits {
@@ -332,6 +335,13 @@ impl Task for SimulationTask {
             run: &*self.runner,
             is_mutant: self.is_mutant,
         })
+    }
+
+    fn watched_runner(
+        &self,
+        activities: &Arc<Activities>,
+    ) -> Option<Box<quorate_simulator::Runner>> {
+        Some(Box::new(self.watched(activities)))
     }
 
     fn replay(
@@ -507,6 +517,12 @@ fn explain_crash(trace: &mut Trace, report: &RunReport) {
         && !trace.reason.iter().any(has_remark)
         && (trace.steps.iter()).any(|step| matches!(step.what, What::Crash { .. }));
     trace.extend_reason(is_needed.then(|| UNBOUNDED_CRASHES.to_owned()));
+}
+
+/// The time on the wall clock after which a run with `seconds` of faults is taken for an endless loop.
+pub fn run_time_max(seconds: u64) -> Duration {
+    let factor = u32::try_from(seconds.div_ceil(SECONDS)).unwrap_or(u32::MAX);
+    RUN_TIME_MAX * factor.max(1)
 }
 
 fn watchdog(settings: &Settings) -> Watchdog {

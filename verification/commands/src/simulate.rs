@@ -7,19 +7,20 @@
 mod results;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use clap::{Args, Command};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_check::{Checks, REQUESTS, Shard, StepBudget, Task, file_stem, seed_counterexample};
-use quorate_model::{Counterexample, Trace, Watchdog};
+use quorate_model::{Counterexample, Trace};
 use quorate_simulator::{
     Campaign, DETERMINISTIC, Keep, Limits, Minimal, Plan, Runner, Time, aimed_seed, campaign,
     clock_advice, minimise, scrambled_seed,
@@ -27,6 +28,7 @@ use quorate_simulator::{
 use serde_json::Value;
 
 use self::results::{run_json, run_text};
+use self::watch::{Watch, stuck};
 use crate::interrupt::on_interrupt;
 use crate::invocation::{program, quoted, without_options};
 use crate::output::stdout;
@@ -327,7 +329,10 @@ impl SimulateArgs {
     /// One run, as it is told to be.
     fn one(&self, simulated: &Simulated<'_>) -> Result<Outcome, Failure> {
         let plan = self.plan();
-        let report = (simulated.run)(&plan);
+        let watch = Watch::new(simulated, self.seconds, None);
+        let running = watch.exit_if_stuck(None, stuck(simulated));
+        let report = watch.runner()(&plan);
+        drop(running);
         let failed = report.failure.is_some();
         let text = if self.json {
             format!("{:#}\n", run_json(simulated, &plan, &report))
@@ -365,9 +370,10 @@ impl SimulateArgs {
             go_on: self.keep_going,
             stop,
         };
-        let campaign = |limits| {
-            let _running = exit_if_stuck(limits, stop, stuck(simulated));
-            campaign(simulated.run, limits, &|_| bar.inc(1))
+        let watch = Watch::new(simulated, self.seconds, Some(stop));
+        let campaign = |limits: Limits<'_>| {
+            let _running = watch.exit_if_stuck(limits.wall, stuck(simulated));
+            campaign(watch.runner(), limits, &|_| bar.inc(1))
         };
         let mut found = campaign(limits);
         // All shards must agree on the number of seeds, so it cannot depend on the results of one.
@@ -393,8 +399,8 @@ impl SimulateArgs {
                 ..limits
             };
             let budget = self.budget(simulated);
-            let _running = exit_if_stuck(limits, stop, stuck(simulated));
-            is_budget_left = !budget.spend(&mut found, simulated.run, planned, &|_| bar.inc(1));
+            let _running = watch.exit_if_stuck(limits.wall, stuck(simulated));
+            is_budget_left = !budget.spend(&mut found, watch.runner(), planned, &|_| bar.inc(1));
         }
         bar.finish_and_clear();
         let first = found.failures.first();
@@ -408,18 +414,19 @@ impl SimulateArgs {
         let _reducing = first.map(|(plan, property)| {
             let again = command(simulated, plan);
             let text = format!("FAILED: {property}\n  again: {again} --log\nThe shortening of this run has not ended.");
-            exit_if_stuck(limits, stop, text)
+            watch.exit_if_stuck(limits.wall, text)
         });
         let small =
-            first.and_then(|(plan, _)| minimise(simulated.run, plan, MINIMISE_RUNS, self.events));
+            first.and_then(|(plan, _)| minimise(watch.runner(), plan, MINIMISE_RUNS, self.events));
         let short = first.and_then(|(plan, property)| {
             // The task would otherwise minimise the run again.
             let plan = small.as_ref().map_or(plan, |small| &small.plan);
+            let _activity = (watch.activities).begin(Box::new(|| "the shortening".to_owned()));
             simulated.task.shorten(plan, property)
         });
         // Shortened steps have their own advice.
         let without_steps = small.as_ref().filter(|_| short.is_none());
-        let advice = without_steps.and_then(|small| clock_advice(simulated.run, &small.plan));
+        let advice = without_steps.and_then(|small| clock_advice(watch.runner(), &small.plan));
         Found {
             advice,
             simulated,
@@ -454,40 +461,6 @@ impl Found<'_> {
             false => Vec::new(),
         }
     }
-}
-
-/// The message for a run that does not return after the time limit or an interrupt.
-fn stuck(simulated: &Simulated<'_>) -> String {
-    let name = simulated.name;
-    format!("undecided: a run of {name} has not ended; `check` names a step that does not return")
-}
-
-/// Prints `text` and ends the process, unless the result is dropped soon after the time limit or an interrupt.
-fn exit_if_stuck(
-    limits: Limits<'_>,
-    interrupt: &Arc<AtomicBool>,
-    text: String,
-) -> mpsc::Sender<()> {
-    let watchdog = Watchdog {
-        // A run that began before the limit is completed, which takes longer the more virtual time it has.
-        timeout: (limits.wall).map(|wall| wall + Duration::from_secs(limits.seconds)),
-        rss_max_bytes: None,
-        interrupt: Some(Arc::clone(interrupt)),
-        activity_max: Duration::MAX,
-        activities: Arc::default(),
-    };
-    let (running, ended) = mpsc::channel::<()>();
-    let interrupt = Arc::clone(interrupt);
-    std::thread::spawn(move || {
-        if watchdog.run(Box::new(move || ended.recv())).is_err() {
-            eprintln!("{text}");
-            std::process::exit(match interrupt.load(Ordering::Relaxed) {
-                true => Outcome::Interrupted,
-                false => Outcome::Refuted,
-            } as i32);
-        }
-    });
-    running
 }
 
 /// Writes the diagram and the file of each shortened failure, and a file with the seed of each other one. The runs had

@@ -141,6 +141,7 @@ mod scenario;
 mod scramble;
 mod simulated;
 mod stated;
+mod stepping;
 mod subject;
 #[cfg(test)]
 mod tests;
@@ -178,6 +179,8 @@ pub use scramble::{aimed_seed, scrambled_seed};
 pub use simulated::Simulated;
 #[doc(hidden)]
 pub use stated::draw_core;
+#[doc(hidden)]
+pub use stepping::describe_run;
 #[doc(hidden)]
 pub use subject::{Goal, GoalKind};
 pub use subject::{Happened, Subject, View, Violation, Wake};

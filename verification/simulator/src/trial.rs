@@ -10,6 +10,7 @@
 
 use crate::node::Node;
 use crate::quiet::quietly;
+use crate::stepping::Stepping;
 use quorate_machine::{Effects, Event, Machine};
 use std::hash::{Hash, Hasher};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -82,6 +83,7 @@ impl<M: Machine> Trials<'_, M> {
         if let Some(recorded) = &mut self.account.recorded {
             return recorded.next().unwrap_or(Some(0));
         }
+        let _stepping = Stepping::begin(self.nodes[node].id);
         let answer = self.try_events(machine, config, events);
         self.account.answers.push(answer);
         answer

@@ -25,6 +25,7 @@ use crate::node::{Collected, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNC
 use crate::queue::{Delivery, Queue, What};
 use crate::report::Counts;
 use crate::stated::Stated;
+use crate::stepping::Stepping;
 use crate::subject::{Happened, Subject, View, Violation};
 use crate::time::Moment;
 use crate::{Random, Time};
@@ -187,6 +188,7 @@ impl<S: Subject> World<S> {
             let Some(up) = &mut node.up else { continue };
             for timer in up.turn.timers.armed() {
                 let config = self.subject.config(index);
+                let _stepping = Stepping::begin(node.id);
                 log.probe(node.id, timer, &mut up.host.machine, config);
             }
         }
@@ -269,6 +271,7 @@ impl<S: Subject> World<S> {
             turn: &mut turn,
             driver: &mut self.driver,
         };
+        let _stepping = Stepping::begin(id);
         let host = Host::start(id, self.subject.config(node), &durable, &mut env);
         state.disk.outline(&host.machine);
         let fx = self.driver.effects(false);
@@ -634,6 +637,7 @@ impl<S: Subject> World<S> {
             driver: &mut self.driver,
         };
         let config = self.subject.config(node);
+        let _stepping = Stepping::begin(state.id);
         act(&mut up.host, config, &mut up.time.fx, &mut env);
         state.disk.outline(&up.host.machine);
     }

@@ -12,6 +12,7 @@ mod deadlock;
 mod durations;
 mod effort;
 mod endings;
+mod endless;
 mod faults;
 mod files;
 mod histories;

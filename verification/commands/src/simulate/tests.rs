@@ -286,3 +286,36 @@ fn runs_without_steps_and_unreached_goals_are_reported() {
     ];
     assert_eq!(Vec::from_iter(lines), expected);
 }
+
+/// The watchdog ends the whole process, so this test starts itself again with a variable.
+#[test]
+fn an_interrupt_names_the_seed_of_a_run_that_does_not_return() {
+    const IS_CHILD: &str = "QUORATE_TEST_ENDLESS_RUN";
+    if std::env::var_os(IS_CHILD).is_some() {
+        let interrupt = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&interrupt);
+        let all = [
+            Checks::new("echo").simulation("one", move |_| -> Scenario<Echo> {
+                flag.store(true, Ordering::Relaxed);
+                loop {
+                    std::thread::park();
+                }
+            }),
+        ];
+        let args = parse("simulate --runs 1 --seed 17");
+        let chosen = args.chosen(args.simulations(&all)).unwrap();
+        args.many(&chosen[0], &interrupt);
+        unreachable!("the run does not return");
+    }
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .args(["an_interrupt_names_the_seed_of_a_run", "--nocapture"])
+        .env(IS_CHILD, "1")
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(130), "{text}");
+    assert!(
+        text.contains("the run of seed 17 has not returned"),
+        "{text}"
+    );
+}
