@@ -68,6 +68,9 @@ pub struct Clients<E, O> {
     saving: Vec<Saving>,
     /// Whether a snapshot has replaced a node's state.
     pub(crate) installed: bool,
+    /// The node that has applied a command in the latest step, although its log has later entries. Only a model that is
+    /// [answering early](crate::Model::answering_early) records it.
+    pub(crate) applied_early: Option<NodeId>,
     /// The entries that any node has committed.
     pub committed: Committed<E>,
     /// The protocol's own history variables.
@@ -93,6 +96,7 @@ impl<E: Value, O> Clients<E, O> {
             snapshots: 0,
             saving: Vec::new(),
             installed: false,
+            applied_early: None,
             committed: Committed::new(committed),
             observed,
         }

@@ -2,11 +2,11 @@
 
 use crate::clients::OPERATIONS_MAX;
 use crate::committed::STEP_PROPERTIES;
-use crate::inspect::{is_leader, snapshot_index};
+use crate::inspect::{is_leader, is_ordered, reported_entries, snapshot_index};
 use crate::limits::{ENTRIES, WAITING};
 use crate::{
-    Clients, Digits, DiskOf, EntryOf, Limits, MachineOf, MessageOf, OPERATOR, Op, Safety, TimerOf,
-    properties, spelling,
+    Clients, Digits, DiskOf, EntryOf, Inspect, Limits, MachineOf, MessageOf, OPERATOR, Op, Safety,
+    TimerOf, properties, spelling,
 };
 use quorate_machine::NodeId;
 use quorate_model::{
@@ -68,11 +68,15 @@ pub struct Model<P: Safety> {
     bounds: Bounds,
     damaged_records: u8,
     repairs: Repairs,
+    answers_early: bool,
     further_properties: fn() -> Vec<Property<Self>>,
     own: P,
 }
 
 impl<P: Safety> Model<P> {
+    pub(crate) const HAS_DURABLE_OUTPUTS: bool =
+        <P::Protocol as Inspect<Digits>>::HAS_DURABLE_OUTPUTS;
+
     /// A model with these limits.
     ///
     /// # Panics
@@ -103,6 +107,7 @@ impl<P: Safety> Model<P> {
             bounds: own.bounds(),
             damaged_records: 0,
             repairs: Repairs::default(),
+            answers_early: false,
             further_properties: Vec::new,
             nodes,
             limits,
@@ -119,6 +124,14 @@ impl<P: Safety> Model<P> {
         self.bounds
             .own
             .extend((limit > 0).then_some((DAMAGED_RECORDS, limit.into())));
+        self
+    }
+
+    /// Requires the search to reach answers that leave [a leader](properties::LEADER_AHEAD) and
+    /// [a follower](properties::FOLLOWER_AHEAD) while a later entry is not durable. That needs two clients that write.
+    #[must_use]
+    pub fn answering_early(mut self) -> Self {
+        self.answers_early = true;
         self
     }
 
@@ -264,10 +277,18 @@ impl<P: Safety> Protocol for Model<P> {
         let observed = self.own.stepped(&clients.observed, node, before, after)?;
         let committed = &clients.committed;
         committed.check::<Digits, P::Protocol>(before.commit(), after)?;
-        if observed.is_none() && after.commit() <= committed.last() {
+        let is_early = self.answers_early
+            && after.last_index() > after.commit()
+            && reported_entries(after, before.commit()).next().is_some();
+        let applied_early = is_early.then_some(node);
+        if observed.is_none()
+            && after.commit() <= committed.last()
+            && applied_early == clients.applied_early
+        {
             return Ok(None);
         }
         let mut clients = clients.clone();
+        clients.applied_early = applied_early;
         clients.committed.record::<Digits, P::Protocol>(after);
         if let Some(observed) = observed {
             clients.observed = observed;
@@ -279,7 +300,12 @@ impl<P: Safety> Protocol for Model<P> {
         let mut all = self.own.step_properties();
         all.retain(|name| !STEP_PROPERTIES.contains(name));
         all.extend(STEP_PROPERTIES);
+        all.extend(Self::HAS_DURABLE_OUTPUTS.then_some(properties::OUTPUT_ORDER));
         all
+    }
+
+    fn orders_output(&self, output: &Output<Digits>) -> bool {
+        Self::HAS_DURABLE_OUTPUTS && is_ordered(output)
     }
 
     fn fires(&self, state: &State<Self>, node: NodeId, timer: TimerOf<P>) -> bool {
@@ -312,9 +338,11 @@ impl<P: Safety> Protocol for Model<P> {
             _ => own.set_bound(name, limit),
         };
         if is_set {
-            *self = Model::new(&self.name, own)
-                .damaging_records(damaged, self.repairs)
-                .with_properties(self.further_properties);
+            *self = Model {
+                answers_early: self.answers_early,
+                further_properties: self.further_properties,
+                ..Model::new(&self.name, own).damaging_records(damaged, self.repairs)
+            };
         }
         is_set
     }
@@ -326,6 +354,9 @@ impl<P: Safety> Protocol for Model<P> {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = properties::safety(self, &self.limits);
         all.extend(properties::reachable(&self.limits));
+        if self.answers_early {
+            all.extend(properties::early_answers(&self.limits));
+        }
         self.own.properties(&mut all);
         all.extend((self.further_properties)());
         let is_sometimes = |one: &mut Property<Self>| one.expectation() == Expectation::Sometimes;

@@ -8,10 +8,10 @@
 //! [`Setup::calm_period`](field@crate::simulation::Setup::calm_period).
 
 use crate::committed::disagreement;
-use crate::inspect::{is_leader, snapshot_index};
-use crate::{Digits, DiskOf, Inspect, Limits, Model, Op, Safety};
-use quorate_machine::NodeId;
-use quorate_model::{Property, Protocol, State, ensure};
+use crate::inspect::{applied_index, is_leader, reported_entries, snapshot_index, waiting_outputs};
+use crate::{Digits, DiskOf, Inspect, Limits, MachineOf, Model, Op, Safety};
+use quorate_machine::{NodeId, Promise};
+use quorate_model::{Property, Protocol, State, Up, ensure};
 use quorate_replicated::{Consensus, Index};
 
 /// The applied prefixes of any two nodes agree, and equal prefixes give equal states.
@@ -26,6 +26,11 @@ pub const LINEARIZABLE: &str = "clients see a linearizable history";
 pub const STEADY: &str = "a retry gets the first answer";
 /// No command takes effect twice.
 pub const ONCE: &str = "each command is applied once";
+/// With [`Inspect::HAS_DURABLE_OUTPUTS`]: no output but `Copied` leaves a node before one that an earlier step has made.
+pub const OUTPUT_ORDER: &str = quorate_model::OUTPUT_ORDER;
+/// With [`Inspect::HAS_DURABLE_OUTPUTS`]: once `Applied`, `Opened` or the answer to a read has left a node, the node's own disk has
+/// the entries that it reflects. The search checks the first two. A read follows the outputs of its writes by [`OUTPUT_ORDER`].
+pub const RECOVERABLE: &str = "an answered entry is on the node's own disk";
 
 /// Simulation, *strict:* after each step, the latest `Became` has the node's term, role and leader. Each one reports a change.
 pub const BECAME: &str = "outputs report every change of term, role and leader";
@@ -79,6 +84,12 @@ pub const EXPIRED: &str = "a session expires";
 pub const COMPACTED: &str = "a log begins after a snapshot";
 /// Must be reached if nodes take snapshots.
 pub const INSTALLED: &str = "a follower takes over a leader's snapshot";
+/// Must be reached with [`Model::answering_early`].
+pub const LEADER_AHEAD: &str = "a leader answers before it has synced a later entry";
+/// Must be reached with [`Model::answering_early`].
+pub const FOLLOWER_AHEAD: &str = "a follower answers before it has synced a later entry";
+/// Must be reached with [`Model::answering_early`], if two batches can be unsynced.
+pub const FIRST_BATCH: &str = "an answer waits only for the first of two unsynced batches";
 
 type Checked = Result<(), String>;
 
@@ -95,6 +106,8 @@ pub(crate) fn safety<P: Safety>(model: &Model<P>, limits: &Limits) -> Vec<Proper
     all.push(Property::always_because(MEMORY, memory));
     all.extend(has_requests.then(|| Property::always_because(STEADY, steady)));
     all.extend(has_commands.then(|| Property::always_because(ONCE, once)));
+    let has_answers = has_commands && Model::<P>::HAS_DURABLE_OUTPUTS;
+    all.extend(has_answers.then(|| Property::always_because(RECOVERABLE, recoverable)));
     all
 }
 
@@ -162,6 +175,52 @@ fn once<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {
             format!("{id} has applied the digits {}", digits.value())
         })
     })
+}
+
+/// An applied entry whose output is not in the gate has been answered, so this needs no history.
+fn recoverable<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {
+    for (id, up) in model.running(state) {
+        let disk = &*up.durable;
+        for index in reported_entries(&up.machine, Index(0)) {
+            let entry = P::Protocol::committed(&up.machine, index);
+            let is_safe = entry.is_some_and(|entry| P::Protocol::stores(disk, index, &entry))
+                || waiting_outputs(up).any(|output| applied_index(output) == Some(index));
+            ensure(is_safe, || {
+                format!("{id} has answered the entry {index}, and its disk has {disk:?}")
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// The states that show that an answer does not wait for the records of later entries.
+pub(crate) fn early_answers<P: Safety>(limits: &Limits) -> Vec<Property<Model<P>>> {
+    let mut all = Vec::new();
+    let mut add = |applies: bool, name, condition: fn(&Up<MachineOf<P>>) -> bool| {
+        // The node must have applied the entry in the latest step. Otherwise it may have written its records after the answer.
+        let is_reached = move |state: &State<Model<P>>, model: &Model<P>| {
+            let mut nodes = model.running(state);
+            nodes.any(|(id, up)| state.clients().applied_early == Some(id) && condition(up))
+        };
+        all.extend(applies.then(|| Property::sometimes(name, is_reached)));
+    };
+    fn is_ahead<M: Consensus<Digits>>(up: &Up<M>) -> bool {
+        !up.unsynced.is_empty() && waiting_outputs(up).next().is_none()
+    }
+    add(true, LEADER_AHEAD, |up| {
+        is_leader(&up.machine) && is_ahead(up)
+    });
+    add(true, FOLLOWER_AHEAD, |up| {
+        !is_leader(&up.machine) && is_ahead(up)
+    });
+    add(limits.unsynced > 1, FIRST_BATCH, |up| {
+        let waiting = up
+            .gate()
+            .waiting_for_batches(up.unsynced.iter().map(Vec::len));
+        let outputs = waiting.filter(|(_, promise)| matches!(promise, Promise::Output(_)));
+        up.unsynced.len() > 1 && outputs.last().is_some_and(|(batches, _)| batches == 1)
+    });
+    all
 }
 
 /// The states that a search must reach, to show that its bounds are wide enough.

@@ -22,6 +22,7 @@ mod ledger;
 mod outputs;
 mod probes;
 mod reads;
+mod releases;
 mod requests;
 mod sessions;
 mod snapshots;

@@ -168,6 +168,8 @@ pub use system::declared::Declared;
 pub use system::liveness::{Liveness, Pattern};
 #[doc(hidden)]
 pub use system::monitor;
+#[doc(hidden)]
+pub use system::output_order::OUTPUT_ORDER;
 pub use system::properties::{BACKED, CRASH_LOSES, NO_FAILURE, RECOVERS, RESTORED};
 pub use system::protocol::{Bounds, Property, Protocol, Request, ensure};
 pub use system::state::{Envelope, Node, Spent, State, Up};

@@ -17,7 +17,7 @@
 //! | [`links`] | the messages that can arrive or be lost next |
 //! | [`faults`] | nodes that never crash or stay down, and timers that wait for others |
 //! | `any/damage.rs` | damaged records and their repair; [`damage`] has the public names |
-//! | [`properties`] | the built-in properties |
+//! | [`properties`], [`output_order`] | the built-in properties |
 //! | [`liveness`], [`symmetry`] | the assumptions of fairness, and the interchangeable nodes |
 //!
 //! Damage is defined only in `any/damage.rs`, as requests that [`any::AnyProtocol`] adds. So the [`System`] of a protocol with
@@ -46,6 +46,7 @@ pub(crate) mod identity;
 pub(crate) mod links;
 pub(crate) mod liveness;
 pub mod monitor;
+pub(crate) mod output_order;
 pub(crate) mod pool;
 pub(crate) mod properties;
 pub(crate) mod protocol;

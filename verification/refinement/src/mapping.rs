@@ -304,7 +304,7 @@ fn by_batches(things: Vec<(u64, Value)>) -> Value {
     }))
 }
 
-/// The outputs that a node newly promised to the application in a step. Promises keep their order, so these follow the
+/// The outputs that a node newly promised to the application in a step. Outputs keep their order, so these follow the
 /// ones that were already waiting.
 pub fn told<M: Machine>(
     before: &State<Members<M>>,

@@ -343,7 +343,7 @@ impl<P: Scripted> Cluster<P> {
                 }
             }
         }
-        let held = self.nodes[&id].held(turn.promised.len());
+        let held = self.nodes[&id].held(&turn.promised).into_iter();
         self.journal.extend(held.map(|promise| match promise {
             Promise::Send { to, message } if *to == id => {
                 format!("{id} holds -> itself {message:?}")

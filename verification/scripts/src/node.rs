@@ -170,13 +170,20 @@ impl<M: Machine> Node<M> {
         Some(records)
     }
 
-    /// Those of the latest `promised` promises that wait for the disk.
-    pub(crate) fn held(&self, promised: usize) -> impl Iterator<Item = &Promise<M>> {
-        self.host.iter().flat_map(move |host| {
-            let waiting = host.gate().waiting();
-            let earlier = waiting.len().saturating_sub(promised);
-            waiting.skip(earlier)
-        })
+    /// Those of the latest promises, `promised`, that wait for the disk, in the order in which they will leave.
+    pub(crate) fn held(&self, promised: &[Promise<M>]) -> Vec<&Promise<M>> {
+        // Messages keep their order and so do outputs, but an output can be ahead of older messages.
+        let kind = |promise: &Promise<M>| usize::from(matches!(promise, Promise::Output(_)));
+        let mut new = [0, 0];
+        promised.iter().for_each(|promise| new[kind(promise)] += 1);
+        let mut held = Vec::from_iter(self.host.iter().flat_map(|host| host.gate().waiting()));
+        held.reverse();
+        held.retain(|promise| {
+            new[kind(promise)] -= 1;
+            new[kind(promise)] >= 0
+        });
+        held.reverse();
+        held
     }
 
     pub(crate) fn next_own(&mut self) -> Option<Event<M>> {

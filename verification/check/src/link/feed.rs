@@ -15,8 +15,10 @@ pub(crate) type Notify<'a, M> = &'a mut dyn FnMut(&<M as Machine>::Durable, Obse
 pub(crate) struct Feed<M: Machine> {
     node: NodeId,
     disk: M::Durable,
-    /// The promises that are not due, each with the number of records that it still waits for.
-    waiting: VecDeque<(u64, Promise<M>)>,
+    /// The promises that are not due, each with the number of records that it still waits for. The queues are in the order
+    /// of reporting: messages to other nodes, outputs, and the node's messages to itself. The gate keeps the order within
+    /// each of them, but an output can overtake messages.
+    waiting: [VecDeque<(u64, Promise<M>)>; 3],
     /// The promises that were reported and have not left the node yet.
     reported: VecDeque<Promise<M>>,
 }
@@ -26,16 +28,25 @@ impl<M: Machine> Feed<M> {
         Feed {
             node,
             disk: Default::default(),
-            waiting: VecDeque::new(),
+            waiting: Default::default(),
             reported: VecDeque::new(),
         }
     }
 
     /// The node has started or has made a step. Its gate knows of every sync by then.
     pub(crate) fn stepped(&mut self, host: &Host<M>, notify: Notify<'_, M>) {
-        let new = host.gate().waiting_for_records().skip(self.waiting.len());
-        self.waiting
-            .extend(new.map(|(records, promise)| (records, promise.clone())));
+        let mut known = self.waiting.each_ref().map(VecDeque::len);
+        for (records, promise) in host.gate().waiting_for_records() {
+            let queue = match promise {
+                Promise::Send { to, .. } if *to == self.node => 2,
+                Promise::Send { .. } => 0,
+                Promise::Output(_) => 1,
+            };
+            match known[queue] {
+                0 => self.waiting[queue].push_back((records, promise.clone())),
+                _ => known[queue] -= 1,
+            }
+        }
         notify(&self.disk, Observed::Stepped(&host.machine));
     }
 
@@ -46,21 +57,11 @@ impl<M: Machine> Feed<M> {
             M::apply(&mut self.disk, record);
         }
         notify(&self.disk, Observed::Synced { before, records });
-        for (outstanding, _) in &mut self.waiting {
-            *outstanding = outstanding.saturating_sub(records.len() as u64);
-        }
-        // Messages to other nodes come first, then outputs, and then the node's messages to itself.
-        let mut due = [Vec::new(), Vec::new(), Vec::new()];
-        while let Some((_, promise)) = self.waiting.pop_front_if(|(records, _)| *records == 0) {
-            let rank = match promise {
-                Promise::Send { to, .. } if to == self.node => 2,
-                Promise::Send { .. } => 0,
-                Promise::Output(_) => 1,
-            };
-            due[rank].push(promise);
-        }
-        for promises in due {
-            for promise in promises {
+        for queue in &mut self.waiting {
+            for (outstanding, _) in &mut *queue {
+                *outstanding = outstanding.saturating_sub(records.len() as u64);
+            }
+            while let Some((_, promise)) = queue.pop_front_if(|(records, _)| *records == 0) {
                 notify(&self.disk, observed(&promise));
                 self.reported.push_back(promise);
             }
@@ -76,7 +77,7 @@ impl<M: Machine> Feed<M> {
     }
 
     pub(crate) fn crashed(&mut self) {
-        self.waiting.clear();
+        self.waiting = Default::default();
         self.reported.clear();
     }
 }
@@ -85,5 +86,76 @@ fn observed<M: Machine>(promise: &Promise<M>) -> Observed<'_, M> {
     match promise {
         Promise::Send { to, message } => Observed::Sent(*to, message),
         Promise::Output(output) => Observed::Output(output),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_machine::{Effects, Environment, Event, Ticks};
+
+    /// Appends and acknowledges the entry of each command. Any other event applies the first entry.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    struct Follower;
+
+    impl Machine for Follower {
+        type Config = ();
+        type Command = u64;
+        type Message = u64;
+        type Timer = ();
+        type Record = u64;
+        type Durable = u64;
+        type Output = u64;
+
+        fn apply(durable: &mut u64, record: &u64) {
+            *durable = *record;
+        }
+
+        fn start((): &(), _: &u64, _: &mut Effects<Self>) -> Self {
+            Follower
+        }
+
+        fn step(&mut self, (): &(), event: Event<Self>, fx: &mut Effects<Self>) {
+            match event {
+                Event::Command(index) => {
+                    fx.persist_entries(index - 1, index);
+                    fx.send(NodeId(2), index);
+                }
+                _ => fx.output_up_to(1, 1),
+            }
+        }
+
+        fn backed(_: NodeId, index: &u64, durable: &u64) -> bool {
+            index <= durable
+        }
+    }
+
+    struct Nowhere;
+
+    impl Environment<Follower> for Nowhere {
+        fn arm(&mut self, (): (), _: Ticks) {}
+        fn disarm(&mut self, (): ()) {}
+        fn write(&mut self, _: impl ExactSizeIterator<Item = u64>) {}
+        fn send(&mut self, _: NodeId, _: u64) {}
+        fn output(&mut self, _: u64) {}
+    }
+
+    #[test]
+    fn an_output_that_overtakes_a_message_is_reported_with_its_own_sync() {
+        let (mut feed, mut reported) = (Feed::new(NodeId(1)), Vec::new());
+        let mut notify = |disk: &u64, event: Observed<'_, Follower>| match event {
+            Observed::Sent(_, index) => reported.push(("message", *index, *disk)),
+            Observed::Output(index) => reported.push(("output", *index, *disk)),
+            Observed::Synced { .. } | Observed::Stepped(_) => {}
+        };
+        let mut host = Host::start(NodeId(1), &(), &0, &mut Nowhere);
+        for event in [Event::Command(1), Event::Command(2), Event::Timeout(())] {
+            host.step(&(), event, &mut Effects::new(), &mut Nowhere);
+            feed.stepped(&host, &mut notify);
+        }
+        feed.synced(&[1], &mut notify);
+        feed.synced(&[2], &mut notify);
+        let expected = [("message", 1, 1), ("output", 1, 1), ("message", 2, 2)];
+        assert_eq!(reported, expected);
     }
 }

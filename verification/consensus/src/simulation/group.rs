@@ -4,12 +4,13 @@ use super::calm::{Calm, Steady};
 use super::clients::Client;
 use super::history::History;
 use super::outputs::Outputs;
+use super::releases::Releases;
 use super::{Ledger, MachineOf, Mutant, Setup, Simulate, probes};
 use crate::committed::disagreement;
-use crate::inspect::{is_leader, snapshot_index};
+use crate::inspect::{is_leader, snapshot_index, waiting_outputs};
 use crate::properties::{AGREEMENT, DURABLE, MEMORY};
 use crate::{Committed, Inspect};
-use quorate_machine::{Machine, NodeId, Promise, majority};
+use quorate_machine::{Machine, NodeId, majority};
 use quorate_replicated::{Command, Consensus, Index, Output, Refusal, Snapshot, Term};
 use quorate_simulator::{
     Happened, Random, Subject, Time, Trials, View, Violation, Wake, draw_core,
@@ -32,6 +33,7 @@ pub struct Group<P: Simulate> {
     clients: Vec<Client>,
     history: History,
     outputs: Outputs,
+    releases: Vec<Releases>,
     calm: Calm,
     turns: u64,
     committed: Committed<<P::Protocol as Inspect<Ledger>>::Entry>,
@@ -53,6 +55,8 @@ pub struct Group<P: Simulate> {
 }
 
 impl<P: Simulate> Group<P> {
+    const HAS_DURABLE_OUTPUTS: bool = <P::Protocol as Inspect<Ledger>>::HAS_DURABLE_OUTPUTS;
+
     /// A group with a random size and configuration.
     pub fn drawn(random: &mut Random, mutant: Mutant) -> Self {
         let (own, setup) = P::draw(random, mutant);
@@ -70,6 +74,7 @@ impl<P: Simulate> Group<P> {
             clients: clients.collect(),
             history: History::default(),
             outputs: Outputs::new(nodes, setup.strict_outputs),
+            releases: (0..nodes).map(|_| Releases::default()).collect(),
             calm: Calm::default(),
             turns: 0,
             committed: Committed::new(Vec::new()),
@@ -319,6 +324,9 @@ impl<P: Simulate> Subject for Group<P> {
     }
 
     fn told(&mut self, node: usize, _: Time, output: &Output<Ledger>) -> Result<(), Violation> {
+        if Self::HAS_DURABLE_OUTPUTS {
+            self.releases[node].released(node, output)?;
+        }
         self.history.told(output)?;
         self.outputs.released(node, output)?;
         self.calm.observe(node, output);
@@ -362,6 +370,9 @@ impl<P: Simulate> Subject for Group<P> {
     ) -> Result<(), Violation> {
         self.own.check(view, node, what)?;
         self.outputs.happened(view, node, what);
+        if what == Happened::Started {
+            self.releases[node] = Releases::default();
+        }
         if matches!(what, Happened::Crashed | Happened::LostDisk) {
             self.checked[node] = None;
             self.saving.retain(|(of, _)| *of != node);
@@ -391,11 +402,10 @@ impl<P: Simulate> Subject for Group<P> {
         // node has output those, and the history needs all writes in their order.
         let has_copied = std::mem::take(&mut self.has_copied);
         if let Some(host) = view.host(node).filter(|_| has_copied) {
-            for promise in host.gate().waiting() {
-                if let Promise::Output(output) = promise {
-                    self.history.told(output)?;
-                }
-            }
+            waiting_outputs(host).try_for_each(|output| self.history.told(output))?;
+        }
+        if Self::HAS_DURABLE_OUTPUTS {
+            self.releases[node].event_ended::<P::Protocol>(view, node, &self.committed)?;
         }
         let config = &self.setup.configs[node];
         self.outputs.event_ended(view, node, config, self.is_calm)

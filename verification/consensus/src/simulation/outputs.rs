@@ -11,11 +11,11 @@ use super::reads::ReadOrder;
 use super::requests::{Accepted, Submissions};
 use super::sessions::Sessions;
 use super::snapshots::Snapshots;
-use crate::inspect::is_leader;
+use crate::inspect::{is_leader, waiting_outputs};
 use crate::properties::{
     BECAME, CONTENTS, KNOWN_LEADER, LEADER_LOG, PROGRESS, REPORTED, SNAPSHOT_OUTPUTS,
 };
-use quorate_machine::{NodeId, Promise};
+use quorate_machine::NodeId;
 use quorate_replicated::{
     Command, Config, Consensus, Contents, EntryProgress, Index, Output, Payload, Position, Request,
     RoleName, Term,
@@ -72,7 +72,7 @@ struct Node {
     status: Option<Status>,
     /// The index up to which entries are reported, or covered by an installed snapshot.
     reported: Index,
-    /// The number of messages and outputs in the gate after the previous event.
+    /// The number of outputs in the gate after the previous event.
     held: usize,
     /// The command of the step in progress.
     command: Option<Command<Ledger>>,
@@ -192,17 +192,12 @@ impl Outputs {
         let Some(host) = view.host(node) else {
             return Ok(());
         };
-        let waiting = host.gate().waiting();
-        let held = std::mem::replace(&mut self.nodes[node].held, waiting.len());
+        let held = std::mem::replace(&mut self.nodes[node].held, waiting_outputs(host).count());
         if !std::mem::take(&mut self.is_stepping) {
             return Ok(());
         }
         let mut outputs = std::mem::take(&mut self.emitted);
-        for promise in waiting.skip(held) {
-            if let Promise::Output(output) = promise {
-                outputs.push(output.clone());
-            }
-        }
+        outputs.extend(waiting_outputs(host).skip(held).cloned());
         let command = self.nodes[node].command.take();
         let received = self.nodes[node].received.take();
         let step = Step {

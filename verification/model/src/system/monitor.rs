@@ -151,6 +151,7 @@ impl<M: Machine, P: Protocol<Machine = M>, W: Monitor<M>> Protocol for Monitored
         fn narrowed() -> Option<String>;
         fn shows_output(output: &M::Output) -> bool;
         fn step_properties() -> Vec<&'static str>;
+        fn orders_output(output: &M::Output) -> bool;
         fn is_busy(node: &Up<M>) -> bool;
         fn has_records() -> bool;
         fn copies() -> usize;

@@ -247,6 +247,13 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Whether `output` must not overtake an output of an earlier turn for which this is true as well. A protocol with such
+    /// outputs lists [`OUTPUT_ORDER`](crate::OUTPUT_ORDER) among its [step properties](Protocol::step_properties).
+    #[doc(hidden)]
+    fn orders_output(&self, _output: &<Self::Machine as Machine>::Output) -> bool {
+        false
+    }
+
     /// Whether an armed timer of `node` may fire in `state`. This is a bound, so list it
     /// in [`Bounds::own`]. A liveness check counts a timer that is held back as cut off, unless
     /// [`Liveness::assume_held_back`] declares the rule an assumption.

@@ -4,6 +4,7 @@
 use crate::hash::fixed_hash;
 use crate::system::coverage::ShapeId;
 use crate::system::monitor::TurnLog;
+use crate::system::output_order::check_order;
 use crate::system::pool::Parts;
 use crate::system::state::{Envelope, Node, Spent, State, Up};
 use crate::text::panic_text;
@@ -364,6 +365,8 @@ struct Turn<'a, P: Protocol> {
     id: NodeId,
     observer: &'a mut dyn Observer<P::Machine>,
     sent: Vec<(NodeId, <P::Machine as Machine>::Message)>,
+    /// The [ordered outputs](Protocol::orders_output) that have left.
+    released: Vec<<P::Machine as Machine>::Output>,
     /// The clients, copied only if they change.
     clients: Option<P::Clients>,
 }
@@ -383,6 +386,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             id: node_id(protocol, node),
             observer,
             sent: Vec::new(),
+            released: Vec::new(),
             clients: None,
         }
     }
@@ -485,14 +489,16 @@ impl<'a, P: Protocol> Turn<'a, P> {
         }
     }
 
-    /// Checks the step with [`Protocol::stepped`], and returns a failed node if the protocol rejects it.
+    /// Checks the step with [`Protocol::stepped`], and the order of its outputs. Returns a failed node if either is wrong.
     fn judge(&mut self, before: &Node<P::Machine>, after: Node<P::Machine>) -> Node<P::Machine> {
-        let (Some(was), Some(is)) = (before.machine(), after.machine()) else {
+        let (Some(was), Some(is)) = (before.up(), after.up()) else {
             return after;
         };
         let clients = self.clients.as_ref();
         let clients = clients.unwrap_or_else(|| self.before.clients());
-        match self.protocol.stepped(clients, self.id, was, is) {
+        let stepped = (self.protocol).stepped(clients, self.id, &was.machine, &is.machine);
+        let order = check_order(self.protocol, was.gate(), &self.released, is.gate());
+        match stepped.and_then(|clients| order.map(|()| clients)) {
             Ok(None) => after,
             Ok(Some(clients)) => {
                 self.clients = Some(clients);
@@ -709,5 +715,8 @@ impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
             .clients
             .get_or_insert_with(|| turn.before.clients().clone());
         turn.protocol.output(clients, turn.id, &output);
+        if turn.protocol.orders_output(&output) {
+            turn.released.push(output);
+        }
     }
 }

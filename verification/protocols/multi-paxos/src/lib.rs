@@ -49,6 +49,8 @@ impl<S: StateMachine> Inspect<S> for MultiPaxosProtocol {
     type Machine = MultiPaxos<S>;
     type Entry = Payload<S::Command>;
 
+    const HAS_DURABLE_OUTPUTS: bool = true;
+
     fn committed(machine: &MultiPaxos<S>, index: Index) -> Option<Self::Entry> {
         machine.payload(index).cloned()
     }

@@ -78,8 +78,16 @@ pub fn scope(scope: Scope) -> Vec<MultiPaxosModel> {
             .collect(),
         Scope::Deep => deep(),
     };
+    all.extend((scope != Scope::Deep).then(early_answers));
     all.extend(damage(scope));
     all
+}
+
+/// A member executes the first write while the second is not durable, and the leader answers a read in between.
+fn early_answers() -> MultiPaxosModel {
+    let shared = clients(&[&[Append(1)], &[Append(2)], &[Read]]);
+    let limits = Limits::new(1, shared.in_flight(1).unsynced(2));
+    MultiPaxosModel::new("answers and two unsynced batches", limits).answering_early()
 }
 
 fn quick() -> Vec<MultiPaxosModel> {

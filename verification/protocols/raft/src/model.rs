@@ -21,6 +21,8 @@ impl<S: StateMachine> Inspect<S> for RaftProtocol {
     type Machine = Raft<S>;
     type Entry = Entry<S::Command>;
 
+    const HAS_DURABLE_OUTPUTS: bool = true;
+
     fn committed(raft: &Raft<S>, index: Index) -> Option<Self::Entry> {
         raft.log().get(index).cloned()
     }

@@ -1,5 +1,6 @@
 //! The configurations in which Raft's safety is checked.
 
+mod answers;
 mod changes;
 mod combinations;
 mod conflicts;
@@ -29,7 +30,10 @@ pub fn scope(scope: Scope) -> Vec<RaftModel> {
         Scope::Deep => deep(),
     };
     let small = match scope {
-        Scope::Quick | Scope::Ci => changes::all().into_iter().chain(conflicts::all()).collect(),
+        Scope::Quick | Scope::Ci => {
+            let groups = [changes::all(), conflicts::all(), answers::all()];
+            groups.into_iter().flatten().collect()
+        }
         Scope::Deep => Vec::new(),
     };
     let models = configurations.into_iter();

@@ -582,8 +582,12 @@ fn send<M: Ordering>(to: NodeId, message: Message, fx: &mut Fx<M>) {
     fx.send_before_sync(to, Layer::Shell(message));
 }
 
-/// Takes over the effects of the protocol, in their order. An output becomes a message of the member to itself, so it
-/// waits for the same records as in production.
+/// Takes over the effects of the protocol, in their order. An output becomes a message of the member to itself.
+///
+/// Such a message waits for all earlier records, whereas in production an applied entry does not wait for the records of later
+/// entries. The applier still receives the same outputs in the same order, each backed by the member's log; the protocols' own
+/// models check both. And a store that has applied an entry while a later one is lost in a crash occurs here too, whenever
+/// the later entry arrives after the output.
 fn forward<M: Ordering>(config: &Config, effects: &Effects<M>, fx: &mut Fx<M>) {
     let me = config.protocol.id;
     let translated = |promise: &Promise<M>| match promise.clone() {

@@ -43,6 +43,8 @@ impl<S: StateMachine> Inspect<S> for ZabProtocol {
     type Machine = Zab<S>;
     type Entry = Entry<S::Command>;
 
+    const HAS_DURABLE_OUTPUTS: bool = true;
+
     fn committed(zab: &Zab<S>, index: Index) -> Option<Self::Entry> {
         zab.log().get(index).cloned()
     }

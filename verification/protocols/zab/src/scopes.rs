@@ -13,8 +13,15 @@ pub fn scope(scope: Scope) -> Vec<Model<ZabLimits>> {
         Scope::Ci => quick().into_iter().chain(ci()).collect(),
         Scope::Deep => deep(),
     };
+    all.extend((scope != Scope::Deep).then(early_answers));
     all.extend(damage(scope));
     all
+}
+
+/// A node applies the first write while the second is not durable. A third client that reads would need millions of states.
+fn early_answers() -> Model<ZabLimits> {
+    let limits = ZabLimits::new(two_clients().unsynced(2));
+    Model::new("answers and two unsynced batches", limits).answering_early()
 }
 
 fn script(operations: &[Op]) -> Limits {

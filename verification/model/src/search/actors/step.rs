@@ -6,6 +6,7 @@
 use super::clients::Chosen;
 use super::model::{Actors, ActorsAction, ActorsState};
 use super::{ActorNetwork, envelopes, view};
+use crate::system::output_order::check_order;
 use crate::system::pool::Parts;
 use crate::system::step::{Observer, crashes_after, node_index, take_turn};
 use crate::{Action, Cached, Protocol, State};
@@ -197,16 +198,22 @@ impl<'a, P: Protocol> Step<'a, P> {
         })
     }
 
-    /// Applies the protocol's check of steps to the node at `index`.
+    /// Applies the protocol's check of steps to the node at `index`, whose outputs are still in the network.
     fn check(&mut self, index: usize, before: &State<P>) {
         let protocol = self.actors.protocol();
-        let after = self.state.actor_states[index]
-            .node()
-            .and_then(NodeState::machine);
-        let (Some(before), Some(after)) = (before.nodes[index].machine(), after) else {
+        let after = self.state.actor_states[index].node();
+        let (Some(before), Some(NodeState::Up(after))) = (before.nodes[index].up(), after) else {
             return;
         };
-        match protocol.stepped(&self.state.history, protocol.nodes()[index], before, after) {
+        let (id, after) = (protocol.nodes()[index], &after.host);
+        let stepped = protocol.stepped(&self.state.history, id, &before.machine, &after.machine);
+        let sent = envelopes(&self.state.network).into_iter();
+        let released = Vec::from_iter(sent.filter_map(|sent| match sent.msg {
+            NodeMessage::Output(output) if protocol.orders_output(output) => Some(output.clone()),
+            _ => None,
+        }));
+        let order = check_order(protocol, before.gate(), &released, after.gate());
+        match stepped.and_then(|clients| order.map(|()| clients)) {
             Ok(None) => {}
             Ok(Some(clients)) => self.state.history = Cached::new(clients),
             Err(reason) => self.replace(index, NodeState::Failed(reason.into())),

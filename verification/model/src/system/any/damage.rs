@@ -199,7 +199,9 @@ fn end_step(
     });
     fx.enclose_transparently(own, identity, identity, identity, identity);
     if !records.is_empty() {
-        fx.persist(written(records[start..].to_vec(), rules.outline(machine)));
+        // This record changes no entry, so it must not delay an output that the step's own records do not delay.
+        let written = written(records[start..].to_vec(), rules.outline(machine));
+        fx.persist_entries(u64::MAX, written);
     }
 }
 

@@ -168,6 +168,7 @@ forwarded! {
         Ok(P::stepped(p, clients.get(), node, before.0.get(), after.0.get())?.map(AnyValue::new))
     }
     fn step_properties() -> Vec<&'static str> { P::step_properties(p) }
+    fn orders_output(output: &AnyValue) -> bool { P::orders_output(p, output.get()) }
     fn fires(state: &Any, node: NodeId, timer: AnyTimer) -> bool {
         P::fires(p, &typed(state), node, timer.get())
     }

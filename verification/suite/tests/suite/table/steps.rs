@@ -9,6 +9,10 @@ use std::collections::BTreeSet;
 type Checks<'a> = (&'a str, &'a [&'a str]);
 
 const SHARED_LOG: Checks<'_> = ("verification/consensus/src/committed.rs", &["check"]);
+const OUTPUTS: Checks<'_> = (
+    "verification/model/src/system/output_order.rs",
+    &["check_order"],
+);
 
 /// The lines of all functions called `name` in formatted source, without comments.
 fn body<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
@@ -66,6 +70,7 @@ fn replicated_logs_list_their_step_properties() {
         quorate_verify_raft::scope,
         &[
             SHARED_LOG,
+            OUTPUTS,
             (
                 "crates/protocols/raft/src/invariants.rs",
                 &["node", "vote", "step"],
@@ -81,13 +86,14 @@ fn replicated_logs_list_their_step_properties() {
         quorate_verify_zab::scope,
         &[
             SHARED_LOG,
+            OUTPUTS,
             ("crates/protocols/zab/src/invariants.rs", &history),
         ],
     );
     let file = "crates/protocols/multi-paxos/src/invariants.rs";
     assert_listed(
         quorate_verify_multi_paxos::scope,
-        &[SHARED_LOG, (file, &["node", "step"])],
+        &[SHARED_LOG, OUTPUTS, (file, &["node", "step"])],
     );
 }
 
