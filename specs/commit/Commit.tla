@@ -79,6 +79,7 @@ Start(d) ==
                              ELSE IF NonBlocking THEN Proposed ELSE Committed(t)],
      ended |-> d.ended, forgotten |-> d.forgotten,
      joined |-> d.votes,        \* or "Preparing", or "Done" once the resource has committed
+     aborting |-> 0,            \* the transaction aborted last, until the resource is done
      latest |-> d.latest]
 
 (***************************************************************************)
@@ -179,9 +180,10 @@ OnAgreed(u, t, what) ==
 
 Instruction(t, what) == Tell(IF what = "Commit" THEN "Commit" ELSE "Abort", t)
 
-\* The resource is instructed at once, because a commit is durable elsewhere and an
-\* abort is presumed.
-Instruct(u, t, what) == SendNow(u, {Instruction(t, what)})
+\* A commit is durable elsewhere, so the resource gets it at once. An abort waits for its
+\* record, because uncertain participants commit if their coordinator is removed.
+Instruct(u, t, what) ==
+    IF what = "Commit" THEN SendNow(u, {Instruction(t, what)}) ELSE Promise(u, {Instruction(t, what)})
 
 IsSettled(n, t) == n.latest[Coordinator[t]] >= t
 
@@ -189,12 +191,18 @@ OnPrepare(u, m) ==
     IF u.n.joined[m.txn] # "None" THEN u
     ELSE IF IsSettled(u.n, m.txn)
     THEN Promise(u, {Saying(u, "Voted", m.txn, m.from, "No")})
-    ELSE SendNow([u EXCEPT !.n.joined[m.txn] = "Preparing"], {Tell("Prepare", m.txn)})
+    ELSE LET preparing == [u EXCEPT !.n.joined[m.txn] = "Preparing"]
+         \* The request must not overtake an abort, which may release the locks that it needs.
+         IN  IF u.n.aborting = 0 THEN SendNow(preparing, {Tell("Prepare", m.txn)})
+                                 ELSE Promise(preparing, {Tell("Prepare", m.txn)})
 
 \* A participant that has not voted yes permanently gives up its right to do so.
 Refuse(u, t) ==
     IF IsSettled(u.n, t) THEN u
     ELSE Persist([u EXCEPT !.n.latest = Raise(@, t)], [kind |-> "Refused", txn |-> t])
+
+AbortBeforeVote(u, t) ==
+    Instruct(Refuse([u EXCEPT !.n.joined[t] = "None", !.n.aborting = t], t), t, "Abort")
 
 OnPrepared(u, t, vote) ==
     LET is == u.n.joined[t]
@@ -213,22 +221,22 @@ OnPrepared(u, t, vote) ==
 
 OnDecided(u, t, what) ==
     LET is == u.n.joined[t]
-        decided == Persist([u EXCEPT !.n.joined[t] = what],
+        decided == Persist([u EXCEPT !.n.joined[t] = what, !.n.aborting = IF what = "Abort" THEN t ELSE @],
                            [kind |-> "Decided", txn |-> t, says |-> what])
     IN  IF is = "Uncertain" THEN Instruct(decided, t, what)
-        ELSE IF is = "Preparing" /\ what = "Abort"
-        THEN Instruct([u EXCEPT !.n.joined[t] = "None"], t, what)
+        ELSE IF is = "Preparing" /\ what = "Abort" THEN AbortBeforeVote(u, t)
         ELSE u
 
 Forgetting(u, t) ==
     Persist([u EXCEPT !.n.joined[t] = "None"], [kind |-> "Forgotten", txn |-> t])
 
 OnDone(u, t) ==
-    CASE u.n.joined[t] \in {"Commit", "Done"} ->
-            Promise([u EXCEPT !.n.joined[t] = "Done"],
-                    {Message(u, "Acknowledged", t, Coordinator[t])})
-      [] u.n.joined[t] = "Abort" -> Forgetting(u, t)
-      [] OTHER -> u
+    LET v == [u EXCEPT !.n.aborting = IF @ = t THEN 0 ELSE @]
+    IN  CASE v.n.joined[t] \in {"Commit", "Done"} ->
+                Promise([v EXCEPT !.n.joined[t] = "Done"],
+                        {Message(v, "Acknowledged", t, Coordinator[t])})
+          [] v.n.joined[t] = "Abort" -> Forgetting(v, t)
+          [] OTHER -> v
 
 OnForget(u, m) ==
     IF u.n.joined[m.txn] = "Done" THEN Forgetting(u, m.txn) ELSE u
@@ -237,11 +245,10 @@ OnInquire(u, m) ==
     LET t == m.txn
         is == u.n.joined[t]
         answer(v, what) == Promise(v, {Saying(u, "Answered", t, m.from, what)})
-        stopped == Promise(Refuse([u EXCEPT !.n.joined[t] = "None"], t), {Tell("Abort", t)})
     IN  CASE is = "Uncertain" -> u
           [] is \in {"Commit", "Done"} -> answer(u, "Commit")
           [] is = "Abort" -> answer(u, "Abort")
-          [] is = "Preparing" -> answer(stopped, "Abort")
+          [] is = "Preparing" -> answer(AbortBeforeVote(u, t), "Abort")
           [] is = "None" -> answer(Refuse(u, t), "Abort")
 
 \* A participant that is waiting asks for the decision.
@@ -446,6 +453,11 @@ AC4 == \A t \in Txn : "Abort" \notin Told(t)
 YesIsDurable ==
     \A t \in Txn : IsCommitted(t) => \A p \in Participants[t] :
         disk[p].votes[t] # "None" \/ (resource[p][t].done /\ resource[p][t].told = {"Commit"})
+
+\* No crash can make a node uncertain about work that its resource has undone.
+AbortIsDurable ==
+    \A s \in Node, t \in Txn : "Abort" \in resource[s][t].told =>
+        disk[s].votes[t] # "Uncertain" /\ disk[s].latest[Coordinator[t]] >= t
 
 NoDiskDisagrees ==
     \A t \in Txn :

@@ -98,7 +98,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
         name: "transactions",
         start: transactions,
         replay: |config, logs| {
-            replay::<quorate_transactions::Member>(&config.transactions_machine(), logs)
+            quorate_transactions::replay(config.node.id, config.founders(), logs)
         },
     },
     BuiltIn {

@@ -95,8 +95,7 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Applies the decision of Paxos, if this node knows it. The node need not wait for its own disk, because the
-    /// decision is already durable on a majority.
+    /// Applies the decision of Paxos, if this node knows it. The decision is already durable on a majority.
     fn learn(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let known = self.consensus.get(&txn.coordinator);
         if let Some(decision) = known.and_then(|part| part.decided(&txn).copied()) {

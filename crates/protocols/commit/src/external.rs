@@ -40,7 +40,7 @@
 //! [`Command::Resolve`]. The XA standard calls this a heuristic decision. If the operator has to guess, the transaction may
 //! commit in one resource and abort in another, so the checker does not require agreement (AC1) for it.
 
-use crate::participant::notify_resource;
+use crate::participant::notify_resource_at_once;
 use crate::{Commit, Decision, Durable, Message, Mode, Phase, Record, Timer, TxnId, Vote, Work};
 use quorate_machine::{Effects, Event, Machine, NodeId, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,6 +139,7 @@ impl<W: Work> External<W> {
                 if matches!(self.inherited.get(&txn), Some(Some(_))) =>
             {
                 self.inherited.remove(&txn);
+                self.commit.on_done(txn, fx);
                 fx.disarm(Timer::Waiting(txn));
             }
             Event::Timeout(Timer::Waiting(txn)) if self.inherited.contains_key(&txn) => {
@@ -211,7 +212,7 @@ impl<W: Work> External<W> {
         let known = self.inherited.get(&txn).copied().flatten();
         if let Some(decision) = known.or_else(|| self.consensus_decision(txn)) {
             self.inherited.insert(txn, Some(decision));
-            notify_resource(txn, decision, fx);
+            notify_resource_at_once(txn, decision, fx);
             return fx.arm(Timer::Waiting(txn), config.repeat_ticks.clone());
         }
         let is_asked = |node: &&NodeId| **node != config.id || **node == txn.coordinator;
@@ -224,7 +225,7 @@ impl<W: Work> External<W> {
     fn decide_inherited(&mut self, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
         if self.is_undecided(txn) {
             self.inherited.insert(txn, Some(decision));
-            notify_resource(txn, decision, fx);
+            notify_resource_at_once(txn, decision, fx);
         }
     }
 
@@ -344,7 +345,7 @@ impl<W: Work> Machine for External<W> {
         fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
         if let Some(txn) = unresolved {
             // Emit `Unresolved` without waiting for the disk, so that it cannot arrive after the transaction's decision.
-            // Decisions reach the resource without waiting too.
+            // A commit reaches the resource without waiting too.
             fx.output_before_sync(Output::Unresolved { txn });
         }
     }

@@ -80,17 +80,18 @@
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
-//! | none | `Prepare` | preparing | | `Prepare` to the resource, at once | The request depends on no record. If an abort of the same transaction is waiting for the disk, the transaction is settled, and the next row applies. |
+//! | none | `Prepare` | preparing | | `Prepare` to the resource, at once unless the node is [aborting](Participant::aborting) | The request depends on no record, and overtakes no decision. |
 //! | none | `Prepare`, if settled or at [`Config::max_joined`] | none | | vote no | A duplicate must not prepare a transaction twice. |
 //! | none | the resource votes yes | none | `Refused`, unless settled | abort to the resource | The transaction was aborted during preparation, or a crash lost the vote. The record prevents a later yes vote for work that the resource has undone. |
 //! | none | `Inquire` | none | `Refused`, unless settled | answer abort | This node never voted yes, or has forgotten the transaction. A commit is forgotten only after all participants have committed. In that case the asker has already decided, and ignores the answer. |
 //! | preparing | the resource votes yes | uncertain | `Voted` | vote yes | The vote survives a crash, here and in the resource. |
 //! | preparing | the resource votes no | none | | vote no | A commit needs this node's yes. |
-//! | preparing | decision to abort | none | | abort to the resource, at once | The node has not voted yes, so it needs no record to abort. |
+//! | preparing | decision to abort | none | `Refused`, unless settled | abort to the resource | The record prevents a yes on a late copy of the prepare request. |
 //! | preparing | `Inquire` | none | `Refused`, unless settled | abort to the resource, answer abort | The record prevents a yes after a crash. |
 //! | uncertain | timeout | uncertain | | vote yes again; `Inquire` to the others, or in non-blocking mode a proposal to abort | The node does not decide by itself. |
-//! | uncertain | a decision | decided | `Decided` | the decision to the resource, at once | The decision is durable where it was made, or is a presumed abort. |
-//! | uncertain | `Release` or Paxos reports that the transaction is no longer open at its coordinator | decided | `Decided` | abort to the resource, at once | A committed transaction would stay open until this node acknowledges it. |
+//! | uncertain | decision to commit | decided | `Decided` | commit to the resource, at once | The decision is durable where it was made. |
+//! | uncertain | decision to abort | decided | `Decided` | abort to the resource | Only this record is sure to outlast the coordinator. |
+//! | uncertain | `Release` or Paxos reports that the transaction is no longer open at its coordinator | decided | `Decided` | abort to the resource | A committed transaction would stay open until this node acknowledges it. |
 //! | decided | `Inquire` | decided | | answer the decision | A decision never changes. |
 //! | decided | timeout, restart, or a vote of the resource | decided | | the decision to the resource again; but a timeout repeats `Acknowledged` instead, if the resource has committed | The resource accepts a decision any number of times. |
 //! | decided: commit | the resource is done | decided | | `Acknowledged` | The commit is durable here and in the resource. |
@@ -139,11 +140,14 @@
 //!   incarnation wait. Once all participants have voted yes on the latest request, the epoch must be durable, and no
 //!   earlier request can still be waiting. Later requests are sent at once ([`Coordinator::is_prompt`]).
 //! - A prepare request to a resource depends on no record.
-//! - A commit or abort to a resource reports a decision that is durable elsewhere, or a presumed abort. The exception
-//!   is an abort that results from the node's own refusal, which waits for the `Refused` record.
+//! - A commit to a resource reports a decision that is durable elsewhere.
 //!
-//! So under any load, a transaction in blocking mode waits for only two consecutive log syncs before all resources are
+//! So a transaction that commits in blocking mode waits for only two consecutive log syncs before all resources are
 //! notified. The participants sync their votes in parallel, and then the coordinator syncs the decision.
+//!
+//! An abort to a resource does wait for its record, because uncertain participants commit if their coordinator is
+//! removed. Until the resource has confirmed the abort, prepare requests wait behind it, which costs them a third sync.
+//! So a caller's retry does not meet the locks of its aborted attempt.
 //!
 //! Property: *prepare requests and decisions skip the disk as documented*.
 //!
@@ -232,6 +236,8 @@ pub struct Commit<W> {
     /// One Paxos machine per coordinator, which decides that coordinator's non-blocking transactions. Each machine is
     /// created on first use.
     consensus: BTreeMap<NodeId, Consensus>,
+    /// Whether the node has the effects of a release before 0.9. This is true only in the replay of an event log.
+    is_before_0_9: bool,
     /// Only marks the type `W`: the machine passes work on to participants and resources, but never stores it.
     work: PhantomData<fn(W)>,
 }
@@ -249,6 +255,33 @@ impl<W: Work> Commit<W> {
     /// Property: *accessors agree with the node's inputs and effects*.
     pub fn participant(&self) -> &Participant {
         &self.participant
+    }
+
+    /// [`Machine::start`] for the replay of an event log of a release before 0.9. The node passes aborts to its resource
+    /// before they are durable, which is unsafe, so never run it.
+    #[doc(hidden)]
+    pub fn start_before_0_9(config: &Config, durable: &Durable, fx: &mut Effects<Self>) -> Self {
+        Self::recover(config, durable, true, fx)
+    }
+
+    fn recover(
+        config: &Config,
+        durable: &Durable,
+        is_before_0_9: bool,
+        fx: &mut Effects<Self>,
+    ) -> Self {
+        let mut commit = Commit {
+            coordinator: Coordinator::recovered(config, durable),
+            participant: Participant::recovered(durable),
+            consensus: BTreeMap::new(),
+            is_before_0_9,
+            work: PhantomData,
+        };
+        commit.recover_consensus(config, durable, fx);
+        commit.resume_participant(config, fx);
+        commit.end_acknowledged(config, fx);
+        commit.resume_proposals(config, fx);
+        commit
     }
 
     fn receive(
@@ -316,17 +349,7 @@ impl<W: Work> Machine for Commit<W> {
     }
 
     fn start(config: &Config, durable: &Durable, fx: &mut Effects<Self>) -> Self {
-        let mut commit = Commit {
-            coordinator: Coordinator::recovered(config, durable),
-            participant: Participant::recovered(durable),
-            consensus: BTreeMap::new(),
-            work: PhantomData,
-        };
-        commit.recover_consensus(config, durable, fx);
-        commit.resume_participant(config, fx);
-        commit.end_acknowledged(config, fx);
-        commit.resume_proposals(config, fx);
-        commit
+        Self::recover(config, durable, false, fx)
     }
 
     fn step(&mut self, config: &Config, event: Event<Self>, fx: &mut Effects<Self>) {

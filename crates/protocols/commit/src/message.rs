@@ -157,7 +157,8 @@ pub enum Output<W> {
     /// A node that has voted yes repeats this output until `Done` arrives, and again after a restart. A node that has not
     /// voted yes repeats it whenever the resource reports the transaction as prepared.
     ///
-    /// Property: *a resource gets the decision that its node learns, and no other*.
+    /// Properties: *a resource gets the decision that its node learns, and no other*; *an abort reaches a resource only
+    /// once it is durable*.
     Abort { txn: TxnId },
 }
 

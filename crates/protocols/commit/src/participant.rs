@@ -17,6 +17,8 @@ pub struct Participant {
     /// The mark for each coordinator: the latest transaction that this node has voted yes on or refused. See
     /// [`Durable::latest`].
     latest: BTreeMap<NodeId, TxnId>,
+    /// See [`Participant::aborting`].
+    aborting: Option<TxnId>,
 }
 
 /// A transaction in which this node takes part.
@@ -70,6 +72,7 @@ impl Participant {
         Participant {
             joined: joined.collect(),
             latest: durable.latest.clone(),
+            aborting: None,
         }
     }
 
@@ -92,6 +95,12 @@ impl Participant {
     /// [`Durable::latest`].
     pub fn latest(&self) -> &BTreeMap<NodeId, TxnId> {
         &self.latest
+    }
+
+    /// The transaction that this node has aborted last, until its resource answers with `Done`. Meanwhile the abort may
+    /// be waiting for the disk, so prepare requests to the resource wait too.
+    pub fn aborting(&self) -> Option<TxnId> {
+        self.aborting
     }
 
     pub(crate) fn part(&self, txn: TxnId) -> Option<&Part> {
@@ -120,7 +129,7 @@ impl<W: Work> Commit<W> {
     pub(crate) fn resume_participant(&self, config: &Config, fx: &mut Fx<W>) {
         for (txn, part) in self.participant.joined() {
             if let Phase::Decided { decision, .. } = part.phase {
-                notify_resource(txn, decision, fx);
+                self.notify_resource(txn, decision, fx);
             }
             fx.arm(Timer::Waiting(txn), part.timeout_ticks(config));
         }
@@ -158,7 +167,13 @@ impl<W: Work> Commit<W> {
             as_far: BTreeSet::new(),
         };
         self.participant.joined.insert(txn, part);
-        fx.output_before_sync(Output::Prepare { txn, work });
+        let prepare = Output::Prepare { txn, work };
+        if self.participant.aborting.is_some() && !self.is_before_0_9 {
+            // Do not overtake the abort, which may release the locks that this work needs.
+            fx.output(prepare);
+        } else {
+            fx.output_before_sync(prepare);
+        }
     }
 
     /// Handles the resource's vote.
@@ -192,7 +207,7 @@ impl<W: Work> Commit<W> {
                 self.participant.joined.remove(&txn);
                 fx.send(txn.coordinator, Message::Voted { txn, vote });
             }
-            (Phase::Decided { decision, .. }, _) => notify_resource(txn, decision, fx),
+            (Phase::Decided { decision, .. }, _) => self.notify_resource(txn, decision, fx),
             (Phase::Uncertain, _) => {}
         }
     }
@@ -210,20 +225,47 @@ impl<W: Work> Commit<W> {
                 };
                 part.as_far.clear();
                 fx.persist(Record::Decided { txn, decision });
-                notify_resource(txn, decision, fx);
+                if decision == Decision::Abort {
+                    self.participant.aborting = Some(txn);
+                }
+                self.notify_resource(txn, decision, fx);
             }
-            (Phase::Preparing, Decision::Abort) => {
+            (Phase::Preparing, Decision::Abort) if self.is_before_0_9 => {
                 self.participant.joined.remove(&txn);
-                notify_resource(txn, decision, fx);
+                notify_resource_at_once(txn, decision, fx);
             }
+            (Phase::Preparing, Decision::Abort) => self.abort_before_vote(txn, fx),
             // Ignore a commit decision while preparing, because this node has not voted yes. Also ignore any decision
             // after the first, because a decision never changes.
             (Phase::Preparing, Decision::Commit) | (Phase::Decided { .. }, _) => {}
         }
     }
 
+    /// Aborts a transaction that the resource is preparing.
+    fn abort_before_vote(&mut self, txn: TxnId, fx: &mut Fx<W>) {
+        self.participant.joined.remove(&txn);
+        self.participant.aborting = Some(txn);
+        // Log the refusal before the resource undoes the work, so that the node cannot vote yes after a crash.
+        self.refuse(txn, fx);
+        fx.output(Output::Abort { txn });
+    }
+
+    /// Passes a logged decision to the resource.
+    ///
+    /// An abort waits for its record. Otherwise a crash could leave the node uncertain about work that the resource has
+    /// undone, and the participants would commit that work if the coordinator is removed. A commit need not wait,
+    /// because the node would learn or presume it again.
+    pub(crate) fn notify_resource(&self, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
+        if decision == Decision::Abort && !self.is_before_0_9 {
+            fx.output(Output::Abort { txn });
+        } else {
+            notify_resource_at_once(txn, decision, fx);
+        }
+    }
+
     /// Handles the resource's report that it has applied the decision.
     pub(crate) fn on_done(&mut self, txn: TxnId, fx: &mut Fx<W>) {
+        self.participant.aborting.take_if(|last| *last == txn);
         let Some(part) = self.participant.joined.get_mut(&txn) else {
             return;
         };
@@ -269,10 +311,7 @@ impl<W: Work> Commit<W> {
             Some(Phase::Uncertain) => return self.report_uncertain(config, from, txn, fx),
             Some(Phase::Decided { decision, .. }) => decision,
             Some(Phase::Preparing) => {
-                self.participant.joined.remove(&txn);
-                // Log the refusal before the resource undoes the work, so that the node cannot vote yes after a crash.
-                self.refuse(txn, fx);
-                fx.output(Output::Abort { txn });
+                self.abort_before_vote(txn, fx);
                 Decision::Abort
             }
             None => {
@@ -322,7 +361,7 @@ impl<W: Work> Commit<W> {
                 decision: Decision::Commit,
                 done: true,
             } => fx.send(txn.coordinator, Message::Acknowledged { txn }),
-            Phase::Decided { decision, .. } => notify_resource(txn, decision, fx),
+            Phase::Decided { decision, .. } => self.notify_resource(txn, decision, fx),
         }
         self.arm_waiting_timer(config, txn, fx);
     }
@@ -362,12 +401,8 @@ pub(crate) struct PrepareRequest<W> {
     pub(crate) work: W,
 }
 
-/// Passes a decision to the resource without waiting for the disk.
-///
-/// Prepare requests do not wait for the disk either, so the resource receives decisions and requests in order. A decision
-/// must arrive before the next transaction's prepare request. An abort must arrive before a duplicate prepare request for
-/// the same transaction.
-pub(crate) fn notify_resource<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
+/// Passes a decision to the resource without waiting for the disk, so that no later prepare request can overtake it.
+pub(crate) fn notify_resource_at_once<W: Work>(txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
     fx.output_before_sync(match decision {
         Decision::Commit => Output::Commit { txn },
         Decision::Abort => Output::Abort { txn },

@@ -9,14 +9,13 @@
 //! aborted just before its removal, because a vote was late or because another removed participant voted no. The
 //! machine in [`external`](crate::external) does not take this risk.
 //!
-//! A remaining participant can also have passed such an abort to its resource, and then lost its record of it in a
-//! crash. So for these transactions the checker requires weaker forms of AC1 and AC3: a commit needs the yes of every
-//! remaining participant, and contradicts no abort that a remaining member has reported since its last crash.
+//! The remaining participants still agree with each other. A participant passes an abort to its resource only once the
+//! abort is durable in its log, so it is never uncertain afterwards. For these transactions the checker therefore requires
+//! AC1 and AC3 of the remaining members: a commit needs the yes of each of them, and contradicts no abort of theirs.
 //!
 //! Without the coordinator, only the participants remember a commit. So each participant keeps a committed transaction
 //! until all the others have decided.
 
-use crate::participant::notify_resource;
 use crate::{Commit, Config, Decision, Message, Mode, Phase, TxnId, Vote, Work};
 use quorate_machine::{Effects, NodeId};
 
@@ -43,6 +42,13 @@ impl<W: Work> Commit<W> {
             (Phase::Uncertain, Mode::NonBlocking) => {
                 self.propose(config, txn, Decision::Abort, fx);
             }
+            // The only remaining participant asks itself, so that it commits only once the coordinator's removal is
+            // durable. After a crash before then, it could still receive the coordinator's abort.
+            (Phase::Uncertain, Mode::Blocking)
+                if self.lagging_participants(config, txn).is_empty() && !self.is_before_0_9 =>
+            {
+                fx.send(config.id, Message::Inquire { txn });
+            }
             (
                 Phase::Uncertain
                 | Phase::Decided {
@@ -56,7 +62,7 @@ impl<W: Work> Commit<W> {
                 }
                 self.continue_termination(config, txn, fx);
             }
-            (Phase::Decided { decision, .. }, _) => notify_resource(txn, decision, fx),
+            (Phase::Decided { decision, .. }, _) => self.notify_resource(txn, decision, fx),
             (Phase::Preparing, _) => {}
         }
     }

@@ -9,9 +9,10 @@
 //! promise that waits only because earlier records of other steps are not durable yet is counted separately: the
 //! protocol does not require that wait, but the order of a member's records does.
 
+use crate::replay::History;
 use quorate::Wire;
-use quorate::driver::{Divergence, Moment, Replayer};
-use quorate::machine::{EffectQueue, Effects, Environment, Event, NodeId, Promise, Ticks};
+use quorate::driver::{Divergence, DrivenMachine, Moment, Replayer};
+use quorate::machine::{EffectQueue, Effects, Environment, Event, Machine, NodeId, Promise, Ticks};
 use quorate::views::{self as views, Views};
 use quorate_commit::{
     Command, Commit, Message, Mode, Outcome, Output, RequestId, Timer, TxnId, Work,
@@ -109,13 +110,12 @@ impl Path {
     }
 }
 
-/// The machine of a member.
-type Member<W> = Views<Commit<W>>;
-
 /// A member's configuration at the time of the recording, and its event logs from its first start on.
 pub type MemberLogs<'a, W> = (&'a views::Config<Commit<W>>, &'a [PathBuf]);
 
 /// The transactions that `members` have recorded, ordered by identifier.
+///
+/// If the logs have aborts of a release before 0.9, they are read with the [default configuration](crate::member_config).
 ///
 /// # Errors
 ///
@@ -123,11 +123,38 @@ pub type MemberLogs<'a, W> = (&'a views::Config<Commit<W>>, &'a [PathBuf]);
 pub fn transactions<'a, W: Work + Wire>(
     members: impl IntoIterator<Item = MemberLogs<'a, W>>,
 ) -> Result<Vec<TransactionPath>, Divergence> {
+    let members = Vec::from_iter(members);
+    let recorded = match read(&members) {
+        Err(differs @ Divergence::Effects { .. }) => read_with_earlier(&members).ok_or(differs),
+        result => result,
+    };
+    recorded.map(Recorded::finish)
+}
+
+fn read<W: Work + Wire>(members: &[MemberLogs<'_, W>]) -> Result<Recorded, Divergence> {
     let mut recorded = Recorded::default();
-    for (config, logs) in members {
-        Reader::new(config.id, &mut recorded).read(config, logs)?;
+    for &(config, logs) in members {
+        let mut reader = Reader::new(config.id, &mut recorded);
+        let mut replayer = Replayer::<Views<Commit<W>>>::new(config, logs);
+        while let Some(moment) = replayer.advance()? {
+            reader.read(moment);
+        }
     }
-    Ok(recorded.finish())
+    Ok(recorded)
+}
+
+/// Reads logs of which some are from a release before 0.9. Returns `None` if that does not explain their differences.
+fn read_with_earlier<W: Work + Wire>(members: &[MemberLogs<'_, W>]) -> Option<Recorded> {
+    let (mut recorded, mut has_earlier) = (Recorded::default(), false);
+    for &(config, logs) in members {
+        let history = History::<W>::new(config.id, config.founders.iter().copied(), logs);
+        let earlier_moments = history.best_attempt().earlier_moments;
+        has_earlier |= earlier_moments > 0;
+        let mut reader = Reader::new(config.id, &mut recorded);
+        let attempt = history.attempt(earlier_moments, &mut |moment| reader.read(moment));
+        attempt.result.ok()?;
+    }
+    has_earlier.then_some(recorded)
 }
 
 /// A step: the index of its member, and its index among that member's steps.
@@ -199,11 +226,11 @@ struct Due {
 }
 
 /// Reads the log of one member.
-struct Reader<'a, W: Work> {
+struct Reader<'a, M: Machine> {
     recorded: &'a mut Recorded,
     slot: usize,
     id: NodeId,
-    queue: EffectQueue<Member<W>>,
+    queue: EffectQueue<Views<M>>,
     /// For others, and for the member itself.
     due: [Due; 2],
     /// Whether what leaves has waited for a sync.
@@ -218,7 +245,10 @@ struct Reader<'a, W: Work> {
     modes: HashMap<RequestId, Mode>,
 }
 
-impl<'a, W: Work + Wire> Reader<'a, W> {
+impl<'a, W: Work + Wire, M> Reader<'a, M>
+where
+    M: DrivenMachine<Command = Command<W>, Message = Message<W>, Timer = Timer, Output = Output<W>>,
+{
     fn new(id: NodeId, recorded: &'a mut Recorded) -> Self {
         let slot = recorded.members.len();
         recorded.members.push(id);
@@ -238,27 +268,19 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
         }
     }
 
-    fn read(
-        mut self,
-        config: &views::Config<Commit<W>>,
-        logs: &[PathBuf],
-    ) -> Result<(), Divergence> {
-        let mut replayer = Replayer::<Member<W>>::new(config, logs);
-        while let Some(moment) = replayer.advance()? {
-            match moment {
-                Moment::Started { found, .. } => self.start(found),
-                Moment::Stepped { event, effects } => self.step(event, effects),
-                Moment::Durable { records } => {
-                    // The replayer has seen to it that these are written.
-                    let synced = records - self.durable;
-                    self.durable = records;
-                    self.synced = true;
-                    self.leave(|queue, reader| queue.synced(synced, reader));
-                    self.synced = false;
-                }
+    fn read(&mut self, moment: Moment<Views<M>>) {
+        match moment {
+            Moment::Started { found, .. } => self.start(found),
+            Moment::Stepped { event, effects } => self.step(event, effects),
+            Moment::Durable { records } => {
+                // The replayer has seen to it that these are written.
+                let synced = records - self.durable;
+                self.durable = records;
+                self.synced = true;
+                self.leave(|queue, reader| queue.synced(synced, reader));
+                self.synced = false;
             }
         }
-        Ok(())
     }
 
     /// What was not released before will not be.
@@ -272,7 +294,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
         self.modes.clear();
     }
 
-    fn step(&mut self, event: Option<Event<Member<W>>>, mut fx: Effects<Member<W>>) {
+    fn step(&mut self, event: Option<Event<Views<M>>>, mut fx: Effects<Views<M>>) {
         let (what, cause) = match event {
             None => ("starts".to_owned(), Cause::Environment),
             Some(Event::Command(views::Command::Part(command))) => self.commanded(command),
@@ -306,7 +328,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
         self.recorded.steps[self.slot].len().saturating_sub(1)
     }
 
-    fn leave(&mut self, act: impl FnOnce(&mut EffectQueue<Member<W>>, &mut Self)) {
+    fn leave(&mut self, act: impl FnOnce(&mut EffectQueue<Views<M>>, &mut Self)) {
         let mut queue = std::mem::replace(&mut self.queue, EffectQueue::new(self.id));
         act(&mut queue, self);
         while let Some(Event::Receive { message, .. }) = queue.next_own() {
@@ -418,8 +440,11 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
     }
 }
 
-impl<W: Work + Wire> Environment<Member<W>> for Reader<'_, W> {
-    fn effects(&mut self, effects: &Effects<Member<W>>) {
+impl<W: Work + Wire, M> Environment<Views<M>> for Reader<'_, M>
+where
+    M: DrivenMachine<Command = Command<W>, Message = Message<W>, Timer = Timer, Output = Output<W>>,
+{
+    fn effects(&mut self, effects: &Effects<Views<M>>) {
         let (id, latest) = (self.id, self.latest());
         let place = |promise: &Promise<_>| {
             usize::from(matches!(promise, Promise::Send { to, .. } if *to == id))
@@ -440,16 +465,16 @@ impl<W: Work + Wire> Environment<Member<W>> for Reader<'_, W> {
         self.armed.remove(&timer);
     }
 
-    fn write(&mut self, _: impl ExactSizeIterator<Item = views::Record<Commit<W>>>) {}
+    fn write(&mut self, _: impl ExactSizeIterator<Item = views::Record<M>>) {}
 
-    fn send(&mut self, to: NodeId, message: views::Message<Commit<W>>) {
+    fn send(&mut self, to: NodeId, message: views::Message<M>) {
         let release = self.left(false);
         if let views::Message::Part { message, .. } = message {
             self.sent(to, &message, release);
         }
     }
 
-    fn output(&mut self, output: views::Output<Commit<W>>) {
+    fn output(&mut self, output: views::Output<M>) {
         let release = self.left(false);
         if let views::Output::Part(output) = output {
             self.told(&output, release);

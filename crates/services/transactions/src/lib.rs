@@ -84,6 +84,7 @@ mod options;
 mod outputs;
 mod participant;
 mod reasons;
+mod replay;
 mod service;
 mod spans;
 mod store;
@@ -101,6 +102,7 @@ pub use options::Options;
 pub use outputs::VOTES_TIMED_OUT;
 pub use participant::{Done, Machine, Member, Participant, ParticipantError, Voter};
 pub use quorate_commit::{Config, Decision, InvalidTxnId, Mode, TxnId};
+pub use replay::replay;
 pub use service::TransactionsService;
 #[doc(hidden)]
 pub use store::retired::RetiredStore;

@@ -68,7 +68,7 @@ struct Inner {
 }
 
 /// The configuration of a member's [machine](crate::Member), as needed for a replay of its event log. `founders` is empty for
-/// a member that joined later.
+/// a member that joined later. Logs of releases before 0.9 need [`replay`](crate::replay()).
 pub fn member_config(
     id: NodeId,
     founders: impl IntoIterator<Item = NodeId>,

@@ -61,6 +61,20 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
             },
         ),
         Property::always_because(
+            "an abort reaches a resource only once it is durable",
+            |state: &Found, model| {
+                let resources = state.clients().resources();
+                let mut aborted = resources.filter(|(.., one)| one.told == Some(Decision::Abort));
+                aborted.try_for_each(|(node, txn, _)| {
+                    let mut disks = model.nodes.iter().zip(state.disks());
+                    let disk = disks.find_map(|(id, disk)| disk.filter(|_| *id == node));
+                    ensure(disk.is_none_or(|disk| excludes_yes(disk, txn)), || {
+                        format!("{node} has aborted {txn}, and could vote yes after a crash")
+                    })
+                })
+            },
+        ),
+        Property::always_because(
             "no two disks hold different decisions",
             |state: &Found, model| {
                 ensure(invariants::agreement(state.disks().flatten()), || {
@@ -122,6 +136,14 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
         }));
     }
     all
+}
+
+/// Returns whether a node that restarts from `disk` is not uncertain about `txn`, and refuses to prepare it.
+fn excludes_yes(disk: &Durable, txn: TxnId) -> bool {
+    match disk.votes.get(&txn) {
+        Some(joined) => joined.decision.is_some(),
+        None => disk.latest.get(&txn.coordinator) >= Some(&txn),
+    }
 }
 
 /// Returns the running nodes, each with its index in the model's list of nodes.

@@ -200,6 +200,7 @@ impl Terms for Named<'_> {
         };
         let forgotten = coordinator.forgotten().map_or(0, |txn| self.number(txn));
         let last = coordinator.last(id).map_or(0, |txn| self.number(txn));
+        let aborting = participant.aborting().map_or(0, |txn| self.number(txn));
         Ok(Value::record([
             ("epoch", Value::number(coordinator.epoch())),
             ("last", Value::number(last)),
@@ -208,6 +209,7 @@ impl Terms for Named<'_> {
             ("ended", self.txns(coordinator.ended().keys())),
             ("forgotten", Value::number(forgotten)),
             ("joined", self.each(|txn, _| Value::string(phase(txn)))),
+            ("aborting", Value::number(aborting)),
             ("latest", self.latest(participant.latest())),
         ]))
     }

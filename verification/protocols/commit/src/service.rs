@@ -186,7 +186,7 @@ impl Protocol for ServiceModel {
     fn shows_output(&self, output: &views::Output<Audited>) -> bool {
         !matches!(
             output,
-            views::Output::Part(Observation::Started { .. } | Observation::VoteReceived { .. })
+            views::Output::Part(Observation::Started | Observation::VoteReceived { .. })
         )
     }
 

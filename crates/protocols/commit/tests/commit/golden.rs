@@ -114,4 +114,5 @@ quorate_scripts::scripts! {
     outcome_queries
     prepare_requests_wait_only_for_the_epoch
     a_duplicate_prepare_request_follows_the_abort
+    a_retry_follows_the_abort
 }

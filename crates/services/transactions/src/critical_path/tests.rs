@@ -337,3 +337,36 @@ fn a_log_that_is_not_the_machines_is_refused() {
     let refused = group.read();
     assert!(matches!(refused, Err(Divergence::Effects { .. })));
 }
+
+/// Member 2 runs once for each of `is_earlier`, and receives an abort while it prepares.
+fn with_aborts(is_earlier: [bool; 2]) -> Group {
+    let mut group = Group::new();
+    for (request, is_earlier) in (1..).zip(is_earlier) {
+        let mut node = Node::new(group.folder.path(), 2, &mut group.left);
+        if is_earlier {
+            let (disk, fx) = (Default::default(), &mut Effects::new());
+            node.host.machine = Member::start_before_0_9(&node.config, &disk, fx);
+        }
+        group.nodes[1] = node;
+        group.begin(request);
+        let coordinator = group.nodes[0].host.machine.coordinator();
+        let txn = coordinator.last(NodeId(1)).expect("it has begun");
+        group.step(1, Event::Timeout(Timer::Votes(txn)));
+        group.sync(1);
+        group.deliver(2);
+    }
+    group
+}
+
+#[test]
+fn aborts_of_an_earlier_release_are_accepted_only_before_those_of_this_one() {
+    for is_earlier in [[false, false], [true, true], [true, false], [false, true]] {
+        let group = with_aborts(is_earlier);
+        let (config, logs) = &group.recordings()[1];
+        let replayed = crate::replay(config.id, config.founders.clone(), logs);
+        let is_downgrade = is_earlier == [false, true];
+        assert_eq!(replayed.is_err(), is_downgrade, "{is_earlier:?}");
+        let found = group.read().ok().map(|paths| paths.len());
+        assert_eq!(found, (!is_downgrade).then_some(2), "{is_earlier:?}");
+    }
+}

@@ -31,9 +31,7 @@ pub(crate) struct Audited {
 pub(crate) enum Observation {
     Output(external::Output<Share>),
     /// The node has started, after a crash or a membership change. Its resource must report its prepared transactions.
-    Started {
-        changes: u64,
-    },
+    Started,
     /// The node has received a vote of its resource.
     VoteReceived {
         txn: TxnId,
@@ -87,8 +85,7 @@ impl Machine for Audited {
     }
 
     fn start(config: &Config, durable: &Durable, fx: &mut Effects<Self>) -> Self {
-        let changes = config.changes;
-        fx.output_before_sync(Observation::Started { changes });
+        fx.output_before_sync(Observation::Started);
         let mut inner = Effects::new();
         let mut audited = Audited {
             node: Node::start(&config.external, durable, &mut inner),
@@ -146,7 +143,7 @@ impl fmt::Debug for Observation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Observation::Output(output) => output.fmt(f),
-            Observation::Started { changes } => write!(f, "Started {{ changes: {changes} }}"),
+            Observation::Started => f.write_str("Started"),
             Observation::VoteReceived { txn, vote } => {
                 write!(f, "VoteReceived {{ txn: {txn}, vote: {vote:?} }}")
             }

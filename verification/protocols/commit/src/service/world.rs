@@ -27,8 +27,6 @@ pub(crate) struct World {
     branches: BTreeMap<(NodeId, TxnId), Branch>,
     /// The transactions that a member has reported as unresolved, and has not decided since.
     pub(super) unresolved: BTreeSet<(NodeId, TxnId)>,
-    /// The number of membership changes at the latest start of each member.
-    starts: BTreeMap<NodeId, u64>,
     refusals: u8,
     extras: u8,
     /// Those of the plan's goals that have occurred.
@@ -56,8 +54,7 @@ struct Transaction {
     committed_in: BTreeSet<NodeId>,
     is_committed: bool,
     is_aborted: bool,
-    /// The members that have reported an abort, and have not crashed since. Only used if resources are lost with their
-    /// members.
+    /// The members that have reported an abort. Only used if resources are lost with their members.
     aborted_by: BTreeSet<NodeId>,
     /// Whether the operator has resolved the transaction before any member had reported a decision.
     is_guessed: bool,
@@ -293,15 +290,15 @@ impl World {
                 });
                 Ok(())
             }
-            Observation::Started { changes } => {
-                self.reconnect(node, resource, *changes);
+            Observation::Started => {
+                self.reconnect(node, resource);
                 Ok(())
             }
         };
         self.violation = self.violation.take().or(result.err());
     }
 
-    fn reconnect(&mut self, node: NodeId, resource: NodeId, changes: u64) {
+    fn reconnect(&mut self, node: NodeId, resource: NodeId) {
         self.unresolved.retain(|(at, _)| *at != node);
         self.branches.retain(|(at, _), branch| {
             if *at == resource {
@@ -309,12 +306,6 @@ impl World {
             }
             *branch != Branch::default()
         });
-        let has_crashed = self.starts.insert(node, changes) == Some(changes);
-        if has_crashed {
-            for transaction in self.transactions.values_mut() {
-                transaction.aborted_by.remove(&node);
-            }
-        }
     }
 
     fn receive(
@@ -452,7 +443,7 @@ impl World {
             return Ok(());
         }
         // The participants may presume a commit if the coordinator was removed together with its resource. Only the votes
-        // of the remaining members count then, and only the aborts that those members cannot have lost in a crash.
+        // and the aborts of the remaining members count then.
         let may_presume = !plan.settings.outlives_member
             && call.mode == Mode::Blocking
             && !members.has(txn.coordinator);

@@ -24,6 +24,8 @@ pub(super) struct ParticipantAudit {
     joined: BTreeMap<TxnId, Part>,
     /// For each coordinator, the latest transaction in a `Voted` or `Refused` record.
     marks: BTreeMap<NodeId, TxnId>,
+    /// The joined transaction that was aborted last, until the resource has confirmed that.
+    aborting: Option<TxnId>,
     /// The prepare requests that the resource has not answered.
     awaited: BTreeSet<TxnId>,
     /// The inherited transactions, each with the decision that the resource has received.
@@ -76,6 +78,7 @@ impl ParticipantAudit {
         ParticipantAudit {
             joined: joined.collect(),
             marks: durable.latest.clone(),
+            aborting: None,
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         }
@@ -248,6 +251,7 @@ impl ParticipantAudit {
     }
 
     fn confirm(&mut self, step: &Step<'_>, txn: TxnId) -> Checked {
+        self.aborting.take_if(|last| *last == txn);
         if matches!(self.inherited.get(&txn), Some(Some(_))) {
             self.inherited.remove(&txn);
         }
@@ -348,7 +352,10 @@ impl ParticipantAudit {
         let is_passed = step.only_outputs(&[Output::Prepare { txn, work }]);
         step.require(is_passed, OWN_WORK, "only pass the work to its resource")?;
         let is_prompt = step.outputs_at_once(Output::Prepare { txn, work });
-        step.require(is_prompt, NO_WAITING, "pass the work at once")
+        match self.aborting {
+            Some(_) => step.require(!is_prompt, NO_WAITING, "pass the work after the abort"),
+            None => step.require(is_prompt, NO_WAITING, "pass the work at once"),
+        }
     }
 
     fn answer(
@@ -367,8 +374,7 @@ impl ParticipantAudit {
                 (!is_silent).then_some(Message::Voted { txn, vote })
             }
             Some(Phase::Preparing) => {
-                self.joined.remove(&txn);
-                self.require_refusal(step, txn, due)?;
+                due.push((txn, Decision::Abort));
                 answered(Decision::Abort)
             }
             None => {
@@ -431,6 +437,8 @@ impl ParticipantAudit {
                 !step.outlives_member
                     && is_orphaned(step, txn, part)
                     && lagging(step, part).next().is_none()
+                    // The report of a participant, or of the node itself, shows that the removal is durable.
+                    && !part.as_far.is_empty()
             }
         };
         part.phase == Phase::Uncertain && (is_agreed || is_concluded)
@@ -450,8 +458,15 @@ impl ParticipantAudit {
             let is_known = due.contains(&(txn, decision)) || self.may_conclude(step, txn, decision);
             step.require(is_known, INSTRUCTIONS, "not give this instruction")?;
             match self.joined.get_mut(&txn) {
-                Some(part) if part.phase == Phase::Preparing => drop(self.joined.remove(&txn)),
+                Some(part) if part.phase == Phase::Preparing => {
+                    self.joined.remove(&txn);
+                    self.aborting = Some(txn);
+                    step.require(self.is_settled(txn), VOTES, "log a refusal")?;
+                }
                 Some(part) if part.phase == Phase::Uncertain => {
+                    if decision == Decision::Abort {
+                        self.aborting = Some(txn);
+                    }
                     part.phase = decided(decision);
                     part.as_far.clear();
                     let is_logged = step
@@ -461,14 +476,17 @@ impl ParticipantAudit {
                     step.require(is_logged, KEEPS, "log the decision")?;
                 }
                 Some(_) => {}
-                None => match self.inherited.get_mut(&txn) {
-                    Some(known) => *known = Some(decision),
-                    // This abort follows the node's own refusal, so it waits for the disk.
-                    None => continue,
-                },
+                None => {
+                    let inherited = self.inherited.entry(txn);
+                    inherited.and_modify(|known| *known = Some(decision));
+                }
             }
             let is_prompt = step.outputs_at_once(output.clone());
-            step.require(is_prompt, NO_WAITING, "pass the decision at once")?;
+            if decision == Decision::Commit || self.inherited.contains_key(&txn) {
+                step.require(is_prompt, NO_WAITING, "pass the decision at once")?;
+            } else {
+                step.require(!is_prompt, NO_WAITING, "pass the abort once it is durable")?;
+            }
         }
         Ok(())
     }
@@ -533,7 +551,8 @@ impl ParticipantAudit {
                     && one.as_far.is_subset(&part.as_far)
                     && shown.phase(id) == Some(part.phase)
             })
-            && *shown.latest() == self.marks;
+            && *shown.latest() == self.marks
+            && shown.aborting() == self.aborting;
         step.require(is_right, ACCESSORS, "show its state as a participant")
     }
 }

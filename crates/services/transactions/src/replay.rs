@@ -1,0 +1,181 @@
+//! The replay of a member's event logs, of which the first ones may be from a release before 0.9.
+//!
+//! Those releases passed an abort to the store before it was durable, so their steps have other effects. A log does not name
+//! its release, but there are no downgrades: the logs of earlier releases come first.
+
+use bytes::Bytes;
+use quorate::driver::{Divergence, Moment, ReplayReport, Replayer};
+use quorate::machine::{Effects, Event, Machine, NodeId};
+use quorate::views::{self, Views};
+use quorate::{View, Wire};
+use quorate_commit::{self as commit, Commit, Work};
+use std::convert::identity;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Replays the event logs of member `id`, in the order of its starts. `founders` is empty for a member that joined later.
+///
+/// Unlike [`quorate::driver::replay()`] with [`member_config`](crate::member_config), this also accepts the aborts of releases
+/// before 0.9, and then logs a warning.
+///
+/// # Errors
+///
+/// The first difference from the recording, or a log that cannot be read.
+pub fn replay(
+    id: NodeId,
+    founders: impl IntoIterator<Item = NodeId>,
+    logs: &[PathBuf],
+) -> Result<ReplayReport, Divergence> {
+    let best = History::<Bytes>::new(id, founders, logs).best_attempt();
+    if best.earlier_moments > 0 {
+        tracing::warn!(
+            "the first event logs of the transactions of {id} were compared with the aborts of a release before 0.9, \
+             because they differ from this release's"
+        );
+    }
+    best.result
+}
+
+/// The event logs of a member with the default configuration.
+pub(crate) struct History<'a, W: Work> {
+    config: views::Config<Replayed<W>>,
+    /// Whether a machine that starts now has the effects of a release before 0.9.
+    is_earlier: Arc<AtomicBool>,
+    logs: &'a [PathBuf],
+}
+
+/// One replay of a [`History`].
+pub(crate) struct Attempt {
+    /// The number of moments, from the first, that were attributed to a release before 0.9.
+    pub(crate) earlier_moments: u64,
+    pub(crate) result: Result<ReplayReport, Divergence>,
+    /// The number of moments that matched the recording.
+    matched: u64,
+    /// The number of moments before the last start of the process that was reached.
+    before_last_start: u64,
+}
+
+impl<'a, W: Work + Wire> History<'a, W> {
+    pub(crate) fn new(
+        id: NodeId,
+        founders: impl IntoIterator<Item = NodeId>,
+        logs: &'a [PathBuf],
+    ) -> Self {
+        let is_earlier = Arc::new(AtomicBool::new(false));
+        let (current, flag) = (crate::member_config(id, founders), is_earlier.clone());
+        let within = move |view: &View| ((current.within)(view), flag.load(Relaxed));
+        let config = views::Config::<Replayed<W>> {
+            learn: |(config, _), durable, peer| commit::take_over(config, durable, peer),
+            ..views::Config::new(id, current.founders, within)
+        };
+        History {
+            config,
+            is_earlier,
+            logs,
+        }
+    }
+
+    /// Returns the attempt that matches most of the recording. It attributes to an earlier release no log, all logs, or the logs
+    /// before the first one that cannot be from such a release.
+    pub(crate) fn best_attempt(&self) -> Attempt {
+        let mut best = self.attempt(0, &mut drop);
+        let mut earlier_moments = u64::MAX;
+        for _ in 0..2 {
+            if !matches!(best.result, Err(Divergence::Effects { .. })) {
+                break;
+            }
+            let next = self.attempt(earlier_moments, &mut drop);
+            earlier_moments = next.before_last_start;
+            if next.matched > best.matched {
+                best = next;
+            }
+        }
+        best
+    }
+
+    /// Replays the logs, and passes each moment to `each`.
+    pub(crate) fn attempt(
+        &self,
+        earlier_moments: u64,
+        each: &mut dyn FnMut(Moment<Views<Replayed<W>>>),
+    ) -> Attempt {
+        let mut replayer = Replayer::<Views<Replayed<W>>>::new(&self.config, self.logs);
+        let (mut matched, mut before_last_start) = (0, 0);
+        let result = loop {
+            self.is_earlier.store(matched < earlier_moments, Relaxed);
+            match replayer.advance() {
+                Ok(Some(moment)) => {
+                    if let Moment::Started { .. } = moment {
+                        before_last_start = matched;
+                    }
+                    matched += 1;
+                    each(moment);
+                }
+                Ok(None) => break Ok(replayer.report()),
+                Err(divergence) => break Err(divergence),
+            }
+        };
+        Attempt {
+            earlier_moments,
+            result,
+            matched,
+            before_last_start,
+        }
+    }
+}
+
+/// The machine of transactions, which has the effects of a release before 0.9 if the flag in its configuration is set.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Replayed<W>(Commit<W>);
+
+impl<W: Work> Machine for Replayed<W> {
+    type Config = (commit::Config, bool);
+    type Command = commit::Command<W>;
+    type Message = commit::Message<W>;
+    type Timer = commit::Timer;
+    type Record = commit::Record;
+    type Durable = commit::Durable;
+    type Output = commit::Output<W>;
+
+    fn apply(durable: &mut Self::Durable, record: &Self::Record) {
+        Commit::<W>::apply(durable, record);
+    }
+
+    fn start(
+        (config, is_earlier): &Self::Config,
+        durable: &Self::Durable,
+        fx: &mut Effects<Self>,
+    ) -> Self {
+        let mut inner = Effects::new();
+        let machine = match is_earlier {
+            true => Commit::start_before_0_9(config, durable, &mut inner),
+            false => Commit::start(config, durable, &mut inner),
+        };
+        fx.enclose(&mut inner, identity, identity, identity, identity);
+        Replayed(machine)
+    }
+
+    fn step(&mut self, (config, _): &Self::Config, event: Event<Self>, fx: &mut Effects<Self>) {
+        let event = match event {
+            Event::Command(command) => Event::Command(command),
+            Event::Receive { from, message } => Event::Receive { from, message },
+            Event::Timeout(timer) => Event::Timeout(timer),
+        };
+        let mut inner = Effects::new();
+        self.0.step(config, event, &mut inner);
+        fx.enclose(&mut inner, identity, identity, identity, identity);
+    }
+
+    fn compact(
+        &self,
+        (config, _): &Self::Config,
+        last: Option<&Self::Record>,
+    ) -> Vec<Self::Record> {
+        self.0.compact(config, last)
+    }
+
+    fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {
+        Commit::backed(to, message, sender)
+    }
+}
