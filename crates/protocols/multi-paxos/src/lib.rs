@@ -38,6 +38,7 @@
 //! | [`MultiPaxos::slots`] has the member's votes. | memory and disk agree once synced; only a vote of a higher ballot replaces a vote; a ballot has one value in each slot |
 //! | [`MultiPaxos::is_leader`] means that phase 1 is complete. | a majority has promised each leader's ballot |
 //! | Slots are executed in order. | no hole is executed; applied entries are reported once, in order |
+//! | Outputs keep their order, and an answer leaves only after the member's own disk has its entries. | outputs leave in the order of their steps; an answered entry is on the node's own disk |
 //! | Hand-overs and changes of members are refused. | an unsupported command is refused as busy |
 //! | A snapshot is refused only if there is nothing new, or during a transfer. | a refusal has its documented reason; an idle member can take a snapshot |
 //! | The leader is stable. | without faults, the leader stays |

@@ -121,6 +121,7 @@
 //! | promise | property |
 //! |---|---|
 //! | [`Output::Applied`] and [`Output::Opened`] report each entry once, in log order. | applied entries are reported once, in order |
+//! | Outputs keep their order, and an answer leaves only after the member's own disk has its entries. | outputs leave in the order of their steps; an answered entry is on the node's own disk |
 //! | A retried command has its first [`Outcome`]. | a retry gets the first answer; outcomes follow the table of sessions |
 //! | [`Output::Answered`] reflects every earlier write, and follows the outputs of those writes. So does the answer to a request for the read index. | clients see a linearizable history; a read follows the outputs that it reflects; a request for the read index is handled like a read |
 //! | A refused write, read or opening has no effect. | a refused request has no effect |

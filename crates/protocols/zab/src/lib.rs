@@ -37,6 +37,7 @@
 //! | [`Leader::initial`] covers everything that earlier epochs deliver. | a leader has all committed transactions |
 //! | [`Zab::epochs`] and [`Zab::log`] are what a restart recovers. | memory and disk agree once synced; no epoch is above the accepted one |
 //! | [`Learner::matched`] is durable on that member. | committed is durable |
+//! | Outputs keep their order, and an answer leaves only after the member's own disk has its entries. | outputs leave in the order of their steps; an answered entry is on the node's own disk |
 //! | Leadership transfers and membership changes are refused. | an unsupported command is refused as busy |
 //! | A snapshot is refused only if there is nothing new, or during a SNAP. | a refusal has its documented reason; an idle member can take a snapshot |
 //! | An established leader stays while a majority answers. | without faults, the leader stays |

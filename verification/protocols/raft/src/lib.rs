@@ -25,6 +25,7 @@
 //! | Entries or the vote are deleted together with the records before a snapshot. | "recovery needs no record from before a snapshot" |
 //! | A change of members is missing from the outputs, or takes effect after its refusal. | `scopes/changes.rs`, with "the last output of members equals the node's members" and "a refused change does not take effect" |
 //! | A lease outlives a failed hand-over, a learner confirms a read, or a snapshot leaves a replaced change in effect. | `scopes/conflicts.rs`, whose prepared disks keep the searches small |
+//! | An output overtakes an earlier one, or leaves before its entry is on the node's disk. | `scopes/answers.rs`, with "outputs leave in the order of their steps" and "an answered entry is on the node's own disk" |
 //! | A request is refused for a wrong reason, a limit is ignored, or an accessor misleads the runtime. | the *probes* of `probes.rs`, which give an event to a copy of a node |
 //! | A pre-vote increments the term, or a node votes against a live leader. | "a term begins with a candidate", "asking for pre-votes enters no term" and "a node that hears its leader does not help to depose it" |
 //!
@@ -56,6 +57,7 @@
 //! | A candidate counts its own vote before it is durable. | Its RequestVote messages wait for the same sync, so every other vote arrives later. A group of one has no other node to disagree with. |
 //! | A node votes although it follows this term's leader. | That leader already has a majority of the term's votes. |
 //! | The leader acts on a late rejection, but keeps nextIndex above matchIndex. | Entries are sent again, which is harmless. |
+//! | The answer to a read names the index 0. | The answer still follows the outputs of all writes that it reflects, and those wait for their entries. |
 //! | A late acknowledgement lowers matchIndex. | Committed entries stay committed, and the next acknowledgement raises matchIndex again. |
 //! | A new leader assumes that all logs match its own. | The leader's first commit still needs acknowledgements of its own new entry, and only followers with matching logs send those. However, a log that differs is never repaired, so a reachability property detects this mutant. |
 //! | A follower does not limit its commitIndex to the last entry of the request, or acknowledges its whole log. | Both changes do harm only if stale entries remain after an accepted request. In the model, none remain; see below. |
