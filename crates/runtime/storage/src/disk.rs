@@ -178,18 +178,19 @@ impl LogFiles {
             if read == 0 {
                 break;
             }
-            let mut rest = &buffer[..read];
-            while !rest.is_empty() {
-                let written = file.write(at, rest)?;
-                at += written as u64;
-                rest = &rest[written..];
-            }
+            file.write_all(at, &buffer[..read])?;
+            at += read as u64;
         }
         file.sync()?;
         match self.failure() {
             Some(failure) => Err(copy(&failure.source)),
             None => Ok(()),
         }
+    }
+
+    /// Replaces some bytes of a file, without a sync.
+    pub(crate) fn overwrite(&self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.open(path, Permission::ReadWrite)?.write_all(at, bytes)
     }
 
     /// The first failure, if there was one.
@@ -341,6 +342,15 @@ impl LogFile {
         let mut rest = vec![0; self.file.metadata()?.len().saturating_sub(offset) as usize];
         self.file.read_exact_at(&mut rest, offset)?;
         Ok(rest)
+    }
+
+    fn write_all(&self, mut at: u64, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let written = self.write(at, bytes)?;
+            at += written as u64;
+            bytes = &bytes[written..];
+        }
+        Ok(())
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<usize> {

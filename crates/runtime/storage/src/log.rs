@@ -132,6 +132,10 @@ impl RecordLog {
         let space = Arc::new(space);
         let pace = Pace::new(dir.to_owned(), options.slow_sync);
         let files = LogFiles::new(disk, id, Arc::clone(&space), pace, &scan);
+        if let Some((path, at, bytes)) = &scan.lost_length {
+            // The file is synced below, with the rest of its last round.
+            (files.overwrite(path, *at, bytes)).map_err(OpenError::io("rewriting", path))?;
+        }
         let engine = open_engine(&directory, &options, &files)?;
         let recovered = check_recovery(&engine, &mut scan, &directory)?;
         for (path, from) in scan.unsynced() {

@@ -52,6 +52,8 @@ pub(crate) struct Scan {
     pub(crate) acknowledged: HashMap<PathBuf, u64>,
     /// The files that have zeros after their last round, each with its length without them.
     pub(crate) zeros_from: HashMap<PathBuf, u64>,
+    /// The newest file, an offset in it and the bytes that belong there, if its last round lacks only a part of its length.
+    pub(crate) lost_length: Option<(PathBuf, u64, Vec<u8>)>,
     /// The last acknowledged batch of each group.
     pub(crate) batches: BTreeMap<u64, u64>,
     /// The last batch of each group in the last round.
@@ -189,11 +191,11 @@ impl Scanner {
                 first_frame = Some(offset..at);
             }
         }
-        if let Some(frame) = first_frame
-            && let Some(start) = tail::start_of_zeros(&file, frame).map_err(unread)?
-        {
-            self.found.zeros_from.insert(path.to_owned(), start);
-        }
+        let leftovers = first_frame.map(|frame| tail::leftovers(&file, number, frame));
+        let leftovers = leftovers.transpose().map_err(unread)?.unwrap_or_default();
+        let zeros = leftovers.zeros_from.map(|start| (path.to_owned(), start));
+        self.found.zeros_from.extend(zeros);
+        self.found.lost_length = (leftovers.lost_length).map(|(at, it)| (path.to_owned(), at, it));
         // Recovery cuts off the zeros and the torn write that may follow the last frame.
         segment.bytes = at as u64;
         if segment.first_round > 0 {

@@ -35,6 +35,9 @@ pub(crate) const AHEAD_BYTES: u64 = 256 << 10;
 
 const ROUND_HEADER_BYTES: usize = 16;
 
+/// The first field of that header.
+const LENGTH_BYTES: usize = 7;
+
 /// A round ends with a checksum, so up to this many of the zeros at the end of a file may belong to its last round.
 const CHECKSUM_BYTES: usize = 4;
 
@@ -105,21 +108,54 @@ pub(crate) fn end_of_round(file: &[u8], frame_offset: usize, frame_bytes: usize)
     (frame_offset + frame_bytes < end && end <= *last_ends(file).end()).then_some(end)
 }
 
-/// Where the zeros begin, if they fill `file` after the round whose first frame is at `frame`.
-pub(crate) fn start_of_zeros(file: &File, frame: Range<usize>) -> io::Result<Option<u64>> {
+/// What a crash has left around the last round of a file.
+#[derive(Debug, Default)]
+pub(crate) struct Leftovers {
+    /// Where the zeros begin, if they fill the file after that round.
+    pub(crate) zeros_from: Option<u64>,
+    /// The offset and the bytes of the part of its length that is missing.
+    pub(crate) lost_length: Option<(u64, Vec<u8>)>,
+}
+
+/// Examines the end of the `file` with this `number`, whose last round has its first frame at `frame`.
+pub(crate) fn leftovers(file: &File, number: u64, frame: Range<usize>) -> io::Result<Leftovers> {
+    let mut found = Leftovers::default();
     let Some(start) = start_of_round(frame.start, frame.len()) else {
-        return Ok(None);
+        return Ok(found);
     };
-    let mut header = [0; 8];
-    file.read_exact_at(&mut header, start as u64)?;
-    let end = start as u64 + (u64::from_be_bytes(header) >> 8);
-    let rest_bytes = file.metadata()?.len().saturating_sub(end);
-    if !(1..=AHEAD_BYTES).contains(&rest_bytes) {
-        return Ok(None);
+    let file_bytes = file.metadata()?.len();
+    let read = |range: Range<u64>| {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        file.read_exact_at(&mut bytes, range.start).map(|()| bytes)
+    };
+    let (at, first_part) = (start as u64, SECTOR_BYTES - start % SECTOR_BYTES);
+    let mut length = number_at(&read(at..at + 8)?, 0).unwrap_or(0) >> 8;
+    if first_part < LENGTH_BYTES
+        && let Some(whole) = length_before_tear(number, first_part, &read(at..file_bytes)?)
+    {
+        length = whole;
+        let header = ((whole as u64) << 8).to_be_bytes();
+        found.lost_length = Some((at, header[..first_part].to_vec()));
     }
-    let mut rest = vec![0; rest_bytes as usize];
-    file.read_exact_at(&mut rest, end)?;
-    Ok((length_without_zeros(&rest) == 0).then_some(end))
+    let end = at + length as u64;
+    let has_zeros = (1..=AHEAD_BYTES).contains(&file_bytes.saturating_sub(end))
+        && length_without_zeros(&read(end..file_bytes)?) == 0;
+    found.zeros_from = has_zeros.then_some(end);
+    Ok(found)
+}
+
+/// The true length of the round in `tail`, if its header lacks only what its `first_part` of so many bytes had of that length.
+///
+/// A torn write and a flipped bit can both leave this, so the round may be neither cut off nor refused.
+fn length_before_tear(number: u64, first_part: usize, tail: &[u8]) -> Option<usize> {
+    let (claimed, whole) = (number_at(tail, 0)? >> 8, length_by_index(number, tail)?);
+    let kept = whole as u64 % (1 << (8 * (LENGTH_BYTES - first_part)));
+    (claimed != whole && claimed as u64 == kept).then_some(whole)
+}
+
+/// The length of the round in `tail`, if it ends with an intact index that only zeros follow.
+fn length_by_index(number: u64, tail: &[u8]) -> Option<usize> {
+    last_ends(tail).find(|end| intact_index(number, &tail[..*end]).is_some())
 }
 
 /// The length of the round with which `tail` begins; 0 if its header is missing or names more bytes than there are.
@@ -137,15 +173,13 @@ pub(crate) fn was_written(id: LogId, number: u64, offset: usize, tail: &[u8]) ->
     let Some(tail) = tail else {
         return false;
     };
-    let written = length_without_zeros(tail);
-    let length = last_ends(tail)
-        .find(|end| intact_index(number, &tail[..*end]).is_some())
-        .unwrap_or(number_at(tail, 0).unwrap_or(0) >> 8);
+    let length = length_by_index(number, tail).unwrap_or(number_at(tail, 0).unwrap_or(0) >> 8);
     let Some(round) = tail.get(..length).filter(|_| length > ROUND_HEADER_BYTES) else {
         return false;
     };
-    // A round begins with a few zeros of its own.
-    let parts = sectors(offset, length).filter(|part| part.end > 6 || length < written);
+    // A round begins with a few zeros of its own. They may also be a lost part of its length, unless that length fits the data.
+    let fits = last_ends(tail).contains(&length);
+    let parts = sectors(offset, length).filter(|part| part.end >= LENGTH_BYTES || !fits);
     let zeros = Vec::from_iter(parts.filter(|part| round[part.clone()].iter().all(|it| *it == 0)));
     let confirms_zeros = |round: &[u8]| {
         let frames = listing::frames(round, id).filter(|frame| frame.is_intact);
@@ -174,7 +208,8 @@ pub(crate) fn was_written(id: LogId, number: u64, offset: usize, tail: &[u8]) ->
 fn intact_index(number: u64, tail: &[u8]) -> Option<Range<usize>> {
     let start = number_at(tail, 8).filter(|at| *at > ROUND_HEADER_BYTES)?;
     let (index, sum) = tail.get(start..)?.split_last_chunk()?;
-    (crc32fast::hash(index) ^ number as u32 == u32::from_le_bytes(*sum))
+    // The checksum of no bytes is zero, so the first bytes of a torn index could pass for it.
+    (!index.is_empty() && crc32fast::hash(index) ^ number as u32 == u32::from_le_bytes(*sum))
         .then_some(start..tail.len())
 }
 
@@ -190,4 +225,64 @@ fn flipped_bit(round: &[u8]) -> Option<usize> {
         change = (change >> 1) ^ ((change & 1) * POLYNOMIAL);
         change == difference
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Disk, GroupId, Options, RecordLog};
+
+    /// The id of a new log, and the round in which it has written `record` to its file 1.
+    fn round_with(record: Vec<u8>) -> (LogId, Vec<u8>) {
+        let temp = tempfile::tempdir().unwrap();
+        let log = RecordLog::open(temp.path(), Options::default(), Disk::real()).unwrap();
+        let id = log.shared().id;
+        let appended = log.append(GroupId(1), vec![record.into()], Box::new(|| ()));
+        appended.unwrap();
+        log.close().unwrap();
+        let file = std::fs::read(temp.path().join("segments/0000000000000001.raftlog")).unwrap();
+        let rounds = &file[FILE_HEADER_BYTES..];
+        let rest = &rounds[length_of_round(rounds)..];
+        (id, rest[..length_of_round(rest)].to_vec())
+    }
+
+    #[test]
+    fn a_tear_is_recognised_wherever_the_sectors_divide_a_round() {
+        for byte in [7, 0] {
+            let (id, round) = round_with(vec![byte; 600]);
+            let whole = [round.as_slice(), &[0; 100]].concat();
+            for offset in SECTOR_BYTES..2 * SECTOR_BYTES {
+                let parts = Vec::from_iter(sectors(offset, round.len()));
+                for lost in 0..1 << parts.len() {
+                    let mut tail = whole.clone();
+                    for (_, part) in (0..).zip(&parts).filter(|(bit, _)| lost >> bit & 1 == 1) {
+                        tail[part.clone()].fill(0);
+                    }
+                    // The engine reads an intact round by itself, and so it does once the length is restored.
+                    let is_restored = parts[0].len() < LENGTH_BYTES
+                        && tail[parts[0].end..] == whole[parts[0].end..]
+                        && length_before_tear(1, parts[0].len(), &tail) == Some(round.len());
+                    if tail != whole && !is_restored {
+                        let is_damage = was_written(id, 1, offset, &tail);
+                        assert!(!is_damage, "byte {byte}, offset {offset}, sectors {lost:b}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_damage_wherever_the_header_is_divided() {
+        let (id, round) = round_with(vec![7; 30]);
+        for offset in SECTOR_BYTES - ROUND_HEADER_BYTES..=SECTOR_BYTES {
+            for byte in 0..round.len() {
+                let mut tail = [round.as_slice(), &[0; 100]].concat();
+                tail[byte] ^= 1 << (byte % 8);
+                assert!(
+                    was_written(id, 1, offset, &tail),
+                    "offset {offset}, byte {byte}"
+                );
+            }
+        }
+    }
 }

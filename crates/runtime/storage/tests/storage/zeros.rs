@@ -311,8 +311,8 @@ fn a_round_that_lacks_any_of_its_sectors_is_cut_off() {
             }
             let expected = match (offset, lost) {
                 _ if torn == crash.bytes => Some(2),
-                // Only a byte of the length is missing, as after a flipped bit. A salvage keeps the batch.
-                (506, 1) => None,
+                // Only a byte of the length is missing, as after a flipped bit. The start restores it.
+                (506, 1) => Some(2),
                 _ => Some(1),
             };
             let found = crash.recovered(|bytes| *bytes = torn);
