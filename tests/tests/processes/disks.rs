@@ -1,11 +1,12 @@
 //! Disks with less, or something else, on them than was written.
 
+use quorate::protocol::storage::without_zeros_ahead;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::{Load, all_there};
 use quorate_tests::process::flush_disks;
 use quorate_tests::simulated;
 use std::fs;
-use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The newest file of the record log in a data directory.
@@ -35,14 +36,16 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     flush_disks();
     // Of one member the end of the last write is missing; of another there is a piece of one more.
     let segment = |id| newest_segment(&cluster.data(id));
-    let open = |path| fs::File::options().append(true).open(path).unwrap();
-    let length = segment(1).metadata().unwrap().len();
+    let open = |path| fs::File::options().write(true).open(path).unwrap();
+    let rounds = |id| without_zeros_ahead(&fs::read(segment(id)).unwrap()).to_vec();
+    let length = rounds(1).len() as u64;
     open(segment(1)).set_len(length - 5).unwrap();
     // After a real torn write, this file would not name that write as durable.
     fs::remove_file(cluster.data(1).join("log-end")).unwrap();
-    let written = fs::read(segment(2)).unwrap();
+    let written = rounds(2);
     let piece = &written[written.len() / 2..][..50];
-    open(segment(2)).write_all(piece).unwrap();
+    let end = written.len() as u64;
+    open(segment(2)).write_all_at(piece, end).unwrap();
 
     for id in cluster.ids() {
         cluster.start_member(id);
@@ -58,6 +61,12 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
         let log = cluster.log(id);
         assert!(log.contains("discarding an incomplete write"), "{log}");
     }
+    // The third member has only zeros after its last write.
+    let log = cluster.log(3);
+    assert!(
+        !log.contains("incomplete write") && !log.contains("Truncating"),
+        "{log}"
+    );
     // The member that had lost something is one of a majority now.
     cluster.kill(3);
     all_there(&client, &acknowledged).await;

@@ -2,9 +2,11 @@
 //!
 //! `frame.rs` and `end.rs` in `crates/runtime/storage` describe the formats. The checksums of frames are ignored.
 
+use quorate::protocol::storage::without_zeros_ahead;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The places of the fields in a frame's header.
@@ -34,6 +36,13 @@ fn number(bytes: &[u8]) -> u64 {
     (bytes.iter().rev()).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
+/// Reads a segment up to the end of its last write.
+pub(super) fn read_segment(path: &Path) -> Option<Vec<u8>> {
+    let mut bytes = fs::read(path).ok()?;
+    bytes.truncate(without_zeros_ahead(&bytes).len());
+    Some(bytes)
+}
+
 impl RecordLog {
     pub(super) fn new(dir: PathBuf) -> Self {
         let file = fs::read(dir.join("log-id")).unwrap_or_default();
@@ -47,11 +56,29 @@ impl RecordLog {
         headers.filter(|(_, header)| header[ID] == self.id)
     }
 
-    /// The files with the frames, the oldest first, and their lengths.
+    /// The files with the frames, the oldest first, and their lengths with any zeros ahead.
     pub(super) fn segments(&self) -> Vec<(PathBuf, u64)> {
         let mut files = files(&self.dir.join("segments"));
         files.retain(|(path, _)| path.extension().is_some_and(|it| it == "raftlog"));
         files
+    }
+
+    /// The newest segment, and the end of its last write.
+    pub(super) fn last_write(&self) -> Option<(PathBuf, u64)> {
+        let (path, _) = self.segments().pop()?;
+        let end = read_segment(&path)?.len() as u64;
+        Some((path, end))
+    }
+
+    /// Whether the log has been written since [`RecordLog::last_write`] returned `earlier`. Reads only a few bytes.
+    pub(super) fn has_grown(&self, earlier: Option<&(PathBuf, u64)>) -> bool {
+        let newest = self.segments().pop().map(|(path, _)| path);
+        let Some((path, end)) = earlier.filter(|(path, _)| Some(path) == newest.as_ref()) else {
+            return newest.is_some();
+        };
+        let mut next = [0; 16];
+        let read = File::open(path).and_then(|it| it.read_at(&mut next, *end));
+        read.is_ok() && next != [0; 16]
     }
 
     /// The files beside the log, and their second copies.
@@ -102,7 +129,7 @@ impl RecordLog {
     /// The number of the last write that has left a frame; 0 if there is none.
     pub(super) fn last_round(&self) -> u64 {
         let last = self.segments().into_iter().rev().find_map(|(path, _)| {
-            let bytes = fs::read(path).ok()?;
+            let bytes = read_segment(&path)?;
             let (_, header) = self.headers(&bytes).next_back()?;
             Some(number(&header[ROUND]))
         });

@@ -1,10 +1,11 @@
 //! A flipped bit in each sector of each file of a member, one at a time and each in a new cluster.
 //!
-//! The file `reserve` and the unwritten ends of sparse files hold no data, and are left out. The cluster must end complete, with
-//! one exception, which the manual lists: the store for transactions has no second copy.
+//! The file `reserve`, the zeros ahead of the log and the unwritten ends of sparse files hold no data, and are left out. The cluster
+//! must end complete, with one exception, which the manual lists: the store for transactions has no second copy.
 
 use super::PROTOCOLS;
 use super::filled::{Filled, flip_bit};
+use quorate::protocol::storage::without_zeros_ahead;
 use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use std::fs::{self, File};
@@ -46,6 +47,8 @@ fn contents(path: &Path) -> Vec<u8> {
         let mut sectors = bytes.chunks(SECTOR_BYTES);
         let last = sectors.rposition(|sector| sector != [0; SECTOR_BYTES]);
         bytes.truncate(last.map_or(0, |last| (last + 1) * SECTOR_BYTES));
+    } else if path.ends_with(LOG) {
+        bytes.truncate(without_zeros_ahead(&bytes).len());
     }
     bytes
 }

@@ -100,8 +100,7 @@ impl Injection<'_> {
         let log = RecordLog::new(dir.expect("the deployment has the fault"));
         let is_clean = has_stopped && log.durable_round() >= log.last_round();
         let newest = log
-            .segments()
-            .pop()
+            .last_write()
             .filter(|(_, length)| is_clean && *length > 1);
         if let (Some((path, length)), None) = (newest, world.casualty()) {
             world.with(node, |it| it.rot = Some(Rot::Unseen));

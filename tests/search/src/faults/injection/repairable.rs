@@ -6,7 +6,7 @@
 use super::{Crash, Injection, POLL};
 use crate::faults::Kind;
 use crate::faults::damage::{Damage, Harm};
-use crate::faults::record_log::{END, RecordLog};
+use crate::faults::record_log::{END, RecordLog, read_segment};
 use crate::plan::magnitude;
 use crate::world::{Node, Rot};
 use std::collections::BTreeSet;
@@ -82,7 +82,10 @@ impl Injection<'_> {
             Aim::Anywhere => rng.choice(logs),
             _ => logs.into_iter().max_by_key(|(_, length)| *length),
         };
-        let read = |(path, _): (PathBuf, u64)| Some((fs::read(&path).ok()?, path));
+        let read = |(path, _): (PathBuf, u64)| match is_small {
+            true => Some((fs::read(&path).ok()?, path)),
+            false => Some((read_segment(&path)?, path)),
+        };
         let file = file.filter(|_| !is_replaced).and_then(read);
         let Some((bytes, path)) = file.filter(|(bytes, _)| !bytes.is_empty()) else {
             return self.announce(&format!("{} has no data", world.name(node)));
@@ -111,7 +114,7 @@ impl Injection<'_> {
             harm => harm,
         };
         let range = harm.range(offset, length);
-        // A sector at the end also hides the frames that are appended to it.
+        // The sector in which the log ends may hide later frames of any group.
         let is_open = harm == Harm::Unreadable && !is_small && range.end == length;
         if harm == Harm::Unreadable && path.ends_with(END) {
             // The search's own reads never fail, and must not find what the node cannot read.

@@ -6,6 +6,7 @@ use super::aimed::{WATCH_INTERVAL, WATCH_TIME_MIN, list};
 use super::repairable::Aim;
 use super::{Crash, Injection, POLL};
 use crate::deployment::Check;
+use crate::faults::record_log::RecordLog;
 use crate::plan::time;
 use crate::world::{Node, World};
 use std::collections::BTreeMap;
@@ -28,11 +29,11 @@ impl Injection<'_> {
     pub(super) fn kill_in_write(&mut self) {
         let (world, node) = (self.world, self.node);
         let dir = world.deployment().record_log(node);
-        let dir = dir.expect("the deployment tolerates the fault");
+        let log = RecordLog::new(dir.expect("the deployment tolerates the fault"));
         let earlier = world.whole_log(node).len();
         let await_write = |limit| {
-            let before = log_bytes(&dir);
-            watch(world, limit, || log_bytes(&dir) > before)
+            let before = log.last_write();
+            watch(world, limit, || log.has_grown(before.as_ref()))
         };
         self.slow_syncs(&[node], true);
         if await_write(WATCH_TIME_MIN) {
@@ -207,11 +208,6 @@ fn has_file(world: &World, node: Node, names: &[&str]) -> bool {
     };
     let dir = world.deployment().record_log(node);
     dir.into_iter().flat_map(list).any(is_named)
-}
-
-fn log_bytes(dir: &Path) -> u64 {
-    let files = list(dir.join("segments")).flat_map(fs::metadata);
-    files.map(|file| file.len()).sum()
 }
 
 /// For each fjall database in a data directory, the file that names the current list of keyspaces.
