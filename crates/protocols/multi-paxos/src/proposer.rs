@@ -220,6 +220,9 @@ impl<S: StateMachine> MultiPaxos<S> {
         // The member may know of chosen slots that this leader has not proposed again yet.
         answer.through = answer.through.min(leader.proposed);
         leader.silence.on_reply(from);
+        if from == config.id {
+            leader.race.on_own_sync(answer.through);
+        }
         if let Some(progress) = leader.of(from) {
             progress.record::<S>(answer, &self.slots);
         }

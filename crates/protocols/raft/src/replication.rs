@@ -321,6 +321,9 @@ impl<S: StateMachine> Raft<S> {
         if matched.next() >= progress.next {
             progress.flow = Flow::Stream;
         }
+        if from == config.id {
+            leader.race.on_own_sync(matched);
+        }
         self.advance_commit(fx);
         if from != config.id {
             self.send_append(config, from, false, fx);

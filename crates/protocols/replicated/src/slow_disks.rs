@@ -21,6 +21,8 @@ pub struct DiskRace {
     heartbeats: u32,
     /// The number of heartbeats until a majority, not counting the leader, had stored the target.
     others: Option<u32>,
+    /// Whether the leader's disk has stored the target since the last heartbeat.
+    is_finished: bool,
     is_lost: bool,
 }
 
@@ -68,9 +70,17 @@ impl DiskRace {
         }
     }
 
-    /// Whether a measurement is in progress. It counts heartbeats, so the heartbeat timer must not be fired early.
+    /// Notes that the leader's disk has the entries up to `durable`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn on_own_sync(&mut self, durable: Index) {
+        self.is_finished |= durable >= self.target;
+    }
+
+    /// Whether a measurement is in progress. It counts heartbeats, so the heartbeat timer must not be fired early. Once
+    /// the leader's disk has the target, the next heartbeat has the same result whenever it comes.
     pub fn is_running(&self) -> bool {
-        self.heartbeats > 0
+        self.heartbeats > 0 && !self.is_finished
     }
 
     /// Whether another member would serve much faster, so that the leader should step down.

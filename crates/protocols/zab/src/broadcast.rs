@@ -223,6 +223,11 @@ impl<S: StateMachine> Zab<S> {
             learner.stage = Stage::Streaming { sent: matched };
             has_joined = true;
         }
+        if from == config.id
+            && let Role::Leading(leader) = &mut self.role
+        {
+            leader.race.on_own_sync(matched);
+        }
         let was_established = self.is_established();
         self.advance_commit(fx);
         if was_established {
