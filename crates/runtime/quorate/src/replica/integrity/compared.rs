@@ -124,11 +124,20 @@ impl<S: StateMachine> Compared for ComparedState<S> {
                 state.execute(at.plus(offset + 1), payload);
             }
             state.write_checksum(&mut hasher);
+            let latest = state.latest();
             drop((state, entries));
             let work = CLONE_WEIGHT * took + began.elapsed();
-            (vec![Some(hasher.finalize())], work)
+            (vec![Some(hasher.finalize())], work, latest)
         };
         // An error means that the state machine panicked, which was reported where it happened.
-        task::spawn_blocking(compute).await.ok()
+        let (sums, work, latest) = task::spawn_blocking(compute).await.ok()?;
+        // The machine applies an entry before it is on this member's disk. The applied index follows the disk.
+        let is_durable = async {
+            while self.shared.applied() < latest {
+                sleep(PAUSE).await;
+            }
+        };
+        timeout(REACH_TIMEOUT, is_durable).await.ok()?;
+        Some((sums, work))
     }
 }
