@@ -28,6 +28,7 @@ mod scenario;
 mod service;
 mod stored;
 mod sum;
+mod syncs;
 mod timers;
 mod versions;
 

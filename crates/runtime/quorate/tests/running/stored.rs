@@ -12,6 +12,7 @@ mod leaders;
 pub(crate) mod list;
 pub(crate) mod observers;
 mod panics;
+mod power;
 mod rejection;
 mod repair;
 mod reports;
