@@ -35,7 +35,7 @@
 //! |---|---|
 //! | `persist RECORD` | a record |
 //! | `send NODE MESSAGE` | a message that waits for all records before it |
-//! | `output DIGEST` | an output that waits for all records before it |
+//! | `output DIGEST` | an output that waits for the records before it, except those of [later entries](Effects::output_up_to) |
 //! | `now-send NODE MESSAGE`, `now-output DIGEST` | what does not wait for the disk |
 //! | `arm LEAST MOST TIMER`, `disarm TIMER` | a timer, with its ticks |
 //!

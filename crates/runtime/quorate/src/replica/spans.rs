@@ -12,8 +12,8 @@
 //!     sync                  the rest of the wait for the follower's disk
 //! ```
 //!
-//! A response waits for all records that its member has written before `apply`. So a leader that has appended later entries
-//! meanwhile, or whose followers had quicker disks, has a second `sync` at the end.
+//! A response waits until its entry is on its member's own disk. So a leader whose followers had quicker disks has a second `sync`
+//! at the end.
 //!
 //! The machines know nothing of spans. An observer of the driver looks at each message before its step, and at the log after it.
 
@@ -56,8 +56,8 @@ struct Attempt {
     index: Option<Index>,
     /// The members that have the entry on their disks.
     durable_at: Vec<NodeId>,
-    /// The end of the log on this member's disk, if that is the leader.
-    synced: Index,
+    /// Whether this member is the leader, and has the entry on its own disk.
+    is_synced: bool,
     is_committed: bool,
     is_applied: bool,
 }
@@ -267,7 +267,7 @@ impl OpenWrite {
                 is_leader,
                 index: None,
                 durable_at: Vec::new(),
-                synced: Index(0),
+                is_synced: false,
                 is_committed: false,
                 is_applied: false,
             })
@@ -304,7 +304,7 @@ impl Stages {
                     if attempt.is_leader && index <= last =>
                 {
                     if from == self.member && !attempt.is_applied {
-                        (attempt.sync, attempt.synced) = (Span::none(), last);
+                        (attempt.sync, attempt.is_synced) = (Span::none(), true);
                     }
                     if attempt.is_committed || attempt.durable_at.contains(&from) {
                         return;
@@ -353,7 +353,7 @@ impl Stages {
                 }
             }
             if !attempt.is_applied && attempt.index.is_some_and(|index| index <= applied) {
-                attempt.end_apply(last);
+                attempt.end_apply();
             }
         });
     }
@@ -366,10 +366,10 @@ impl Attempt {
         self.stage = child_span!(&self.parent, "apply");
     }
 
-    /// The response now waits until the log up to `last` is on this member's disk. Its arrival ends the `sync`.
-    fn end_apply(&mut self, last: Index) {
+    /// The response now waits until its entry is on this member's disk. Its arrival ends the `sync`.
+    fn end_apply(&mut self) {
         (self.stage, self.is_committed, self.is_applied) = (Span::none(), true, true);
-        if self.sync.is_disabled() && self.synced < last {
+        if self.sync.is_disabled() && !self.is_synced {
             self.sync = child_span!(&self.parent, "sync");
         }
     }
