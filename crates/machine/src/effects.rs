@@ -402,6 +402,26 @@ impl<M: Machine> Effects<M> {
             && self.immediate.is_empty()
             && self.timers.is_empty()
     }
+
+    /// Replaces the receiver of each message by its `address`, and drops the messages whose receiver has none.
+    #[doc(hidden)]
+    pub fn readdress(&mut self, address: impl Fn(NodeId) -> Option<NodeId>) {
+        let keep = |promise: &mut Promise<M>| match promise {
+            Promise::Send { to, .. } => address(*to).map(|new| *to = new).is_some(),
+            Promise::Output(_) => true,
+        };
+        self.immediate.retain_mut(keep);
+        let mut outputs_up_to = self.outputs_up_to.iter_mut().peekable();
+        let (mut position, mut kept) = (0, 0);
+        self.promises.retain_mut(|(_, promise)| {
+            if let Some((at, _)) = outputs_up_to.next_if(|(at, _)| *at == position) {
+                *at = kept;
+            }
+            let is_kept = keep(promise);
+            (position, kept) = (position + 1, kept + usize::from(is_kept));
+            is_kept
+        });
+    }
 }
 
 #[cfg(test)]
@@ -520,6 +540,25 @@ mod tests {
         assert!(outer.batch_ends().eq([1, 3, 4]));
         outer.split_records(|record| (*record == 1).then_some([10, 11]));
         assert!(outer.batch_ends().eq([1, 4, 5]));
+    }
+
+    #[test]
+    fn readdressing_changes_only_the_messages() {
+        let step = |receivers: &[u32]| {
+            let mut fx = Effects::<Inert>::new();
+            fx.persist_entries(5, 1);
+            for index in [4, 5] {
+                for to in receivers {
+                    fx.send(NodeId(*to), 2);
+                    fx.send_before_sync(NodeId(*to), 3);
+                }
+                fx.output_up_to(index, 4);
+            }
+            fx
+        };
+        let mut fx = step(&[2, 3]);
+        fx.readdress(|to| (to != PEER).then_some(NodeId(7)));
+        assert_eq!(fx, step(&[7]));
     }
 
     #[test]
