@@ -3,6 +3,7 @@
 //! An acceptor's answers depend only on its durable state. Its promised ballot never decreases, it accepts no proposal
 //! below that ballot, and accepting a ballot also promises it. Each answer is sent only after its record is durable.
 
+use crate::effects::persist_for_key;
 use crate::{Acceptor, Ballot, Config, Instance, Message, Paxos, Proposal, Record};
 use quorate_machine::{Effects, NodeId, Value};
 
@@ -23,7 +24,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         if ballot > acceptor.promised {
             acceptor.promised = ballot;
             let key = key.clone();
-            fx.persist(Record::Promised { key, ballot });
+            persist_for_key(fx, Record::Promised { key, ballot });
         }
         let answer = Message::Promised {
             key: key.clone(),
@@ -54,7 +55,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             acceptor.promised = ballot;
             acceptor.accepted = Some(proposal.clone());
             let key = key.clone();
-            fx.persist(Record::Accepted { key, proposal });
+            persist_for_key(fx, Record::Accepted { key, proposal });
         }
         let answer = Message::Accepted {
             key: key.clone(),

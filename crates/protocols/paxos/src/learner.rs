@@ -1,5 +1,6 @@
 //! Learners: recording decided values, which never change.
 
+use crate::effects::{persist_for_key, report};
 use crate::{Config, Instance, Output, Paxos, Record, Refusal, Waiting};
 use quorate_machine::{Effects, Value};
 
@@ -18,18 +19,18 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
         for Waiting { request, .. } in self.end_attempt(&key, fx) {
             let value = value.clone();
-            fx.output(Output::Decided { request, value });
+            report(fx, Output::Decided { request, value });
         }
         let learned = Output::Learned {
             key: key.clone(),
             value: value.clone(),
         };
-        fx.output(learned);
+        report(fx, learned);
         let record = Record::Decided {
             key: key.clone(),
             value: value.clone(),
         };
-        fx.persist(record);
+        persist_for_key(fx, record);
         self.state.instances.insert(key, Instance::Decided(value));
     }
 

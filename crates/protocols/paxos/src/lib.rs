@@ -48,7 +48,7 @@
 //!   the value, without contacting other nodes.
 //! - **A proposer stores its ballot as its own acceptor's promise** before it uses the ballot, so it never reuses one
 //!   after a crash. A decision therefore takes three consecutive syncs: the ballot, the promises and the acceptances.
-//!   The answer to the client does not wait for the record of the learned value.
+//!   The answer to the client waits neither for the record of the learned value, nor for those of other keys.
 //!
 //! # Additions for production
 //!
@@ -89,6 +89,7 @@ mod compact;
 mod compat;
 mod config;
 mod digest;
+mod effects;
 pub mod invariants;
 mod learner;
 mod message;

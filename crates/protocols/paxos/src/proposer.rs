@@ -7,6 +7,7 @@
 //! In phase 1, the promises of a majority reveal the only value that may have been decided under a lower ballot. Phase
 //! 2 proposes that value, or the client's value if the promises report none.
 
+use crate::effects::{persist_for_key, report};
 use crate::{Ballot, Config, Instance, Message, Output, Paxos, Proposal, Record, Refusal};
 use crate::{Slot, Timer};
 use quorate_machine::{Effects, NodeId, Ticks, Value, majority};
@@ -118,10 +119,10 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
     ) {
         if let Some(value) = self.decided(&key) {
             let value = value.clone();
-            return fx.output(Output::Decided { request, value });
+            return report(fx, Output::Decided { request, value });
         }
         let refuse = |fx: &mut Effects<Self>, refusal| {
-            fx.output(Output::Refused { request, refusal });
+            report(fx, Output::Refused { request, refusal });
         };
         if self.state.is_released(&key) {
             return refuse(fx, Refusal::Released);
@@ -197,7 +198,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             key: key.clone(),
             ballot,
         };
-        fx.persist(record);
+        persist_for_key(fx, record);
         for peer in config.peers() {
             let key = key.clone();
             fx.send(peer, Message::Prepare { key, ballot });
@@ -267,7 +268,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
                 let answered = waiting.kind == RequestKind::Answer { covered: true };
                 if answered {
                     let request = waiting.request;
-                    fx.output(Output::Undecided { request });
+                    report(fx, Output::Undecided { request });
                 }
                 !answered
             });
@@ -309,7 +310,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             key: key.clone(),
             proposal,
         };
-        fx.persist(record);
+        persist_for_key(fx, record);
         fx.send(config.id, Message::Accepted { key, ballot });
     }
 
@@ -427,7 +428,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
     /// Stops proposing or reading `key` without a decided value, and refuses the requests that wait for the key.
     pub(crate) fn abandon_attempt(&mut self, key: &K, refusal: Refusal, fx: &mut Effects<Self>) {
         for Waiting { request, .. } in self.end_attempt(key, fx) {
-            fx.output(Output::Refused { request, refusal });
+            report(fx, Output::Refused { request, refusal });
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tracing::Span;
 
 pub(crate) struct Request {
-    /// The span of the present phase, or of the wait until the decision is on this member's disk.
+    /// The span of the present phase.
     span: Fallible,
     phase: Option<(Discriminant<Phase<crate::Value>>, Option<Ballot>)>,
     parent: Span,
@@ -74,7 +74,6 @@ pub(crate) fn after_step(requests: &Followed<Request>, member: &Member) {
         // The stages must not overlap, so one ends before the next is created.
         request.span.failure = None;
         request.span = Fallible::new(Span::none());
-        let decided = member.machine().and_then(|it| it.decided(&request.key));
         request.span = Fallible::new(match attempt.map(|it| it.phase()) {
             Some(Phase::Preparing { ballot, .. }) => {
                 child_span!(&request.parent, "prepare", quorate.ballot = %ballot)
@@ -83,7 +82,6 @@ pub(crate) fn after_step(requests: &Followed<Request>, member: &Member) {
                 child_span!(&request.parent, "accept", quorate.ballot = %proposal.ballot)
             }
             Some(Phase::SetBack { .. }) => child_span!(&request.parent, "back off"),
-            None if decided.is_some() => child_span!(&request.parent, "sync"),
             None => Span::none(),
         });
     });

@@ -19,6 +19,7 @@ use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use quorate_transactions::{Mode, Operation, Outcome, Share};
 use rustix::process::Signal;
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -191,7 +192,7 @@ fn of_registers_transactions_and_feed(it: &Services) -> Vec<(&'static str, Case<
             }),
         ),
         (
-            "paxos > sync",
+            "paxos > prepare",
             case(async {
                 it.slow_disks(&[it.leader], DELAY);
                 answered(it.registers.propose("secret 2", "secret")).await
@@ -430,6 +431,11 @@ async fn each_wait_of_a_replica_has_a_span() {
             .into_iter()
             .for_each(|id| cluster.slow_disk(id, delay))
     };
+    let slow_links = |delay| {
+        let followers = cluster.ids().into_iter().filter(|id| *id != leader);
+        followers.for_each(|id| cluster.delay(leader, id, delay));
+    };
+    let overlapped = OnceLock::new();
     // The first write of each caller opens a session.
     let write = |id| cluster[id].apply(0);
     tokio::try_join!(write(leader), write(leader), write(follower)).unwrap();
@@ -445,16 +451,26 @@ async fn each_wait_of_a_replica_has_a_span() {
             "write > apply",
             case(answered(cluster[leader].apply(DELAY.as_millis() as u64))),
         ),
-        // The response also waits for the sync of the later write. Each sync takes half of the delay.
+        // The followers commit the entry, and the response then waits for the leader's disk.
         (
             "write > sync",
             case(async {
-                slow_disks(DELAY / 2);
+                cluster.slow_disk(leader, DELAY);
+                answered(write(leader)).await
+            }),
+        ),
+        // The majority arrives during the leader's sync of a later write.
+        (
+            "write > majority",
+            case(async {
+                cluster.slow_disk(leader, 2 * DELAY);
+                slow_links(DELAY * 3 / 2);
                 let later = async {
                     sleep(LATER).await;
                     write(leader).await.unwrap();
                 };
-                tokio::join!(later, answered(write(leader))).1
+                let (_, id) = tokio::join!(later, answered(write(leader)));
+                overlapped.get_or_init(|| id).clone()
             }),
         ),
         (
@@ -486,7 +502,10 @@ async fn each_wait_of_a_replica_has_a_span() {
     ];
     let heal = async || {
         slow_disks(Duration::ZERO);
+        slow_links(Duration::ZERO);
         sleep(5 * DELAY).await;
     };
     check(&collector, cases, heal).await;
+    let trace = Trace::received(&collector, overlapped.get().unwrap());
+    assert_eq!(trace.spans("write > sync").count(), 1, "{trace}");
 }

@@ -156,7 +156,7 @@ impl Machine for Audited {
             let checked = history.check_start(&effects, &node.paxos);
             node.note(&config.paxos, checked);
         }
-        fx.enclose(&mut effects, identity, identity, identity, identity);
+        fx.enclose_transparently(&mut effects, identity, identity, identity, identity);
         node
     }
 
@@ -177,7 +177,7 @@ impl Machine for Audited {
             let checked = history.follow(&step, &self.paxos);
             self.note(config, checked);
         }
-        fx.enclose(&mut effects, identity, identity, identity, identity);
+        fx.enclose_transparently(&mut effects, identity, identity, identity, identity);
     }
 
     fn apply(durable: &mut Self::Durable, record: &Self::Record) {

@@ -146,6 +146,7 @@ quorate_scripts::scripts! {
     a_read_finds_nothing
     a_read_does_not_join_an_earlier_phase_1
     a_released_decision
+    an_answer_does_not_wait_for_another_key
     hostile_messages
     limits
     lost_messages
