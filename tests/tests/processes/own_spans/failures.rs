@@ -129,7 +129,10 @@ fn of_abandoned_requests(it: &Services) -> Vec<Row<'_>> {
             Some("cancelled"),
             case(async {
                 it.slow_disks(&[it.leader], SECOND / 5);
-                traced(abandon(it.feed.publish("secret", ["secret"]))).await
+                let id = traced(abandon(it.feed.publish("secret", ["secret"]))).await;
+                // The cancellation must reach the member before the disk is healed, which ends the sync at once.
+                tokio::time::sleep(SECOND / 20).await;
+                id
             }),
         ),
         (
