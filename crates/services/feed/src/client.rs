@@ -175,8 +175,14 @@ impl Client {
                 return Err(failed.of_write());
             }
             strangers = if stranger { strangers + 1 } else { 0 };
-            tried.retain(|old| failed.tried.iter().all(|new| new.endpoint != old.endpoint));
-            tried.extend(failed.tried);
+            for new in failed.tried {
+                let is_first = tried.iter().all(|old| old.endpoint != new.endpoint);
+                // The deadline may have left the last attempt no time for an answer, so the earlier one is more useful.
+                if is_first || failed.code.is_some() || Instant::now() < deadline {
+                    tried.retain(|old| old.endpoint != new.endpoint);
+                    tried.push(new);
+                }
+            }
             let deadline = Deadline::from(deadline);
             if strangers >= homes.len()
                 || !during(wait_span!("back off"), deadline.pause(PAUSE)).await
