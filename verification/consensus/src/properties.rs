@@ -12,7 +12,7 @@ use crate::inspect::{applied_index, is_leader, reported_entries, snapshot_index,
 use crate::{Digits, DiskOf, Inspect, Limits, MachineOf, Model, Op, Safety};
 use quorate_machine::{NodeId, Promise};
 use quorate_model::{Property, Protocol, State, Up, ensure};
-use quorate_replicated::{Consensus, Index};
+use quorate_replicated::{Consensus, Index, Output};
 
 /// The applied prefixes of any two nodes agree, and equal prefixes give equal states.
 pub const AGREEMENT: &str = "state-machine safety";
@@ -28,8 +28,11 @@ pub const STEADY: &str = "a retry gets the first answer";
 pub const ONCE: &str = "each command is applied once";
 /// With [`Inspect::HAS_DURABLE_OUTPUTS`]: no output but `Copied` leaves a node before one that an earlier step has made.
 pub const OUTPUT_ORDER: &str = quorate_model::OUTPUT_ORDER;
-/// With [`Inspect::HAS_DURABLE_OUTPUTS`]: once `Applied`, `Opened` or the answer to a read has left a node, the node's own disk has
-/// the entries that it reflects. The search checks the first two. A read follows the outputs of its writes by [`OUTPUT_ORDER`].
+/// With [`Inspect::HAS_DURABLE_OUTPUTS`]: once `Applied`, `Opened`, `Installed` or the answer to a read has left a node, the
+/// node's own disk has the entries that it reflects.
+///
+/// The search covers a read only through [`OUTPUT_ORDER`], by which it follows the writes of earlier steps. That it follows those
+/// of its own step is [`READ_ORDER`], which only the simulation checks.
 pub const RECOVERABLE: &str = "an answered entry is on the node's own disk";
 
 /// Simulation, *strict:* after each step, the latest `Became` has the node's term, role and leader. Each one reports a change.
@@ -177,10 +180,19 @@ fn once<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {
     })
 }
 
-/// An applied entry whose output is not in the gate has been answered, so this needs no history.
+/// An applied entry or a snapshot whose output is not in the gate has been reported, so this needs no history.
 fn recoverable<P: Safety>(state: &State<Model<P>>, model: &Model<P>) -> Checked {
     for (id, up) in model.running(state) {
-        let disk = &*up.durable;
+        let (disk, base) = (&*up.durable, snapshot_index(&up.machine));
+        let covered = state.clients().committed.entries().get(..base.0 as usize);
+        if let Some([.., entry]) = covered {
+            let is_report = |output: &Output<Digits>| matches!(output, Output::Installed { at, .. } | Output::Saved { at, .. } if at.index == base);
+            let is_safe =
+                P::Protocol::stores(disk, base, entry) || waiting_outputs(up).any(is_report);
+            ensure(is_safe, || {
+                format!("{id} has reported a snapshot up to {base}, and its disk has {disk:?}")
+            })?;
+        }
         for index in reported_entries(&up.machine, Index(0)) {
             let entry = P::Protocol::committed(&up.machine, index);
             let is_safe = entry.is_some_and(|entry| P::Protocol::stores(disk, index, &entry))

@@ -23,17 +23,17 @@ pub(super) struct Releases {
 
 impl Releases {
     /// The last entry that an output of the present step reflects. A read sees at least the entries that were applied before
-    /// the step; those of the step itself have outputs of their own, which leave first.
+    /// the step. `reads.rs` checks that it follows the outputs of those that the step itself has applied.
     fn reflected(&self, output: &Output<Ledger>) -> Index {
-        let is_read =
-            matches!(output, Output::Answered { .. }) || output.confirmed_read().is_some();
-        match is_read {
-            true => self.commit,
-            false => applied_index(output).unwrap_or_default(),
+        match output {
+            Output::Installed { at, .. } => at.index,
+            Output::Answered { .. } => self.commit,
+            _ if output.confirmed_read().is_some() => self.commit,
+            _ => applied_index(output).unwrap_or_default(),
         }
     }
 
-    /// Checks that `output` is the oldest one that the node has made.
+    /// Checks that no output of an earlier step still waits.
     pub(super) fn released(
         &mut self,
         node: usize,
