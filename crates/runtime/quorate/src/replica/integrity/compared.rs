@@ -73,6 +73,13 @@ impl<S: StateMachine> ComparedState<S> {
         }
         Some(entries)
     }
+
+    /// Waits until the command at `index` is on this member's disk. The machine applies it earlier, but its output follows the sync.
+    async fn synced(&self, index: Index) {
+        while self.shared.applied() < index {
+            sleep(PAUSE).await;
+        }
+    }
 }
 
 impl<S: StateMachine> Compared for ComparedState<S> {
@@ -110,6 +117,15 @@ impl<S: StateMachine> Compared for ComparedState<S> {
         let entries = timeout(REACH_TIMEOUT, self.entries(at, last))
             .await
             .ok()??;
+        let has_output = |it: &_| matches!(it, Payload::Open { .. } | Payload::Write { .. });
+        let latest = match entries.iter().rposition(has_output) {
+            Some(offset) => at.plus(offset + 1),
+            None => clone.0.as_ref()?.state.latest(),
+        };
+        if timeout(REACH_TIMEOUT, self.synced(latest)).await.is_err() {
+            tracing::info!(node = %self.shared.status().id, index = %latest, "no checksum in this round: the disk lacks the entry");
+            return None;
+        }
         let Cloned {
             mut state, took, ..
         } = clone.0.take()?;
@@ -124,20 +140,11 @@ impl<S: StateMachine> Compared for ComparedState<S> {
                 state.execute(at.plus(offset + 1), payload);
             }
             state.write_checksum(&mut hasher);
-            let latest = state.latest();
             drop((state, entries));
             let work = CLONE_WEIGHT * took + began.elapsed();
-            (vec![Some(hasher.finalize())], work, latest)
+            (vec![Some(hasher.finalize())], work)
         };
         // An error means that the state machine panicked, which was reported where it happened.
-        let (sums, work, latest) = task::spawn_blocking(compute).await.ok()?;
-        // The machine applies an entry before it is on this member's disk. The applied index follows the disk.
-        let is_durable = async {
-            while self.shared.applied() < latest {
-                sleep(PAUSE).await;
-            }
-        };
-        timeout(REACH_TIMEOUT, is_durable).await.ok()?;
-        Some((sums, work))
+        task::spawn_blocking(compute).await.ok()
     }
 }

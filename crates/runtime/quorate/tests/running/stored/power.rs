@@ -70,6 +70,7 @@ async fn lose_power(cluster: &mut Cluster<Replica>, writers: &Writers, role: Rol
         // A leader would step down before a round of checksums is due.
         if victim != leader {
             let has_compared = async || cluster[leader].log().comparison().rounds > 0;
+            assert!(!has_compared().await, "the first round came too early");
             let compared = cluster.wait_until("the others compare their stores", has_compared);
             compared.await.unwrap();
         }
