@@ -329,10 +329,7 @@ impl SimulateArgs {
     /// One run, as it is told to be.
     fn one(&self, simulated: &Simulated<'_>) -> Result<Outcome, Failure> {
         let plan = self.plan();
-        let watch = Watch::new(simulated, self.seconds, None);
-        let running = watch.exit_if_stuck(None, stuck(simulated));
-        let report = watch.runner()(&plan);
-        drop(running);
+        let report = (simulated.run)(&plan);
         let failed = report.failure.is_some();
         let text = if self.json {
             format!("{:#}\n", run_json(simulated, &plan, &report))
@@ -370,7 +367,7 @@ impl SimulateArgs {
             go_on: self.keep_going,
             stop,
         };
-        let watch = Watch::new(simulated, self.seconds, Some(stop));
+        let watch = Watch::new(simulated, self.seconds, stop);
         let campaign = |limits: Limits<'_>| {
             let _running = watch.exit_if_stuck(limits.wall, stuck(simulated));
             campaign(watch.runner(), limits, &|_| bar.inc(1))
@@ -421,7 +418,6 @@ impl SimulateArgs {
         let short = first.and_then(|(plan, property)| {
             // The task would otherwise minimise the run again.
             let plan = small.as_ref().map_or(plan, |small| &small.plan);
-            let _activity = (watch.activities).begin(Box::new(|| "the shortening".to_owned()));
             simulated.task.shorten(plan, property)
         });
         // Shortened steps have their own advice.

@@ -4,8 +4,7 @@
 //! They keep their [times](super::timing) if no clock jumps in the simulation.
 //!
 //! Otherwise it is the seed, and the trace has the last events of a run with fewer faults. That is so for a lack of
-//! progress, for a failure that needs an action of the driver which the model does not have, such as a compaction, and if
-//! the shortening gives up with more steps than the run has.
+//! progress, and for a failure that needs an action of the driver which the model does not have, such as a compaction.
 
 use super::source::Source;
 use super::timing::has_timeout;
@@ -17,7 +16,6 @@ use quorate_simulator::{
     Plan, RunReport, Runner, Time, clock_advice, is_aimed, is_scrambled, minimise, quietly,
 };
 use std::cell::LazyCell;
-use std::cmp::Ordering;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -271,7 +269,7 @@ fn shorten_either(
     is_of_states.then(|| quietly(attempt))??
 }
 
-/// The name under which the model knows the violation, and a path to it that is no longer than the seed's whole run.
+/// The name under which the model knows the violation, and a short path to it.
 fn shorten(
     source: &Arc<dyn Source>,
     model: &RunModel,
@@ -294,32 +292,24 @@ fn shorten(
         true => report.steps,
         false => source.run(&whole(plan)).steps,
     };
-    let origin = origin(plan.seed, original, &trace, has_given_up)?;
+    let origin = origin(plan.seed, original, &trace);
     explain(&mut trace, [origin]);
     explain(&mut trace, has_given_up.then(|| GAVE_UP.to_owned()));
     Some((goal, trace))
 }
 
-/// The line that compares `trace` with the `original` number of steps of its run; `None` if the trace is longer.
+/// The line that compares `trace` with the `original` number of steps of its run.
 ///
-/// A run counts only the steps of machines, while a trace also lists syncs, crashes, restarts and losses. These may exceed
-/// the count only if the shortening was completed, because the failure then needs them.
-fn origin(seed: u64, original: u64, trace: &Trace, has_given_up: bool) -> Option<String> {
-    let is_of_machine = |step: &&TraceStep| {
-        matches!(
-            step.what,
-            What::Request { .. } | What::Deliver { .. } | What::Timeout { .. }
-        )
-    };
-    let counted = trace.steps.iter().filter(is_of_machine).count() as u64;
-    let comparison = match (trace.listed_steps() as u64).cmp(&original) {
-        Ordering::Less => format!("shortened from {original} steps"),
-        Ordering::Greater if has_given_up || counted > original => return None,
-        Ordering::Equal | Ordering::Greater => {
+/// A run counts only the steps of machines, while a trace also lists syncs, crashes, restarts and losses. So a trace can be
+/// the longer one. It is kept nevertheless, because it is what a user can draw and replay.
+fn origin(seed: u64, original: u64, trace: &Trace) -> String {
+    let comparison = match (trace.listed_steps() as u64) < original {
+        true => format!("shortened from {original} steps"),
+        false => {
             format!("whose run has {original} steps apart from syncs, crashes, restarts and losses")
         }
     };
-    Some(format!("{SEED}{seed}, {comparison}"))
+    format!("{SEED}{seed}, {comparison}")
 }
 
 /// The events after the start of each node, with which every run begins.

@@ -13,20 +13,20 @@ use crate::Outcome;
 
 /// The runs of one simulation that are in progress.
 pub(super) struct Watch<'a> {
-    pub(super) activities: Arc<Activities>,
+    activities: Arc<Activities>,
     /// `None` for a user's own kind of task.
     watched: Option<Box<Runner>>,
     unwatched: &'a Runner,
     /// How long faults are injected in each run, in virtual seconds.
     seconds: u64,
-    interrupt: Option<Arc<AtomicBool>>,
+    interrupt: Arc<AtomicBool>,
 }
 
 impl<'a> Watch<'a> {
     pub(super) fn new(
         simulated: &Simulated<'a>,
         seconds: u64,
-        interrupt: Option<&Arc<AtomicBool>>,
+        interrupt: &Arc<AtomicBool>,
     ) -> Self {
         let activities = Arc::default();
         Watch {
@@ -34,7 +34,7 @@ impl<'a> Watch<'a> {
             unwatched: simulated.run,
             activities,
             seconds,
-            interrupt: interrupt.cloned(),
+            interrupt: Arc::clone(interrupt),
         }
     }
 
@@ -42,19 +42,20 @@ impl<'a> Watch<'a> {
         self.watched.as_deref().unwrap_or(self.unwatched)
     }
 
-    /// Prints `text` and ends the process if an activity takes too long, or unless the result is dropped soon after the
+    /// Prints `text` and ends the process if a run takes too long, or unless the result is dropped soon after the
     /// time limit `wall` or an interrupt.
     pub(super) fn exit_if_stuck(&self, wall: Option<Duration>, text: String) -> mpsc::Sender<()> {
         let watchdog = Watchdog {
             // A run that began before the limit is completed, which takes longer the more virtual time it has.
             timeout: wall.map(|wall| wall + Duration::from_secs(self.seconds)),
             rss_max_bytes: None,
-            interrupt: self.interrupt.clone(),
-            activity_max: run_time_max(self.seconds),
+            interrupt: Some(Arc::clone(&self.interrupt)),
+            // A user who has set a time limit may have slow runs, so only that limit applies.
+            activity_max: wall.map_or(run_time_max(self.seconds), |_| Duration::MAX),
             activities: Arc::clone(&self.activities),
         };
         let (running, ended) = mpsc::channel::<()>();
-        let interrupt = self.interrupt.clone();
+        let interrupt = Arc::clone(&self.interrupt);
         std::thread::spawn(move || {
             let Err(abandoned) = watchdog.run(Box::new(move || ended.recv())) else {
                 return;
@@ -63,8 +64,7 @@ impl<'a> Watch<'a> {
             if let Abandoned::Stuck(_, Some(reason)) = abandoned {
                 eprintln!("  {reason}");
             }
-            let is_interrupted = interrupt.is_some_and(|flag| flag.load(Ordering::Relaxed));
-            std::process::exit(match is_interrupted {
+            std::process::exit(match interrupt.load(Ordering::Relaxed) {
                 true => Outcome::Interrupted,
                 false => Outcome::Refuted,
             } as i32);

@@ -1,4 +1,4 @@
-//! A shortened failure is not longer than its run, and its reason says how far the shortening has come.
+//! The reason of a simulated failure says how far its shortening has come.
 
 use super::toy::{self, Config, Input, Timer, Toy, checks, expect, model};
 use quorate_check::{Checks, Finding, Settings, SimulatedModel};
@@ -51,11 +51,15 @@ fn failure(checks: Checks) -> (Finding, usize) {
 }
 
 #[test]
-fn a_shortening_that_gives_up_with_more_steps_than_the_run_is_discarded() {
+fn a_trace_with_more_steps_than_its_run_is_not_called_shortened() {
     let (finding, steps) = failure(ticking(400, true, 0));
-    assert_eq!(finding.length, None, "the run has {steps} steps");
+    assert!(finding.listed_steps().expect("steps") > steps);
     let reason = finding.reason().unwrap_or_default();
-    assert!(reason.contains("is not shortened to steps"), "{reason}");
+    let origin = format!("whose run has {steps} steps");
+    assert!(
+        reason.contains(&origin) && reason.contains(GAVE_UP),
+        "{reason}"
+    );
 }
 
 #[test]

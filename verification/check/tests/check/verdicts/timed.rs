@@ -353,15 +353,12 @@ fn a_request_that_only_restarts_a_timer_is_listed() {
 
 const UNLUCKY: &str = "n2 does not get command 30";
 
-/// Two nodes that can be paused, and a script whose commands all differ. If a node `forwards` them, a run has needless steps.
-fn numbered_commands(think: Time, forwards: bool) -> Checks {
-    let step = move |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| {
+/// Two nodes that can be paused, and a script whose commands all differ.
+fn numbered_commands(think: Time) -> Checks {
+    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| {
         if let Some(Event::Command(command)) = input {
             toy.count = u8::from(config.me == NodeId(2) && command == 30);
             fx.output(command);
-            if forwards {
-                fx.send(config.peers[0], Message::Ask);
-            }
         }
     };
     checks().simulation("toy", move |_| {
@@ -375,21 +372,8 @@ fn numbered_commands(think: Time, forwards: bool) -> Checks {
 }
 
 #[test]
-fn steps_of_a_run_with_fewer_faults_are_not_more_than_those_of_the_original() {
-    let checks = numbered_commands(Time::millis(1_000), false);
-    let task = &checks.tasks()[0];
-    let simulate = task.simulation().expect("a simulation").run;
-    // The model needs all 30 requests, but a paused node may not have taken some when the run fails.
-    let reports = (0..200).map(|seed| simulate(&Plan::new(seed, 20)));
-    let mut short = reports.filter(|report| report.failure.is_some() && report.steps < 30);
-    let seed = short.next().expect("a failure with fewer steps").seed;
-    let shortened = task.shorten(&Plan::new(seed, 20), UNLUCKY);
-    assert_eq!(shortened.map(|(_, trace)| trace.listed_steps()), None);
-}
-
-#[test]
 fn a_run_whose_pauses_reorder_requests_is_shortened_without_them() {
-    let checks = numbered_commands(Time::millis(1_000), true);
+    let checks = numbered_commands(Time::millis(1_000));
     let shorten = |seed| checks.tasks()[0].shorten(&Plan::new(seed, 20), UNLUCKY);
     let mut shortened = (0..200).filter_map(shorten);
     let found = shortened.find(|(file, _)| file.configuration.contains("--only"));
@@ -397,8 +381,7 @@ fn a_run_whose_pauses_reorder_requests_is_shortened_without_them() {
     let file: Counterexample = file.to_string().parse().expect("a counterexample");
 
     // The seed cannot cause this violation, because its client is idle.
-    let Replay::Violated(again) =
-        toy::replay(numbered_commands(Time::seconds(100_000), true), &file)
+    let Replay::Violated(again) = toy::replay(numbered_commands(Time::seconds(100_000)), &file)
     else {
         panic!("{file}");
     };
