@@ -313,6 +313,7 @@ impl Shape {
         clients: u16,
         requests: Requests,
     ) -> Result<Connected<T::Client>, Failure> {
+        self.check_pauses(requests)?;
         let connections = self.connections.min(clients);
         let mut connected = target.connect(clients, connections).await?;
         tracing::info!(leader = %connected.leader, clients, connections, "connected");
@@ -354,6 +355,19 @@ impl Shape {
             timeout: Duration::from_secs(self.timeout_seconds),
             longest_pause: requests.max_pause_ms.map(Duration::from_millis),
             seed: self.seed,
+        }
+    }
+
+    /// Refuses pauses with which a run could end without any request.
+    fn check_pauses(&self, requests: Requests) -> Result<(), Failure> {
+        match (self.limit(), requests.max_pause_ms) {
+            (Limit::Time(length), Some(ms)) if Duration::from_millis(ms) >= length => {
+                Err(Failure::usage(format!(
+                    "--max-pause-ms {ms} must be shorter than the run of {} s: raise --seconds",
+                    length.as_secs()
+                )))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -130,6 +130,19 @@ fn clients_of_both_targets_pause_only_if_asked_to() {
 }
 
 #[test]
+fn a_pause_must_be_shorter_than_a_timed_run() {
+    for (words, is_accepted) in [
+        ("--seconds 2 --max-pause-ms 1999", true),
+        ("--seconds 2 --max-pause-ms 2000", false),
+        ("--operations 5 --max-pause-ms 60000", true),
+    ] {
+        let args = parse(&format!("--target etcd --endpoints a:1 {words}")).unwrap();
+        let checked = args.load.shape.check_pauses(args.requests);
+        assert_eq!(checked.is_ok(), is_accepted, "{words}");
+    }
+}
+
+#[test]
 fn a_pause_is_a_whole_number_of_milliseconds() {
     for value in ["-1", "0.5", "5ms", ""] {
         let message = complaint(&format!("--max-pause-ms={value}"));
