@@ -79,7 +79,9 @@ Start(d) ==
                              ELSE IF NonBlocking THEN Proposed ELSE Committed(t)],
      ended |-> d.ended, forgotten |-> d.forgotten,
      joined |-> d.votes,        \* or "Preparing", or "Done" once the resource has committed
-     aborting |-> 0,            \* the transaction aborted last, until the resource is done
+     aborting |-> 0,            \* the latest abort, until a barrier follows it or the resource is done
+     barrier |-> 0,             \* the abort whose barrier was promised last, until that is released
+     held |-> [t \in Txn |-> 0],    \* for each held prepare request, the barrier that it waits for
      latest |-> d.latest]
 
 (***************************************************************************)
@@ -180,10 +182,32 @@ OnAgreed(u, t, what) ==
 
 Instruction(t, what) == Tell(IF what = "Commit" THEN "Commit" ELSE "Abort", t)
 
+\* External.tla presumes no commit, so its configurations override this with TRUE.
+AbortsAtOnce == FALSE
+
 \* A commit is durable elsewhere, so the resource gets it at once. An abort waits for its
 \* record, because uncertain participants commit if their coordinator is removed.
 Instruct(u, t, what) ==
-    IF what = "Commit" THEN SendNow(u, {Instruction(t, what)}) ELSE Promise(u, {Instruction(t, what)})
+    IF what = "Commit" \/ AbortsAtOnce THEN SendNow(u, {Instruction(t, what)})
+                                       ELSE Promise(u, {Instruction(t, what)})
+
+\* A prepare request must not overtake an abort, which may release the locks that it needs.
+\* So it is held until a barrier, which is promised after the abort, has been released.
+HoldBehind(u, t) == IF AbortsAtOnce THEN u ELSE [u EXCEPT !.n.aborting = t]
+
+PassOrHold(u, t) ==
+    LET v == IF u.n.aborting = 0 THEN u
+             ELSE Promise([u EXCEPT !.n.aborting = 0, !.n.barrier = u.n.aborting],
+                          {Tell("Barrier", u.n.aborting)})
+    IN  IF v.n.barrier = 0 THEN SendNow(v, {Tell("Prepare", t)})
+                           ELSE [v EXCEPT !.n.held[t] = v.n.barrier]
+
+PassHeld(c) ==
+    LET passed == {t \in Txn : Tell("Barrier", t) \in c.gone}
+        freed == {t \in Txn : c.n.held[t] \in passed}
+    IN  [c EXCEPT !.n.held = [t \in Txn |-> IF t \in freed THEN 0 ELSE c.n.held[t]],
+                  !.n.barrier = IF @ \in passed THEN 0 ELSE @,
+                  !.gone = @ \cup {Tell("Prepare", t) : t \in freed}]
 
 IsSettled(n, t) == n.latest[Coordinator[t]] >= t
 
@@ -191,10 +215,7 @@ OnPrepare(u, m) ==
     IF u.n.joined[m.txn] # "None" THEN u
     ELSE IF IsSettled(u.n, m.txn)
     THEN Promise(u, {Saying(u, "Voted", m.txn, m.from, "No")})
-    ELSE LET preparing == [u EXCEPT !.n.joined[m.txn] = "Preparing"]
-         \* The request must not overtake an abort, which may release the locks that it needs.
-         IN  IF u.n.aborting = 0 THEN SendNow(preparing, {Tell("Prepare", m.txn)})
-                                 ELSE Promise(preparing, {Tell("Prepare", m.txn)})
+    ELSE PassOrHold([u EXCEPT !.n.joined[m.txn] = "Preparing"], m.txn)
 
 \* A participant that has not voted yes permanently gives up its right to do so.
 Refuse(u, t) ==
@@ -202,12 +223,13 @@ Refuse(u, t) ==
     ELSE Persist([u EXCEPT !.n.latest = Raise(@, t)], [kind |-> "Refused", txn |-> t])
 
 AbortBeforeVote(u, t) ==
-    Instruct(Refuse([u EXCEPT !.n.joined[t] = "None", !.n.aborting = t], t), t, "Abort")
+    LET dropped == HoldBehind([u EXCEPT !.n.joined[t] = "None", !.n.held[t] = 0], t)
+    IN  Promise(Refuse(dropped, t), {Tell("Abort", t)})
 
 OnPrepared(u, t, vote) ==
     LET is == u.n.joined[t]
         said == Saying(u, "Voted", t, Coordinator[t], vote)
-        voted == Persist([u EXCEPT !.n.joined[t] = "Uncertain", !.n.latest = Raise(@, t)],
+        voted == Persist([u EXCEPT !.n.joined[t] = "Uncertain", !.n.held[t] = 0, !.n.latest = Raise(@, t)],
                          [kind |-> "Voted", txn |-> t])
     IN  IF is = "None"
         \* A crash erased the request, or an abort arrived before the resource had
@@ -215,16 +237,18 @@ OnPrepared(u, t, vote) ==
         THEN IF vote = "Yes" THEN Promise(Refuse(u, t), {Tell("Abort", t)}) ELSE u
         ELSE IF is = "Preparing"
         THEN IF vote = "Yes" THEN Promise(voted, {said})
-             ELSE Promise([u EXCEPT !.n.joined[t] = "None"], {said})
+             ELSE Promise([u EXCEPT !.n.joined[t] = "None", !.n.held[t] = 0], {said})
         ELSE IF is = "Uncertain" THEN u
         ELSE Instruct(u, t, IF is = "Abort" THEN "Abort" ELSE "Commit")
 
 OnDecided(u, t, what) ==
     LET is == u.n.joined[t]
-        decided == Persist([u EXCEPT !.n.joined[t] = what, !.n.aborting = IF what = "Abort" THEN t ELSE @],
+        decided == Persist([u EXCEPT !.n.joined[t] = what],
                            [kind |-> "Decided", txn |-> t, says |-> what])
-    IN  IF is = "Uncertain" THEN Instruct(decided, t, what)
-        ELSE IF is = "Preparing" /\ what = "Abort" THEN AbortBeforeVote(u, t)
+    IN  IF is = "Uncertain" THEN Instruct(IF what = "Abort" THEN HoldBehind(decided, t) ELSE decided, t, what)
+        ELSE IF is = "Preparing" /\ what = "Abort"
+        THEN IF AbortsAtOnce THEN Instruct([u EXCEPT !.n.joined[t] = "None"], t, what)
+                             ELSE AbortBeforeVote(u, t)
         ELSE u
 
 Forgetting(u, t) ==
@@ -319,7 +343,7 @@ Finished(k, t, gone) ==
 \* Sets node s to `core', and adds the effects of its released promises to the resources
 \* `r' and the callers `k'.
 Becomes(s, core, r, k) ==
-    \E c \in {Release(core)} :
+    \E c \in {PassHeld(Release(core))} :
         /\ node' = [node EXCEPT ![s] = c.n]
         /\ unsynced' = [unsynced EXCEPT ![s] = c.unsynced]
         /\ promised' = [promised EXCEPT ![s] = c.promised]

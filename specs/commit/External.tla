@@ -72,12 +72,9 @@ OnOutcomeQuery(u, m) ==
 \* A participant also answers "Abort" for a commit that it has forgotten.
 IsReliable(m) == m.kind = "Decided" \/ (m.kind = "Answered" /\ m.says = "Commit")
 
-\* The decision on an inherited transaction has no record to wait for.
-InstructNow(u, t, what) == SendNow(u, {Instruction(t, what)})
-
 HandleAfter(u, m) ==
     IF m.kind = "Inquire" /\ m.to = Coordinator[m.txn] THEN OnOutcomeQuery(u, m)
-    ELSE IF <<m.to, m.txn>> \in inherited /\ IsReliable(m) THEN InstructNow(u, m.txn, m.says)
+    ELSE IF <<m.to, m.txn>> \in inherited /\ IsReliable(m) THEN Instruct(u, m.txn, m.says)
     ELSE Handle(u, m)
 
 Report(s, t) ==
@@ -90,7 +87,7 @@ Report(s, t) ==
 Resolve(s, t) ==
     LET what == IF "Commit" \in Told(t) THEN "Commit" ELSE "Abort"
     IN  /\ <<s, t>> \in unresolved /\ resource[s][t].told = {}
-        /\ Takes(s, IF IsOrphaned(s, t) THEN OnDecided(Me(s), t, what) ELSE InstructNow(Me(s), t, what))
+        /\ Takes(s, IF IsOrphaned(s, t) THEN OnDecided(Me(s), t, what) ELSE Instruct(Me(s), t, what))
 
 After ==
     \/ \E s \in Members, t \in Txn : Inherit(s, t) \/ Report(s, t)

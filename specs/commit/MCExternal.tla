@@ -10,6 +10,7 @@ CONSTANTS a, b, c, Sought
 
 mcvars == <<vars, own>>
 
+Yes == TRUE
 OneCoordinates == [t \in Txn |-> a]
 BothTakePart == [t \in Txn |-> {a, b}]
 OtherTakesPart == [t \in Txn |-> {b}]

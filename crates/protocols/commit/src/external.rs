@@ -4,6 +4,9 @@
 //! if a resource is lost together with its member's disk. [`External`] wraps `Commit`, and presumes nothing in these
 //! cases. Both machines use the same messages and records, so a cluster can mix them.
 //!
+//! Because it presumes no commit, [`External`] passes an abort that it learns to the resource at once, and logs no refusal for
+//! it. So a stalled disk of the member does not keep the resource's locks.
+//!
 //! # Inherited transactions
 //!
 //! A transaction is *inherited* if the resource has prepared it, but the node has no record of it. [`Commit`] aborts an
@@ -139,7 +142,6 @@ impl<W: Work> External<W> {
                 if matches!(self.inherited.get(&txn), Some(Some(_))) =>
             {
                 self.inherited.remove(&txn);
-                self.commit.on_done(txn, fx);
                 fx.disarm(Timer::Waiting(txn));
             }
             Event::Timeout(Timer::Waiting(txn)) if self.inherited.contains_key(&txn) => {
@@ -305,7 +307,7 @@ impl<W: Work> Machine for External<W> {
     fn start(config: &Config, durable: &Durable, fx: &mut Effects<Self>) -> Self {
         let mut inner = Effects::new();
         let node = External {
-            commit: Commit::start(&config.commit, durable, &mut inner),
+            commit: Commit::recover(&config.commit, durable, config.outlives_member, &mut inner),
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         };
@@ -345,7 +347,7 @@ impl<W: Work> Machine for External<W> {
         fx.enclose(&mut inner, identity, identity, identity, Output::Commit);
         if let Some(txn) = unresolved {
             // Emit `Unresolved` without waiting for the disk, so that it cannot arrive after the transaction's decision.
-            // A commit reaches the resource without waiting too.
+            // Decisions reach the resource without waiting too.
             fx.output_before_sync(Output::Unresolved { txn });
         }
     }

@@ -80,7 +80,7 @@
 //!
 //! | state | event | next state | record | reply | why this is safe |
 //! |---|---|---|---|---|---|
-//! | none | `Prepare` | preparing | | `Prepare` to the resource, at once unless the node is [aborting](Participant::aborting) | The request depends on no record, and overtakes no decision. |
+//! | none | `Prepare` | preparing | | `Prepare` to the resource, at once unless it has to follow an abort | The request depends on no record. |
 //! | none | `Prepare`, if settled or at [`Config::max_joined`] | none | | vote no | A duplicate must not prepare a transaction twice. |
 //! | none | the resource votes yes | none | `Refused`, unless settled | abort to the resource | The transaction was aborted during preparation, or a crash lost the vote. The record prevents a later yes vote for work that the resource has undone. |
 //! | none | `Inquire` | none | `Refused`, unless settled | answer abort | This node never voted yes, or has forgotten the transaction. A commit is forgotten only after all participants have committed. In that case the asker has already decided, and ignores the answer. |
@@ -146,8 +146,8 @@
 //! notified. The participants sync their votes in parallel, and then the coordinator syncs the decision.
 //!
 //! An abort to a resource does wait for its record, because uncertain participants commit if their coordinator is
-//! removed. Until the resource has confirmed the abort, prepare requests wait behind it, which costs them a third sync.
-//! So a caller's retry does not meet the locks of its aborted attempt.
+//! removed. A prepare request that arrives before the resource has confirmed the abort waits for a sync too (`held.rs`). So
+//! a caller's retry does not meet the locks of its aborted attempt.
 //!
 //! Property: *prepare requests and decisions skip the disk as documented*.
 //!
@@ -205,6 +205,7 @@ mod consensus;
 mod coordinator;
 mod durable;
 pub mod external;
+mod held;
 mod id;
 pub mod invariants;
 mod message;
@@ -222,11 +223,11 @@ pub use message::{Command, Message, Output, Timer, Work};
 pub use participant::{Part, Participant, Phase};
 
 use durable::Consensus;
+use held::Held;
 use participant::PrepareRequest;
 use quorate_machine::{Effects, Event, Machine, NodeId, Piece, Remains, Repair};
 use quorate_paxos as paxos;
 use std::collections::BTreeMap;
-use std::marker::PhantomData;
 
 /// One node, which is both a coordinator and a participant. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -236,10 +237,10 @@ pub struct Commit<W> {
     /// One Paxos machine per coordinator, which decides that coordinator's non-blocking transactions. Each machine is
     /// created on first use.
     consensus: BTreeMap<NodeId, Consensus>,
-    /// Whether the node has the effects of a release before 0.9. This is true only in the replay of an event log.
-    is_before_0_9: bool,
-    /// Only marks the type `W`: the machine passes work on to participants and resources, but never stores it.
-    work: PhantomData<fn(W)>,
+    held: Held<W>,
+    /// Whether an abort that the node learns reaches the resource without a durable record. That is safe only in
+    /// [`external::External`], which presumes no commit. Releases before 0.9 always did so.
+    aborts_at_once: bool,
 }
 
 impl<W: Work> Commit<W> {
@@ -267,15 +268,15 @@ impl<W: Work> Commit<W> {
     fn recover(
         config: &Config,
         durable: &Durable,
-        is_before_0_9: bool,
+        aborts_at_once: bool,
         fx: &mut Effects<Self>,
     ) -> Self {
         let mut commit = Commit {
             coordinator: Coordinator::recovered(config, durable),
             participant: Participant::recovered(durable),
             consensus: BTreeMap::new(),
-            is_before_0_9,
-            work: PhantomData,
+            held: Held::new(),
+            aborts_at_once,
         };
         commit.recover_consensus(config, durable, fx);
         commit.resume_participant(config, fx);
@@ -319,6 +320,7 @@ impl<W: Work> Commit<W> {
                 self.report_outcome(config, from, txn, fx);
             }
             Message::Inquire { txn } => self.on_inquire(config, from, txn, fx),
+            Message::Answered { txn, .. } if from == config.id => self.on_barrier(txn, fx),
             Message::Answered { txn, decision } if self.participant.has_participant(txn, from) => {
                 self.on_answered(config, from, txn, decision, fx);
             }

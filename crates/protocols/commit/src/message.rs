@@ -38,7 +38,7 @@ pub enum Message<W> {
     /// Property: *a participant asks for a missing decision, and answers inquiries*.
     Inquire { txn: TxnId },
     /// The answer to an inquiry, from another participant. The sender either knows the decision, or has not voted yes
-    /// and therefore aborts.
+    /// and therefore aborts. A node also sends this message to itself, to learn that an abort is durable.
     Answered { txn: TxnId, decision: Decision },
     /// Announces that the coordinator has no open transaction with an id less than `below`. The receiver drops the
     /// Paxos state of those transactions, and aborts any of them in which it is an uncertain participant.
@@ -157,8 +157,8 @@ pub enum Output<W> {
     /// A node that has voted yes repeats this output until `Done` arrives, and again after a restart. A node that has not
     /// voted yes repeats it whenever the resource reports the transaction as prepared.
     ///
-    /// Properties: *a resource gets the decision that its node learns, and no other*; *an abort reaches a resource only
-    /// once it is durable*.
+    /// Properties: *a resource gets the decision that its node learns, and no other*; unless the resource
+    /// [outlives its member](crate::external), *an abort reaches a resource only once it is durable*.
     Abort { txn: TxnId },
 }
 

@@ -17,8 +17,6 @@ pub struct Participant {
     /// The mark for each coordinator: the latest transaction that this node has voted yes on or refused. See
     /// [`Durable::latest`].
     latest: BTreeMap<NodeId, TxnId>,
-    /// See [`Participant::aborting`].
-    aborting: Option<TxnId>,
 }
 
 /// A transaction in which this node takes part.
@@ -72,7 +70,6 @@ impl Participant {
         Participant {
             joined: joined.collect(),
             latest: durable.latest.clone(),
-            aborting: None,
         }
     }
 
@@ -95,12 +92,6 @@ impl Participant {
     /// [`Durable::latest`].
     pub fn latest(&self) -> &BTreeMap<NodeId, TxnId> {
         &self.latest
-    }
-
-    /// The transaction that this node has aborted last, until its resource answers with `Done`. Meanwhile the abort may
-    /// be waiting for the disk, so prepare requests to the resource wait too.
-    pub fn aborting(&self) -> Option<TxnId> {
-        self.aborting
     }
 
     pub(crate) fn part(&self, txn: TxnId) -> Option<&Part> {
@@ -167,17 +158,12 @@ impl<W: Work> Commit<W> {
             as_far: BTreeSet::new(),
         };
         self.participant.joined.insert(txn, part);
-        let prepare = Output::Prepare { txn, work };
-        if self.participant.aborting.is_some() && !self.is_before_0_9 {
-            // Do not overtake the abort, which may release the locks that this work needs.
-            fx.output(prepare);
-        } else {
-            fx.output_before_sync(prepare);
-        }
+        self.pass_or_hold(config, txn, work, fx);
     }
 
     /// Handles the resource's vote.
     pub(crate) fn on_prepared(&mut self, config: &Config, txn: TxnId, vote: Vote, fx: &mut Fx<W>) {
+        self.held.cancel(txn);
         let Some(part) = self.participant.joined.get_mut(&txn) else {
             // The transaction was aborted while the resource was preparing, or a crash lost the vote. If the resource has
             // prepared the work, log a refusal and then undo the work. Without that record, a duplicate prepare request
@@ -226,11 +212,11 @@ impl<W: Work> Commit<W> {
                 part.as_far.clear();
                 fx.persist(Record::Decided { txn, decision });
                 if decision == Decision::Abort {
-                    self.participant.aborting = Some(txn);
+                    self.hold_behind(txn);
                 }
                 self.notify_resource(txn, decision, fx);
             }
-            (Phase::Preparing, Decision::Abort) if self.is_before_0_9 => {
+            (Phase::Preparing, Decision::Abort) if self.aborts_at_once => {
                 self.participant.joined.remove(&txn);
                 notify_resource_at_once(txn, decision, fx);
             }
@@ -244,7 +230,8 @@ impl<W: Work> Commit<W> {
     /// Aborts a transaction that the resource is preparing.
     fn abort_before_vote(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         self.participant.joined.remove(&txn);
-        self.participant.aborting = Some(txn);
+        self.held.cancel(txn);
+        self.hold_behind(txn);
         // Log the refusal before the resource undoes the work, so that the node cannot vote yes after a crash.
         self.refuse(txn, fx);
         fx.output(Output::Abort { txn });
@@ -256,7 +243,7 @@ impl<W: Work> Commit<W> {
     /// undone, and the participants would commit that work if the coordinator is removed. A commit need not wait,
     /// because the node would learn or presume it again.
     pub(crate) fn notify_resource(&self, txn: TxnId, decision: Decision, fx: &mut Fx<W>) {
-        if decision == Decision::Abort && !self.is_before_0_9 {
+        if decision == Decision::Abort && !self.aborts_at_once {
             fx.output(Output::Abort { txn });
         } else {
             notify_resource_at_once(txn, decision, fx);
@@ -265,7 +252,7 @@ impl<W: Work> Commit<W> {
 
     /// Handles the resource's report that it has applied the decision.
     pub(crate) fn on_done(&mut self, txn: TxnId, fx: &mut Fx<W>) {
-        self.participant.aborting.take_if(|last| *last == txn);
+        self.held.confirm(txn);
         let Some(part) = self.participant.joined.get_mut(&txn) else {
             return;
         };

@@ -42,12 +42,12 @@ impl<W: Work> Commit<W> {
             (Phase::Uncertain, Mode::NonBlocking) => {
                 self.propose(config, txn, Decision::Abort, fx);
             }
-            // The only remaining participant asks itself, so that it commits only once the coordinator's removal is
+            // The only remaining participant reports to itself, so that it commits only once the coordinator's removal is
             // durable. After a crash before then, it could still receive the coordinator's abort.
             (Phase::Uncertain, Mode::Blocking)
-                if self.lagging_participants(config, txn).is_empty() && !self.is_before_0_9 =>
+                if self.lagging_participants(config, txn).is_empty() && !self.aborts_at_once =>
             {
-                fx.send(config.id, Message::Inquire { txn });
+                self.report_uncertain(config, config.id, txn, fx);
             }
             (
                 Phase::Uncertain

@@ -125,7 +125,9 @@ pub fn transactions<'a, W: Work + Wire>(
 ) -> Result<Vec<TransactionPath>, Divergence> {
     let members = Vec::from_iter(members);
     let recorded = match read(&members) {
-        Err(differs @ Divergence::Effects { .. }) => read_with_earlier(&members).ok_or(differs),
+        Err(differs @ Divergence::Effects { .. }) => {
+            read_with_earlier(&members).unwrap_or(Err(differs))
+        }
         result => result,
     };
     recorded.map(Recorded::finish)
@@ -143,8 +145,10 @@ fn read<W: Work + Wire>(members: &[MemberLogs<'_, W>]) -> Result<Recorded, Diver
     Ok(recorded)
 }
 
-/// Reads logs of which some are from a release before 0.9. Returns `None` if that does not explain their differences.
-fn read_with_earlier<W: Work + Wire>(members: &[MemberLogs<'_, W>]) -> Option<Recorded> {
+/// Reads logs of which some are from a release before 0.9. Returns `None` if no log seems to be.
+fn read_with_earlier<W: Work + Wire>(
+    members: &[MemberLogs<'_, W>],
+) -> Option<Result<Recorded, Divergence>> {
     let (mut recorded, mut has_earlier) = (Recorded::default(), false);
     for &(config, logs) in members {
         let history = History::<W>::new(config.id, config.founders.iter().copied(), logs);
@@ -152,9 +156,11 @@ fn read_with_earlier<W: Work + Wire>(members: &[MemberLogs<'_, W>]) -> Option<Re
         has_earlier |= earlier_moments > 0;
         let mut reader = Reader::new(config.id, &mut recorded);
         let attempt = history.attempt(earlier_moments, &mut |moment| reader.read(moment));
-        attempt.result.ok()?;
+        if let Err(divergence) = attempt.result {
+            return has_earlier.then_some(Err(divergence));
+        }
     }
-    has_earlier.then_some(recorded)
+    has_earlier.then_some(Ok(recorded))
 }
 
 /// A step: the index of its member, and its index among that member's steps.

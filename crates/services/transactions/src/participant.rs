@@ -70,7 +70,7 @@ pub type ParticipantError = Box<dyn Error + Send + Sync>;
 /// After a yes vote, `commit` or `abort` is called at least once, and again until the store calls `Done::say`, also
 /// after a restart. While the vote is pending, `abort` is called once, and once more if the vote turns out to be yes: a
 /// store that cannot apply it must retry by itself, fail, or be [listed again](crate::Options::list_interval). For a transaction that is no longer prepared, the
-/// store does nothing and reports done, unless it knows that the transaction has ended [otherwise](Done::contradicted). `prepare` is called once; it can be called again only after a no vote or a restart, if the
+/// store does nothing and reports done, unless it knows that the transaction has ended [otherwise](Done::contradicted). `prepare` is called once; it can be called again only after a no vote, an abort or a restart, if the
 /// network duplicates the prepare request.
 ///
 /// # A store that outlives its member

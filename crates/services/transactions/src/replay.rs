@@ -17,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// Replays the event logs of member `id`, in the order of its starts. `founders` is empty for a member that joined later.
 ///
 /// Unlike [`quorate::driver::replay()`] with [`member_config`](crate::member_config), this also accepts the aborts of releases
-/// before 0.9, and then logs a warning.
+/// before 0.9, and of a store that [outlives its member](crate::Participant::outlives_member). It then logs a warning that names the
+/// last such log.
 ///
 /// # Errors
 ///
@@ -27,14 +28,9 @@ pub fn replay(
     founders: impl IntoIterator<Item = NodeId>,
     logs: &[PathBuf],
 ) -> Result<ReplayReport, Divergence> {
-    let best = History::<Bytes>::new(id, founders, logs).best_attempt();
-    if best.earlier_moments > 0 {
-        tracing::warn!(
-            "the first event logs of the transactions of {id} were compared with the aborts of a release before 0.9, \
-             because they differ from this release's"
-        );
-    }
-    best.result
+    History::<Bytes>::new(id, founders, logs)
+        .best_attempt()
+        .result
 }
 
 /// The event logs of a member with the default configuration.
@@ -54,6 +50,8 @@ pub(crate) struct Attempt {
     matched: u64,
     /// The number of moments before the last start of the process that was reached.
     before_last_start: u64,
+    /// The number of logs that were attributed to a release before 0.9.
+    earlier_logs: usize,
 }
 
 impl<'a, W: Work + Wire> History<'a, W> {
@@ -91,6 +89,13 @@ impl<'a, W: Work + Wire> History<'a, W> {
                 best = next;
             }
         }
+        if let Some(last) = self.logs[..best.earlier_logs].last() {
+            tracing::warn!(
+                "the event logs of transactions up to {} have aborts that did not wait for the disk, which is expected \
+                 only of a release before 0.9, or of a store that outlives its member",
+                last.display()
+            );
+        }
         best
     }
 
@@ -101,13 +106,18 @@ impl<'a, W: Work + Wire> History<'a, W> {
         each: &mut dyn FnMut(Moment<Views<Replayed<W>>>),
     ) -> Attempt {
         let mut replayer = Replayer::<Views<Replayed<W>>>::new(&self.config, self.logs);
-        let (mut matched, mut before_last_start) = (0, 0);
+        let (mut matched, mut before_last_start, mut earlier_logs) = (0, 0, 0);
         let result = loop {
             self.is_earlier.store(matched < earlier_moments, Relaxed);
             match replayer.advance() {
                 Ok(Some(moment)) => {
                     if let Moment::Started { .. } = moment {
                         before_last_start = matched;
+                        if matched < earlier_moments {
+                            let (file, _) = replayer.place();
+                            let index = self.logs.iter().position(|one| one == file);
+                            earlier_logs = index.map_or(0, |index| index + 1);
+                        }
                     }
                     matched += 1;
                     each(moment);
@@ -121,6 +131,7 @@ impl<'a, W: Work + Wire> History<'a, W> {
             result,
             matched,
             before_last_start,
+            earlier_logs,
         }
     }
 }

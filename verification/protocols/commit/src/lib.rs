@@ -15,8 +15,7 @@
 //! `service` is a third one, which checks the liveness of that design and the answers to callers and operators.
 //!
 //! A resource that has undone a transaction can vote again if it receives another prepare request. Both this model and
-//! the TLA+ specification allow that second vote. The checker needs it to detect two mutants (deliberately injected
-//! bugs): `a-vote-that-a-crash-took-is-not-refused` and `the-resource-hears-of-a-refusal-before-the-disk`.
+//! the TLA+ specification allow that second vote, because a missing refusal breaks agreement only through it.
 
 mod clients;
 mod display;

@@ -200,7 +200,9 @@ impl Terms for Named<'_> {
         };
         let forgotten = coordinator.forgotten().map_or(0, |txn| self.number(txn));
         let last = coordinator.last(id).map_or(0, |txn| self.number(txn));
-        let aborting = participant.aborting().map_or(0, |txn| self.number(txn));
+        let (aborting, barrier, held) = machine.held();
+        let number = |txn: Option<TxnId>| Value::number(txn.map_or(0, |txn| self.number(txn)));
+        let held = self.each(|txn, _| number(txn.and_then(|txn| held.get(&txn).copied())));
         Ok(Value::record([
             ("epoch", Value::number(coordinator.epoch())),
             ("last", Value::number(last)),
@@ -209,7 +211,9 @@ impl Terms for Named<'_> {
             ("ended", self.txns(coordinator.ended().keys())),
             ("forgotten", Value::number(forgotten)),
             ("joined", self.each(|txn, _| Value::string(phase(txn)))),
-            ("aborting", Value::number(aborting)),
+            ("aborting", number(aborting)),
+            ("barrier", number(barrier)),
+            ("held", held),
             ("latest", self.latest(participant.latest())),
         ]))
     }
@@ -270,6 +274,10 @@ impl Terms for Named<'_> {
             Message::Acknowledged { .. } => ("Acknowledged", "Nothing"),
             Message::Forget { .. } => ("Forget", "Nothing"),
             Message::Inquire { .. } => ("Inquire", "Nothing"),
+            Message::Answered { txn, .. } if from == to => {
+                let kind = Value::string("Barrier");
+                return Value::record([("kind", kind), ("txn", self.txn(*txn))]);
+            }
             Message::Answered { decision, .. } => ("Answered", decision_name(*decision)),
             Message::Release { .. } => ("Release", "Nothing"),
             Message::Consensus(_) => ("Consensus", "Nothing"),

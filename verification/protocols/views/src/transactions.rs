@@ -11,6 +11,7 @@ use quorate_machine::NodeId;
 use quorate_model::{ClientView, Scenario, Seen, State};
 use quorate_simulator::{Random, Time};
 use quorate_views::{Command, Config, Output, View, Views};
+use std::collections::BTreeMap;
 
 /// The machine of transactions. A share of work names its participant and its request.
 pub type Member = Views<Commit<(u32, u64)>>;
@@ -152,10 +153,25 @@ fn agree(state: &Found, known: fn(&Found) -> Vec<(TxnId, Decision)>) -> Result<(
     };
     let present = told(state).filter(|(node, ..)| latest.has(*node));
     let present = present.map(|(_, txn, decision)| (txn, decision));
-    match commit::invariants::disagreement(known(state).into_iter().chain(present)) {
+    let reused = reused_ids(state);
+    let decisions = known(state).into_iter().chain(present);
+    match commit::invariants::disagreement(decisions.filter(|(txn, _)| !reused.contains(txn))) {
         Some(txn) => Err(format!("{txn} is both committed and aborted")),
         None => Ok(()),
     }
+}
+
+/// The ids that name two transactions, whose decisions may differ. If damage hits every record of every member, the repair
+/// assumes that no transaction has run, and ids begin again. The simulation `commit-service` checks that nothing else reuses one.
+fn reused_ids(state: &Found) -> Vec<TxnId> {
+    let mut first = BTreeMap::new();
+    let reused = state.clients().outputs().filter_map(|output| match output {
+        Output::Part(commit::Output::Begun { request, txn }) => {
+            (*first.entry(*txn).or_insert(request) != request).then_some(*txn)
+        }
+        _ => None,
+    });
+    reused.collect()
 }
 
 /// Whether a member is uncertain about a transaction.

@@ -95,7 +95,7 @@ impl Participant {
 
     fn remove_coordinator(&mut self) {
         self.sync();
-        self.config = Config::new(PARTICIPANT, [PARTICIPANT]).after_changes(1);
+        self.config = Config::new(PARTICIPANT, [PARTICIPANT]);
         self.crash();
     }
 

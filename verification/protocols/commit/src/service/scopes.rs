@@ -63,6 +63,19 @@ fn quick() -> Vec<Search> {
             &[DECIDED, ANSWERED, IDLE],
         ),
         (
+            "a retry follows an abort that waits for the disk",
+            Plan {
+                settings: Settings {
+                    outlives_member: false,
+                    ..fresh(&[]).settings
+                },
+                extras: 1,
+                goals: &[Goal::Committed, Goal::TimedOut],
+                ..fresh(&[N2])
+            },
+            &[DECIDED, ANSWERED, IDLE],
+        ),
+        (
             "the only participant was replaced",
             replaced_participant(Mode::Blocking),
             &[DECIDED, ANSWERED, IDLE],

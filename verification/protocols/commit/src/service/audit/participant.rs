@@ -24,8 +24,12 @@ pub(super) struct ParticipantAudit {
     joined: BTreeMap<TxnId, Part>,
     /// For each coordinator, the latest transaction in a `Voted` or `Refused` record.
     marks: BTreeMap<NodeId, TxnId>,
-    /// The joined transaction that was aborted last, until the resource has confirmed that.
+    /// The latest abort that waits for the disk, until a barrier follows it or the resource confirms it.
     aborting: Option<TxnId>,
+    /// The abort whose barrier was sent last, until the barrier arrives.
+    barrier: Option<TxnId>,
+    /// The prepare requests that wait for a barrier, each with that barrier.
+    held: BTreeMap<TxnId, (TxnId, Share)>,
     /// The prepare requests that the resource has not answered.
     awaited: BTreeSet<TxnId>,
     /// The inherited transactions, each with the decision that the resource has received.
@@ -79,6 +83,8 @@ impl ParticipantAudit {
             joined: joined.collect(),
             marks: durable.latest.clone(),
             aborting: None,
+            barrier: None,
+            held: BTreeMap::new(),
             awaited: BTreeSet::new(),
             inherited: BTreeMap::new(),
         }
@@ -187,6 +193,7 @@ impl ParticipantAudit {
         due: &mut Vec<(TxnId, Decision)>,
     ) -> Checked {
         let is_awaited = self.awaited.remove(&txn);
+        self.held.remove(&txn);
         match (self.phase(txn), vote) {
             (Some(Phase::Preparing), _) => {
                 let part = self.joined.remove(&txn).filter(|_| vote == Vote::Yes);
@@ -251,7 +258,7 @@ impl ParticipantAudit {
     }
 
     fn confirm(&mut self, step: &Step<'_>, txn: TxnId) -> Checked {
-        self.aborting.take_if(|last| *last == txn);
+        self.aborting.take_if(|latest| *latest == txn);
         if matches!(self.inherited.get(&txn), Some(Some(_))) {
             self.inherited.remove(&txn);
         }
@@ -280,6 +287,7 @@ impl ParticipantAudit {
             Message::Inquire { .. } if txn.coordinator != step.config.id => {
                 return self.answer(step, from, txn, due);
             }
+            Message::Answered { .. } if from == step.config.id => return self.pass_held(step, txn),
             Message::Release { below } => return self.release(step, below, due),
             Message::Forget { .. } if phase == Some(COMMITTED) => {
                 let is_dropped = step.fx.records() == [Record::Forgotten(txn)];
@@ -349,13 +357,40 @@ impl ParticipantAudit {
         };
         self.joined.insert(txn, part);
         self.awaited.insert(txn);
+        if let Some(txn) = self.aborting.take() {
+            self.barrier = Some(txn);
+            let decision = Decision::Abort;
+            let is_sent = step.sends(step.config.id, &Message::Answered { txn, decision })
+                && step.fx.immediate().is_empty();
+            step.require(is_sent, NO_WAITING, "send a barrier after the abort")?;
+        }
+        if let Some(barrier) = self.barrier {
+            self.held.insert(txn, (barrier, work));
+            let is_held = step.outputs().next().is_none();
+            return step.require(is_held, NO_WAITING, "hold the work until the barrier");
+        }
         let is_passed = step.only_outputs(&[Output::Prepare { txn, work }]);
         step.require(is_passed, OWN_WORK, "only pass the work to its resource")?;
         let is_prompt = step.outputs_at_once(Output::Prepare { txn, work });
-        match self.aborting {
-            Some(_) => step.require(!is_prompt, NO_WAITING, "pass the work after the abort"),
-            None => step.require(is_prompt, NO_WAITING, "pass the work at once"),
-        }
+        step.require(is_prompt, NO_WAITING, "pass the work at once")
+    }
+
+    fn pass_held(&mut self, step: &Step<'_>, barrier: TxnId) -> Checked {
+        self.barrier.take_if(|latest| *latest == barrier);
+        let freed = self.held.extract_if(.., |_, (own, _)| *own == barrier);
+        let freed = Vec::from_iter(freed.map(|(txn, (_, work))| Output::Prepare { txn, work }));
+        let is_passed = step.only_outputs(&freed) && step.fx.promises().next().is_none();
+        step.require(
+            is_passed,
+            NO_WAITING,
+            "pass the held work at once, in order",
+        )
+    }
+
+    /// Notes the first abort of a joined transaction.
+    fn abort(&mut self, step: &Step<'_>, txn: TxnId) {
+        self.held.remove(&txn);
+        self.aborting = Some(txn).filter(|_| !step.outlives_member);
     }
 
     fn answer(
@@ -374,7 +409,9 @@ impl ParticipantAudit {
                 (!is_silent).then_some(Message::Voted { txn, vote })
             }
             Some(Phase::Preparing) => {
-                due.push((txn, Decision::Abort));
+                self.joined.remove(&txn);
+                self.abort(step, txn);
+                self.require_refusal(step, txn, due)?;
                 answered(Decision::Abort)
             }
             None => {
@@ -457,16 +494,14 @@ impl ParticipantAudit {
             };
             let is_known = due.contains(&(txn, decision)) || self.may_conclude(step, txn, decision);
             step.require(is_known, INSTRUCTIONS, "not give this instruction")?;
+            let must_wait = decision == Decision::Abort && !step.outlives_member;
+            if must_wait && matches!(self.phase(txn), Some(Phase::Preparing | Phase::Uncertain)) {
+                self.abort(step, txn);
+                step.require(self.is_settled(txn), VOTES, "log a refusal")?;
+            }
             match self.joined.get_mut(&txn) {
-                Some(part) if part.phase == Phase::Preparing => {
-                    self.joined.remove(&txn);
-                    self.aborting = Some(txn);
-                    step.require(self.is_settled(txn), VOTES, "log a refusal")?;
-                }
+                Some(part) if part.phase == Phase::Preparing => drop(self.joined.remove(&txn)),
                 Some(part) if part.phase == Phase::Uncertain => {
-                    if decision == Decision::Abort {
-                        self.aborting = Some(txn);
-                    }
                     part.phase = decided(decision);
                     part.as_far.clear();
                     let is_logged = step
@@ -476,16 +511,18 @@ impl ParticipantAudit {
                     step.require(is_logged, KEEPS, "log the decision")?;
                 }
                 Some(_) => {}
-                None => {
-                    let inherited = self.inherited.entry(txn);
-                    inherited.and_modify(|known| *known = Some(decision));
-                }
+                None => match self.inherited.get_mut(&txn) {
+                    Some(known) => *known = Some(decision),
+                    // This abort follows the node's own refusal, so it waits for the disk.
+                    None => continue,
+                },
             }
             let is_prompt = step.outputs_at_once(output.clone());
-            if decision == Decision::Commit || self.inherited.contains_key(&txn) {
-                step.require(is_prompt, NO_WAITING, "pass the decision at once")?;
-            } else {
-                step.require(!is_prompt, NO_WAITING, "pass the abort once it is durable")?;
+            match must_wait {
+                true => {
+                    step.require(!is_prompt, NO_WAITING, "pass the abort once it is durable")?
+                }
+                false => step.require(is_prompt, NO_WAITING, "pass the decision at once")?,
             }
         }
         Ok(())
@@ -551,8 +588,7 @@ impl ParticipantAudit {
                     && one.as_far.is_subset(&part.as_far)
                     && shown.phase(id) == Some(part.phase)
             })
-            && *shown.latest() == self.marks
-            && shown.aborting() == self.aborting;
+            && *shown.latest() == self.marks;
         step.require(is_right, ACCESSORS, "show its state as a participant")
     }
 }
