@@ -133,6 +133,7 @@ impl RecordLog {
         let pace = Pace::new(dir.to_owned(), options.slow_sync);
         let files = LogFiles::new(disk, id, Arc::clone(&space), pace, &scan);
         if let Some((path, at, bytes)) = &scan.lost_length {
+            tracing::warn!(file = %path.display(), offset = at, "restoring the length of the last write, which was torn or damaged");
             // The file is synced below, with the rest of its last round.
             (files.overwrite(path, *at, bytes)).map_err(OpenError::io("rewriting", path))?;
         }

@@ -177,8 +177,13 @@ pub(crate) fn was_written(id: LogId, number: u64, offset: usize, tail: &[u8]) ->
     let Some(round) = tail.get(..length).filter(|_| length > ROUND_HEADER_BYTES) else {
         return false;
     };
-    // A round begins with a few zeros of its own. They may also be a lost part of its length, unless that length fits the data.
-    let fits = last_ends(tail).contains(&length);
+    // A round begins with a few zeros of its own. They may also be a lost part of its length, unless that length fits the data
+    // or the offset of the index.
+    let (ends, has_index) = (
+        last_ends(tail),
+        number_at(tail, 8).is_some_and(|at| at < length),
+    );
+    let fits = ends.contains(&length) || has_index && length > *ends.end();
     let parts = sectors(offset, length).filter(|part| part.end >= LENGTH_BYTES || !fits);
     let zeros = Vec::from_iter(parts.filter(|part| round[part.clone()].iter().all(|it| *it == 0)));
     let confirms_zeros = |round: &[u8]| {
@@ -272,9 +277,11 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_is_damage_wherever_the_header_is_divided() {
+    fn a_flipped_bit_or_a_zeroed_end_is_damage_wherever_the_header_is_divided() {
         let (id, round) = round_with(vec![7; 30]);
         for offset in SECTOR_BYTES - ROUND_HEADER_BYTES..=SECTOR_BYTES {
+            let zeroed = [&round[..round.len() - 8], &[0; 100]].concat();
+            assert!(was_written(id, 1, offset, &zeroed), "offset {offset}");
             for byte in 0..round.len() {
                 let mut tail = [round.as_slice(), &[0; 100]].concat();
                 tail[byte] ^= 1 << (byte % 8);
