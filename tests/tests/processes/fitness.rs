@@ -231,6 +231,38 @@ async fn a_volume_that_transactions_have_filled_is_freed_by_deleting_every_other
     assert_eq!(kept.count(), keys / 2);
 }
 
+/// The store's changes are in the oldest file of the log, so no file can be deleted before its checkpoint.
+#[simulated]
+async fn other_writes_leave_room_for_the_checkpoint_of_the_store_for_transactions() {
+    let mut cluster = Cluster::create(Setup::default());
+    for id in [1, 2] {
+        cluster.host(id).limit_disk(Some(64 << 20));
+    }
+    (1..=3).for_each(|id| cluster.start_member(id));
+    until("all count", || succeeds(&cluster, "cluster status --all")).await;
+    let store = transactions(&cluster, 3 * SECOND);
+    // A checkpoint is not due before 4 MiB.
+    for key in 0..60 {
+        let put = |member| share(member, [Operation::put(key.to_string(), vec![1; 64 << 10])]);
+        let id = store.new_id(None).await.unwrap();
+        let outcome = store.run(id, &[put(1), put(2)], Mode::Blocking).await;
+        assert!(matches!(outcome, Ok(Outcome::Committed)), "{outcome:?}");
+    }
+    for id in [1, 2] {
+        cluster.host(id).limit_disk(Some(14 << 20));
+    }
+    sleep(2 * NOTICE_TIME).await;
+
+    let (client, mut keys) = (cluster.retrying_client(), 0);
+    while (client.put(format!("k/{keys}"), vec![1; 256 << 10]).await).is_ok() {
+        keys += 1;
+        assert!(keys < 56, "the disks have no limit");
+    }
+    assert!(keys > 0);
+    assert!(succeeds(&cluster, "kv delete --prefix k/"));
+    until("writes are accepted", || succeeds(&cluster, "kv put a 1")).await;
+}
+
 /// The length of all files below `path`. Files that are deleted meanwhile count as empty.
 fn bytes_below(path: &std::path::Path) -> u64 {
     match std::fs::read_dir(path) {

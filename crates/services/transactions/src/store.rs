@@ -221,7 +221,7 @@ impl Store {
         };
         let embedded = EmbeddedStore {
             _scrub: Scrub::start(files.clone(), node.tasks()).map_err(fjall::Error::from)?,
-            space: Space::new(node.tasks().clone()),
+            space: Space::new(node.tasks().clone(), node.log().room(None)),
             member: node.id(),
             files,
             store: store.clone(),
@@ -593,15 +593,16 @@ impl EmbeddedStore {
             return false;
         }
         self.look_at = now + LOOK_EVERY;
-        // The changes are written to the journal, and later to a table.
-        let needed_bytes = 2 * self.store.state().recent_bytes as u64;
+        let needed_bytes = self.checkpoint_bytes();
         let bytes_max = match self.shortage() {
             Some(shortage) if shortage.free_bytes > needed_bytes + HELD_BACK_BYTES_MAX_IF_SHORT => {
                 HELD_BACK_BYTES_MAX_IF_SHORT
             }
             _ => HELD_BACK_BYTES_MAX,
         };
-        self.log.held_back_bytes(self.group) >= bytes_max
+        // A checkpoint also returns the room that is kept for it.
+        let recent_bytes = self.store.state().recent_bytes as u64;
+        recent_bytes.max(self.log.held_back_bytes(self.group)) >= bytes_max
     }
 
     /// Begins a checkpoint if one is due.
@@ -703,6 +704,7 @@ impl Participant for EmbeddedStore {
         self.append();
         self.begin_checkpoint();
         self.end_checkpoint().map_err(StoreError::Files)?;
+        self.keep_room_for_checkpoint();
         self.reclaim_space(now).map_err(StoreError::Files)?;
         if self.hurry_at.is_some_and(|at| at <= now) {
             self.log.hurry();

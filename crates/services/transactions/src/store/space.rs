@@ -3,10 +3,11 @@
 //! A deletion only adds a tombstone to the files, and fjall merges its tables only when new ones arrive. A member that refuses
 //! writes would wait for that for ever. So the store refuses to grow once a copy of its files would no longer fit, and
 //! rewrites them itself. That room is not reserved in the node's log, because a large store would then stop all other services.
+//! The room for the next checkpoint is reserved there, because no file of the log can be deleted without that checkpoint.
 
 use super::{EmbeddedStore, LOOK_EVERY};
 use fjall::Keyspace;
-use quorate::storage::{Claim, Shortage};
+use quorate::storage::{Claim, Room, Shortage};
 use quorate_process::task::Tasks;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -35,6 +36,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 pub(super) struct Space {
     /// The estimated size of a copy of the store.
     copy_bytes: u64,
+    checkpoint_room: Room,
     was_short: bool,
     tasks: Tasks,
     stage: Stage,
@@ -69,9 +71,10 @@ enum Stage {
 }
 
 impl Space {
-    pub(super) fn new(tasks: Tasks) -> Self {
+    pub(super) fn new(tasks: Tasks, checkpoint_room: Room) -> Self {
         Space {
             copy_bytes: 0,
+            checkpoint_room,
             was_short: false,
             tasks,
             stage: Stage::Idle,
@@ -96,6 +99,18 @@ impl Drop for Space {
 }
 
 impl EmbeddedStore {
+    /// The space that the next checkpoint needs. Its changes are written to the journal, and later to a table.
+    pub(super) fn checkpoint_bytes(&self) -> u64 {
+        2 * self.store.state().recent_bytes as u64
+    }
+
+    /// Makes the node refuse writes before they take the space of the next checkpoint, or of one that is under way.
+    pub(super) fn keep_room_for_checkpoint(&self) {
+        if self.leaving.is_none() {
+            self.space.checkpoint_room.set(self.checkpoint_bytes());
+        }
+    }
+
     /// Sets the room to the length of all changes, wherever they are at present.
     pub(super) fn measure_room(&mut self) {
         let recent_bytes = self.store.state().recent_bytes as u64;
@@ -184,7 +199,7 @@ impl EmbeddedStore {
     /// Claims the space for a checkpoint and a flush. A write of fjall that finds no space stops the member.
     fn claim_flush(&self) -> Option<Claim> {
         // The changes in memory are written to the journal, and then to a table.
-        let bytes = 2 * self.store.state().recent_bytes as u64 + self.db.write_buffer_size();
+        let bytes = self.checkpoint_bytes() + self.db.write_buffer_size();
         self.log.claim_space(bytes + FLUSH_OVERHEAD_BYTES).ok()
     }
 
