@@ -5,7 +5,7 @@
 //! cases. Both machines use the same messages and records, so a cluster can mix them.
 //!
 //! Because it presumes no commit, [`External`] passes an abort that it learns to the resource at once, and logs no refusal for
-//! it. So a stalled disk of the member does not keep the resource's locks.
+//! it. So a stalled disk keeps the resource's locks only if the member aborts on its own, after an inquiry before its vote.
 //!
 //! # Inherited transactions
 //!

@@ -7,6 +7,7 @@
 use crate::{Commit, Config, Decision, Message, Output, TxnId, Work};
 use quorate_machine::Effects;
 use std::collections::BTreeMap;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 
 /// The held prepare requests. They belong to joined transactions, so [`Config::max_joined`] limits their number.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -18,6 +19,10 @@ pub(crate) struct Held<W> {
     /// Each request with the barrier that it waits for.
     requests: BTreeMap<TxnId, (TxnId, W)>,
 }
+
+// `Commit<W>` has these traits for every `W`, and programs may rely on that. The work is only stored and handed on.
+impl<W> UnwindSafe for Held<W> {}
+impl<W> RefUnwindSafe for Held<W> {}
 
 impl<W> Held<W> {
     pub(crate) fn new() -> Self {

@@ -147,7 +147,7 @@
 //!
 //! An abort to a resource does wait for its record, because uncertain participants commit if their coordinator is
 //! removed. A prepare request that arrives before the resource has confirmed the abort waits for a sync too (`held.rs`). So
-//! a caller's retry does not meet the locks of its aborted attempt.
+//! a caller's retry does not meet the locks of its aborted attempt, unless the members change in between.
 //!
 //! Property: *prepare requests and decisions skip the disk as documented*.
 //!

@@ -162,7 +162,8 @@ fn agree(state: &Found, known: fn(&Found) -> Vec<(TxnId, Decision)>) -> Result<(
 }
 
 /// The ids that name two transactions, whose decisions may differ. If damage hits every record of every member, the repair
-/// assumes that no transaction has run, and ids begin again. The simulation `commit-service` checks that nothing else reuses one.
+/// assumes that no transaction has run, and ids begin again. The simulation `commit-service` checks that crashes reuse none,
+/// and unit tests of `Commit` and `Views` that no other repair is accepted.
 fn reused_ids(state: &Found) -> Vec<TxnId> {
     let mut first = BTreeMap::new();
     let reused = state.clients().outputs().filter_map(|output| match output {

@@ -222,3 +222,10 @@ fn only_a_group_without_any_record_is_repaired() {
         Repair::Complete(Vec::new())
     );
 }
+
+/// Fails to compile if a field that holds work takes these traits away.
+#[test]
+fn the_machine_is_unwind_safe_with_any_work() {
+    fn require<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    require::<Commit<&'static std::cell::Cell<u8>>>();
+}
