@@ -255,7 +255,7 @@ fn overlaps(scope: Scope) -> Vec<CommitModel> {
         ),
         model(
             "consensus, a vote against, a query and a crash",
-            &[CONSENSUS, REFUSAL, QUERY, CRASH, TWO_UNSYNCED],
+            &[CONSENSUS, REFUSAL, QUERY, CRASH],
             Limits {
                 questions: 1,
                 unsynced: 2,
@@ -264,9 +264,10 @@ fn overlaps(scope: Scope) -> Vec<CommitModel> {
         ),
         model(
             "consensus, a vote against and two transactions",
-            &[CONSENSUS, REFUSAL, SECOND_TRANSACTION],
+            &[CONSENSUS, REFUSAL, SECOND_TRANSACTION, TWO_UNSYNCED],
             Limits {
                 transactions: sharing().transactions,
+                unsynced: 2,
                 crashes: 0,
                 ..refused
             },
