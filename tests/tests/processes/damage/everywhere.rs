@@ -42,7 +42,8 @@ enum While {
 /// The written bytes of a file.
 fn contents(path: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let mut file = File::open(path).unwrap().take(FILE_BYTES_MAX);
+    let file = File::open(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let mut file = file.take(FILE_BYTES_MAX);
     if file.read_to_end(&mut bytes).unwrap() as u64 == FILE_BYTES_MAX {
         let mut sectors = bytes.chunks(SECTOR_BYTES);
         let last = sectors.rposition(|sector| sector != [0; SECTOR_BYTES]);
@@ -65,6 +66,8 @@ fn files(data: &Path) -> Vec<PathBuf> {
             }
         }
     }
+    // A running member may be replacing a small file. The next cluster would not have the temporary one.
+    found.retain(|file| file.extension().is_none_or(|it| it != "new"));
     found.sort();
     found
 }
