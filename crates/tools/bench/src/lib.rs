@@ -7,7 +7,7 @@
 //! N callers who wait for their answers get. One level of concurrency after another runs against the
 //! leader; each level connects afresh, warms up unmeasured, then measures. The same loop drives every
 //! target, so the figures of two targets differ by the targets alone. With `--max-pause-ms`, the clients pause between
-//! their requests; [`pauses`] explains why.
+//! their requests; `pauses.rs` explains why.
 //!
 //! CPU is counted beside time because on one machine the members and the clients share its cores: a rate
 //! depends on how many cores there are, CPU seconds per put much less.

@@ -1,11 +1,11 @@
 //! Histories of a whole group with membership changes, restores and repairs.
 //!
 //! [`BroadcastModel`](crate::BroadcastModel) explores every interleaving of a few messages, so it has fixed members and
-//! at most one lost disk. The searches here take larger steps instead. In each [step](steps::Step), the production machines
+//! at most one lost disk. The searches here take larger steps instead. In each step (`steps.rs`), the production machines
 //! handle a command and all messages that result from it, with disks that are durable at once. That leaves room for
 //! histories in which members leave and return, lose their disks twice, or have several copies of a message damaged.
 //!
-//! The checker sees one node, whose machine is the whole [group](group::Group) and whose commands are the steps. The
+//! The checker sees one node, whose machine is the whole group (`group.rs`) and whose commands are the steps. The
 //! properties judge by commands, outputs, messages and records.
 
 mod application;
