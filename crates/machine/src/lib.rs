@@ -321,6 +321,14 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
+    /// For a protocol that keeps a peer's data only in memory, where a [restore](Machine::restore) or a repair of that peer
+    /// cannot see it: the message that makes a node discard this data. The node receives it as the last message of the peer's
+    /// earlier process, before any node answers. The model checker leaves it out, so it must have no other effect.
+    #[doc(hidden)]
+    fn fence_message() -> Option<Self::Message> {
+        None
+    }
+
     /// The [`Outline`] of the state that all records persisted so far describe; `None` by default. The driver calls this
     /// for every batch of records, so it must take constant time.
     fn outline(&self) -> Option<Outline> {

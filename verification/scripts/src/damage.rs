@@ -216,6 +216,11 @@ impl<M: Machine> Run<M> {
         let mut failures = BTreeMap::new();
         let damaged = logs.iter().filter(|(_, log)| log.contains(&Piece::Gap));
         for id in Vec::from_iter(damaged.map(|(id, _)| *id)) {
+            for peer in logs.keys().filter(|peer| **peer != id) {
+                if let Some(message) = M::fence_message() {
+                    self.step(*peer, Event::Receive { from: id, message });
+                }
+            }
             match self.repaired(id, &logs) {
                 Repair::Complete(records) => {
                     self.restart(id, records);

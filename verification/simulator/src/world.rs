@@ -376,6 +376,7 @@ impl<S: Subject> World<S> {
             self.journal.note(self.now, || {
                 format!("{other} drops messages of {id}'s previous incarnation")
             });
+            self.fence(node, from);
             return Ok(());
         }
         let config = self.subject.config(node);
@@ -389,6 +390,14 @@ impl<S: Subject> World<S> {
         });
         let disk = &mut self.nodes[node].disk;
         disk.learn(&records, &mut self.driver).map(drop)
+    }
+
+    /// Hands `peer` the last message of the earlier process of `node`, if the protocol [has one](Machine::fence_message).
+    fn fence(&mut self, node: usize, peer: usize) {
+        if let Some(message) = S::Machine::fence_message() {
+            let from = self.nodes[node].id;
+            self.arrive(peer, Event::Receive { from, message }, 0);
+        }
     }
 
     /// Whether a message was sent by or to a node that has lost its disk since. One that it sent arrives until the

@@ -99,6 +99,12 @@ impl<M: Machine> Views<M> {
         }
     }
 
+    /// Discards the records that a peer has sent before its restore or repair. They are on no disk, so the peer may return
+    /// without some of them, and reuse their numbers. The timer fetches its records again.
+    pub(crate) fn discard_records_of(&mut self, peer: NodeId) {
+        self.sources.remove(&peer);
+    }
+
     /// A peer is to enter `next`. From now on, the records that it is sent of an earlier view do not grow.
     pub(crate) fn on_fetch(
         &mut self,

@@ -241,6 +241,7 @@ impl<M: Machine> Machine for Views<M> {
                 Message::Part { .. } => {}
                 Message::Fetch { next, after } => self.on_fetch(config, from, next, after, fx),
                 Message::Piece(piece) => self.on_piece(config, from, piece, fx),
+                Message::Entered { view: 0, .. } => self.discard_records_of(from),
                 Message::Entered { view, asks } => self.on_entered(from, view, asks, fx),
             },
             Event::Timeout(Timer::Part(timer)) => self.run(Event::Timeout(timer), fx),
@@ -322,6 +323,12 @@ impl<M: Machine> Machine for Views<M> {
         peer: &Durable<M>,
     ) -> Option<Vec<Record<M>>> {
         compact::restored(config, durable, peer)
+    }
+
+    /// No member announces the first view, so this message needs no encoding of its own.
+    fn fence_message() -> Option<Message<M>> {
+        let (view, asks) = (0, false);
+        Some(Message::Entered { view, asks })
     }
 
     /// The protocol's outline with the numbers of the views in its last place; `None` if the protocol uses that place.

@@ -107,7 +107,7 @@ pub enum Message<M: Machine> {
     },
     /// Some of the sender's records.
     Piece(Piece<M>),
-    /// The sender has entered a view.
+    /// The sender has entered a view. With the number 0, the runtime reports that the sender is being restored or repaired.
     Entered {
         /// The number of the view.
         view: u64,

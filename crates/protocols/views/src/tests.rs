@@ -247,3 +247,42 @@ fn a_decision_of_the_old_view_is_lost_with_the_only_member_that_has_entered() {
     let result = run.repaired(N1, &logs);
     assert!(matches!(result, Repair::Lost { .. }), "{result:?}");
 }
+
+#[test]
+fn records_fetched_before_a_repair_do_not_bring_back_a_lost_message() {
+    let all = [1, 2, 3, 4, 5].map(NodeId);
+    let mut run: Run<Views<Broadcast<u8>>> = Run::new(5, 0, |id| {
+        Config::new(id, all, move |view: &View| {
+            broadcast::Config::new(view.name(id), view.names()).after_changes(view.number)
+        })
+    });
+    let publish = |run: &mut Run<_>, payload: u8| {
+        let (id, payloads) = (payload.into(), vec![payload]);
+        let command = broadcast::Command::Broadcast { id, payloads };
+        run.command(N1, Command::Part(command));
+        run.settle(2);
+    };
+    run.isolated.insert(N1);
+    publish(&mut run, 10);
+    // Member 3 fetches that message, but two members are too few to enter the view.
+    run.isolated = [N2, N4, NodeId(5)].into();
+    run.command(N3, Command::Enter(View::new(1, all)));
+    run.settle(2);
+    assert!(run.machine(N3).sources[&N1].is_complete);
+
+    let mut logs = Logs::<Views<Broadcast<u8>>>::from(all.map(|id| (id, run.stopped_log(id, &[]))));
+    logs.insert(N1, vec![Piece::Gap]);
+    assert!(run.repair(logs, false).is_empty());
+    run.isolated = [N3].into();
+    run.settle(2);
+    publish(&mut run, 20);
+    run.isolated.clear();
+    run.settle(2);
+
+    let deliveries = run.outputs.iter().filter_map(|(id, output)| match output {
+        Output::Part(broadcast::Output::Delivered(delivery)) if *id == N3 => Some(delivery),
+        _ => None,
+    });
+    let payloads = deliveries.flat_map(|delivery| delivery.batch.payloads.iter());
+    assert_eq!(Vec::from_iter(payloads), [&20]);
+}

@@ -321,6 +321,22 @@ impl<M: Machine> Handle<M> {
         reached.await.map_err(|_| Closed)
     }
 
+    /// Queues the machine's [`fence_message`](Machine::fence_message) from `peer`, if it has one, behind all received messages.
+    ///
+    /// # Errors
+    ///
+    /// If the driver has stopped.
+    #[doc(hidden)]
+    pub async fn fence(&self, peer: NodeId) -> Result<(), Closed> {
+        let Some(message) = M::fence_message() else {
+            return Ok(());
+        };
+        let (from, encoded) = (peer, Bytes::new());
+        let event = Event::Receive { from, message };
+        let sent = self.inbox.send(Waiting::Event { event, encoded }).await;
+        sent.map_err(|_| Closed)
+    }
+
     /// Fires the timer that `choose` returns early, if it is armed. A machine does not rely on durations: in its model,
     /// timers fire at any moment.
     ///

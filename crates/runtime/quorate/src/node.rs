@@ -197,7 +197,7 @@ struct Groups {
     /// How to stop each of the groups.
     stops: BTreeMap<GroupId, Stop>,
     /// How to wait until each of them has stepped what it has received.
-    settles: BTreeMap<GroupId, Stop>,
+    settles: BTreeMap<GroupId, recall::Settle>,
     drivers: BTreeMap<GroupId, Box<dyn upkeep::AnyDriver>>,
     /// See [`Node::on_removal`].
     unlinks: BTreeMap<GroupId, Vec<Box<dyn FnOnce() + Send>>>,

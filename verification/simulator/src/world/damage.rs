@@ -193,8 +193,10 @@ impl<S: Subject> World<S> {
         }
         let round = repairing.round.get_or_insert_default();
         for peer in idle {
-            if round.add(peer) && round.learns {
-                repairing.answers[peer] = self.nodes[peer].disk.log.clone();
+            match (round.add(peer), round.learns) {
+                (true, true) => repairing.answers[peer] = self.nodes[peer].disk.log.clone(),
+                (true, false) => self.fence(node, peer),
+                (false, _) => {}
             }
         }
         if round.answered.len() + 1 == self.nodes.len() {

@@ -9,6 +9,7 @@ mod matrix;
 mod application;
 mod checksums;
 mod failure_detection;
+mod fence;
 mod fitness;
 mod following;
 mod founding;

@@ -1,7 +1,7 @@
 //! Sending this member's records to one that is being restored or repaired.
 
 use super::restore::append;
-use crate::node::{GroupFile, Groups, Inner, Node, Stop};
+use crate::node::{GroupFile, Groups, Inner, Node};
 use crate::{GroupId, NodeId};
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, Handle};
@@ -52,12 +52,20 @@ pub(super) struct Refusals {
     difference: OnceLock<FindDifference>,
 }
 
-/// Waits until the group of `handle` has stepped all that it has received, and has handed the records to the log.
-pub(in crate::node) fn settling<M: DrivenMachine>(handle: &Handle<M>) -> Stop {
+/// Waits until a group has stepped all that it has received, and has handed the records to the log. The argument is a peer whose
+/// earlier process has just been disconnected, which the group is told first.
+pub(in crate::node) type Settle = Box<dyn Fn(Option<NodeId>) -> Settling + Send>;
+
+type Settling = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+pub(in crate::node) fn settling<M: DrivenMachine>(handle: &Handle<M>) -> Settle {
     let handle = handle.clone();
-    Box::new(move || {
+    Box::new(move |fenced| {
         let handle = handle.clone();
         Box::pin(async move {
+            if let Some(peer) = fenced {
+                let _ = handle.fence(peer).await;
+            }
             // A turn ends with its records in the log, and the second look is in a later turn than the first. A group
             // that has stopped says nothing more.
             let _ = handle.look(|_| ()).await;
@@ -96,7 +104,7 @@ impl RestoreSource for Remembering {
             }
             let readmitted = node.readmit(member, incarnation).await;
             readmitted.map_err(|error| error.to_string())?;
-            node.write_down().await
+            node.write_down(Some(member)).await
         })
     }
 
@@ -199,11 +207,11 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until everything is stepped that has come until now, and is durable.
-    async fn write_down(&self) -> Result<(), String> {
+    /// Waits until everything is stepped that has come until now, and is durable. See [`Settle`] for `fenced`.
+    async fn write_down(&self, fenced: Option<NodeId>) -> Result<(), String> {
         // Groups that are not connected have received nothing, and their runtime may be blocked by a repair.
         let settling = match self.is_connected() {
-            true => self.0.groups.lock().settle_all(),
+            true => self.0.groups.lock().settle_all(fenced),
             false => Vec::new(),
         };
         for settled in settling {
@@ -241,7 +249,7 @@ impl Node {
         if is_restore {
             self.wait_for_stable_members().await?;
         }
-        self.write_down().await?;
+        self.write_down(None).await?;
         let node = self.clone();
         let told = task::spawn_blocking(move || {
             let log = &node.0.log;
@@ -283,7 +291,7 @@ impl Node {
 impl Groups {
     /// For each group a future that is ready once its machine has stepped all that it has received until now, and
     /// has handed the records of it to the log.
-    fn settle_all(&self) -> Vec<Pin<Box<dyn Future<Output = ()> + Send>>> {
-        self.settles.values().map(|settle| settle()).collect()
+    fn settle_all(&self, fenced: Option<NodeId>) -> Vec<Settling> {
+        self.settles.values().map(|settle| settle(fenced)).collect()
     }
 }
