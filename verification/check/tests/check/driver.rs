@@ -14,7 +14,7 @@ const WHOLE: &str = "no part of a command is dropped";
 const ENCODING: &str = "messages and records survive their encoding";
 
 /// Each method of `Machine`, with the flaw in it and the properties that may report that flaw.
-const METHODS: [(&str, Flaw, &[&str]); 14] = [
+const METHODS: [(&str, Flaw, &[&str]); 15] = [
     (
         "apply",
         Flaw::Apply,
@@ -47,6 +47,7 @@ const METHODS: [(&str, Flaw, &[&str]); 14] = [
     ("hash_retransmitted", Flaw::HashRetransmitted, &[PROGRESS]),
     ("backed", Flaw::Backed, &[BACKED]),
     ("restore", Flaw::Restore, &[ON_BOTH]),
+    ("fence_message", Flaw::FenceMessage, &[IN_MEMORY]),
     ("outline", Flaw::Outline, &[ON_BOTH]),
     ("repair", Flaw::Repair, &[ON_BOTH]),
 ];

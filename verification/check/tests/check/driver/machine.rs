@@ -26,6 +26,7 @@ pub(super) enum Flaw {
     HashRetransmitted,
     Backed,
     Restore,
+    FenceMessage,
     Outline,
     Repair,
     HasTimeFor,
@@ -38,6 +39,8 @@ pub(super) enum Flaw {
 pub(super) enum Message {
     Copy(Flaw, u8),
     Copied(Flaw, u8),
+    /// No node sends this; it announces a restore or a repair of the other one.
+    Fence,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -176,6 +179,8 @@ impl Machine for Bits {
                         fx.disarm(Timer::Resend);
                     }
                 }
+                Message::Fence if self.flaw == Flaw::FenceMessage => self.known = 0,
+                Message::Fence => {}
             },
         }
     }
@@ -230,6 +235,7 @@ impl Machine for Bits {
         match *message {
             Message::Copied(Flaw::Backed, bits) => *sender == bits,
             Message::Copy(_, bits) | Message::Copied(_, bits) => sender & bits == bits,
+            Message::Fence => true,
         }
     }
 
@@ -240,6 +246,10 @@ impl Machine for Bits {
             *peer
         };
         Some(vec![Record::More(flaw, bits)])
+    }
+
+    fn fence_message() -> Option<Message> {
+        Some(Message::Fence)
     }
 
     fn outline(&self) -> Option<Outline> {
