@@ -276,7 +276,8 @@ await page.goto(stateright);
 await page.locator("h1", { hasText: "raft: two candidates, a command and a crash" }).waitFor();
 const election = page.getByRole("link", { name: "n1 timer fires: Election" });
 assert.ok((await election.boundingBox()).y < 300, "the steps are at the top");
-const verdict = (property) => page.locator("nav li", { hasText: property }).locator("b");
+// The names of some properties of steps begin with that of an invariant, which is listed before them.
+const verdict = (property) => page.locator("nav li", { hasText: property }).locator("b").first();
 assert.match(await verdict("election safety").textContent(), /Not checked yet/);
 assert.equal(await page.getByText(/Current state\?|Per-state\?/).count(), 0);
 await page.getByRole("button", { name: "Run to completion" }).click();

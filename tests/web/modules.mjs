@@ -99,9 +99,8 @@ export async function folds() {
   const build = (calls, causes = []) => buildTrace({ spans: [{ spanId: "r" }, ...calls], rootCauses: causes.map((spanId) => ({ spanId })) });
   const ids = (nodes) => [...nodes].map((node) => node.id).join("");
   const rows = (...given) => ids(visibleRows(build(...given).nodes, new Set()));
-  const get = (spanId, url) => call(spanId, { request: [url, null] });
-  if (rows([get("a", "/a"), get("b", "/b"), get("c", "/a")]) !== "rab") return "calls of two URLs share a row";
-  if (rows([call("a", { statusMessage: "x" }), call("b", { statusMessage: "y" })]) !== "rab") return "two errors share a row";
+  const attempt = (spanId, attemptGroup) => call(spanId, { attemptGroup });
+  if (rows([attempt("a", 0), attempt("b", 2), attempt("c", 0)]) !== "rab") return "the rows do not follow the server's groups";
   if (rows([call("a"), call("b"), call("c")], ["c", "b"]) !== "rbc") return "a root cause is folded";
   const { nodes, byId } = build([call("a"), call("b"), { spanId: "c", parentId: "b" }, { spanId: "d", parentId: "r" }]);
   const marked = (hit, unfolded) => ids(foundRows(nodes, new Set([byId.get(hit)]), new Set(unfolded)));
