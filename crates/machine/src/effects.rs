@@ -39,7 +39,7 @@ pub struct Effects<M: Machine> {
     pub(crate) promises: VecDeque<(u64, Promise<M>)>,
     /// If all of this step's records are [entries](Effects::persist_entries), the lowest index after which they begin.
     pub(crate) entries_after: Option<u64>,
-    /// For each output of [`Effects::output_up_to`], its position in `promises` and its index.
+    /// For each output of [`Effects::output_up_to`], its position in `promises` and its index. The positions ascend.
     pub(crate) outputs_up_to: Vec<(usize, u64)>,
     pub(crate) immediate: Vec<Promise<M>>,
     pub(crate) timers: Vec<TimerEffect<M::Timer>>,

@@ -126,31 +126,57 @@ impl<M: Machine> Gate<M> {
         if self.entries.is_empty() {
             self.waiting.append(&mut effects.promises);
         } else {
-            self.insert_by_need(effects);
+            self.lower_needs(effects.promises.make_contiguous(), &effects.outputs_up_to);
+            self.insert_by_need(&mut effects.promises);
         }
         effects.outputs_up_to.clear();
         effects.batch_starts.clear();
         effects.records.drain(..)
     }
 
-    /// Puts each promise of a step after the last one that needs no more records than it does.
-    fn insert_by_need(&mut self, effects: &mut Effects<M>) {
-        let mut outputs_up_to = effects.outputs_up_to.iter().peekable();
-        for (position, (mut needs, promise)) in effects.promises.drain(..).enumerate() {
-            if let Some((_, index)) = outputs_up_to.next_if(|(at, _)| *at == position) {
-                needs = needs.min(self.entries.needed_for(*index, self.absorbed));
-                // It overtakes no output, and no message that is due already.
-                needs = needs.max(self.last_output_needs).max(self.durable);
+    /// Lowers the needs of a step's outputs of [`Effects::output_up_to`], so that they do not wait for later entries.
+    /// Also updates `last_output_needs`.
+    fn lower_needs(&mut self, promises: &mut [(u64, Promise<M>)], outputs_up_to: &[(usize, u64)]) {
+        // A step can apply thousands of entries, most of them from one batch, so the last lookup is reused.
+        let (mut needed, mut indices) = (0, 0..0);
+        let mut next = 0;
+        for &(position, index) in outputs_up_to {
+            if position > next {
+                self.note_last_output(&promises[next..position]);
             }
-            if let Promise::Output(_) = promise {
-                self.last_output_needs = needs;
+            if !indices.contains(&index) {
+                (needed, indices) = self.entries.needed_for(index, self.absorbed);
             }
-            if self.waiting.back().is_none_or(|(last, _)| *last <= needs) {
-                self.waiting.push_back((needs, promise));
-            } else {
-                let place = self.waiting.partition_point(|(other, _)| *other <= needs);
-                self.waiting.insert(place, (needs, promise));
+            let (needs, _) = &mut promises[position];
+            // The output overtakes no earlier output, and no message that is already due.
+            *needs = (needed.min(*needs).max(self.last_output_needs)).max(self.durable);
+            self.last_output_needs = *needs;
+            next = position + 1;
+        }
+        self.note_last_output(&promises[next..]);
+    }
+
+    fn note_last_output(&mut self, promises: &[(u64, Promise<M>)]) {
+        let mut promises = promises.iter();
+        if let Some((needs, _)) = promises.rfind(|(_, one)| matches!(one, Promise::Output(_))) {
+            self.last_output_needs = *needs;
+        }
+    }
+
+    /// Puts each of `promises` after the last one that needs no more records than it does. Neighbours with equal needs
+    /// move together.
+    fn insert_by_need(&mut self, promises: &mut VecDeque<(u64, Promise<M>)>) {
+        while let Some(&(needs, _)) = promises.front() {
+            let place = self.waiting.partition_point(|(other, _)| *other <= needs);
+            // The overtaken promises wait at the front meanwhile. A rotation moves only the shorter side.
+            let overtaken = self.waiting.len() - place;
+            self.waiting.rotate_left(place);
+            let mut neighbours = promises.make_contiguous().iter();
+            match neighbours.position(|(other, _)| *other != needs) {
+                Some(count) => self.waiting.extend(promises.drain(..count)),
+                None => self.waiting.append(promises),
             }
+            self.waiting.rotate_left(overtaken);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Which of a node's newest records only change the end of its log; see [`Effects::persist_entries`](crate::Effects::persist_entries).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// Describes the batches that were written after the last batch with an ordinary record, and are not durable yet.
 ///
@@ -45,11 +46,14 @@ impl UnsyncedEntries {
         }
     }
 
-    /// The number of records, of `absorbed` in all, that an output about the entries up to `index` relies on.
-    #[inline]
-    pub(crate) fn needed_for(&self, index: u64, absorbed: u64) -> u64 {
+    /// The number of records, of `absorbed` in all, that an output about the entries up to `index` relies on. Also returns
+    /// a range of indices, starting at `index`, that need the same number of records.
+    pub(crate) fn needed_for(&self, index: u64, absorbed: u64) -> (u64, Range<u64>) {
         let unrelated = self.0.partition_point(|suffix| suffix.after < index);
-        (self.0.get(unrelated)).map_or(absorbed, |suffix| suffix.records_before)
+        match self.0.get(unrelated) {
+            Some(suffix) => (suffix.records_before, index..suffix.after.saturating_add(1)),
+            None => (absorbed, index..u64::MAX),
+        }
     }
 
     /// The suffixes with their records counted from the first `durable`, for comparing gates.
