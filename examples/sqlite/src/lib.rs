@@ -3,6 +3,7 @@
 mod guard;
 mod integrity;
 mod sql;
+pub mod status;
 mod transaction;
 
 pub use sql::{Outcome, Statement};

@@ -20,9 +20,10 @@ use axum::{Json, Router};
 use clap::Parser;
 use quorate::replica::{MembersChange, Outcome as Attempt, SessionId};
 use quorate::stored::{Damaged, StoreError, StoreOptions, StoredReplica};
-use quorate::{GroupId, Index, NodeId, Replica, RequestError};
+use quorate::{GroupId, Index, NodeId, Replica};
 use quorate_kv::Map;
 use quorate_server::{Config, Right, Server, Service, Start};
+use replicated_sqlite::status::{failed, unavailable};
 use replicated_sqlite::{Database, Outcome, Statement};
 use std::convert::Infallible;
 use std::future::pending;
@@ -273,16 +274,4 @@ fn answer(outcome: Outcome) -> (StatusCode, Json<Outcome>) {
         Outcome::Rows(_) => (StatusCode::OK, Json(outcome)),
         Outcome::Error(_) => (StatusCode::BAD_REQUEST, Json(outcome)),
     }
-}
-
-/// Only after status 504 may a statement have taken effect.
-fn failed(error: RequestError) -> (StatusCode, String) {
-    match error.may_take_effect() {
-        true => (StatusCode::GATEWAY_TIMEOUT, error.to_string()),
-        false => unavailable(error),
-    }
-}
-
-fn unavailable(error: impl ToString) -> (StatusCode, String) {
-    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }

@@ -6,4 +6,5 @@ mod operations;
 mod power;
 mod processes;
 mod random;
+mod status;
 mod store;
