@@ -108,6 +108,7 @@ async fn transfer(bank: Bank, Json(it): Json<Transfer>) -> (StatusCode, String) 
     match timeout(5 * LIMIT, bank.run_opaque(id, work.into(), mode)).await {
         Ok(Ok(Outcome::Committed)) => (StatusCode::OK, "committed".into()),
         Ok(Ok(Outcome::Aborted { reason })) => (StatusCode::CONFLICT, reason),
+        // The outcome may be unknown, but a retry is safe because it has the same id.
         Ok(Err(error)) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "unknown".into()),
     }
