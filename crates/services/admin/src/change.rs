@@ -51,8 +51,8 @@ pub enum ChangeError {
     NobodyLeft,
     /// No node has asked to join under this id.
     #[error(
-        "no node has asked to become member {0}. Start it with quorate node --join and a configuration that lists a \
-         member of this cluster"
+        "no node has asked to become member {0}. Start it with quorate node --join, a configuration that lists a \
+         running member of this cluster, and no data directory of another cluster"
     )]
     NoJoiner(u32),
     /// Two nodes, with these peer addresses, have asked to join under the same id.
