@@ -4,6 +4,7 @@ use super::{CheckArgs, EngineName};
 use crate::Failure;
 use crate::protocols::{Protocols, chosen, some_titles};
 use quorate_check::{Checks, Engine, LeftOut, Outputs};
+use std::collections::BTreeSet;
 
 const OTHER_CONFIGURATION: &str = "not selected by --configuration";
 const OTHER_ENGINE: &str = "not selected by --engine";
@@ -73,7 +74,9 @@ impl CheckArgs {
         let unlinked = String::from_iter(known.iter().map(Checks::unlinked_notes));
         eprint!("{unlinked}");
         let known = known.iter().flat_map(Checks::tasks);
-        let known: Vec<&str> = known.map(|task| task.part()).collect();
+        let mut known: Vec<&str> = known.map(|task| task.part()).collect();
+        let mut seen = BTreeSet::new();
+        known.retain(|title| seen.insert(*title));
         Failure::Usage(format!(
             "no check in this scope matches these options; configurations are: {}",
             some_titles(&known, self.protocol.as_deref(), self.scope)

@@ -245,7 +245,9 @@ fn protocols_engines_and_configurations_are_chosen_by_name() {
 #[test]
 fn of_many_configurations_an_error_names_a_few() {
     let many = |_| {
-        let all = (1..=20).map(|number| echo(&format!("number {number}")));
+        // Several checks can share a title, such as those of safety and of liveness.
+        let numbers = (1..=20).chain(1..=20);
+        let all = numbers.map(|number| echo(&format!("number {number}")));
         vec![all.fold(Checks::new("echo"), Checks::safety)]
     };
     let line = Line::parse_from(["check", "--configuration", "no such thing"]);
