@@ -239,7 +239,7 @@ fn protocols_engines_and_configurations_are_chosen_by_name() {
     let error = chosen(&["nonesuch"]).unwrap_err().to_string();
     assert!(error.contains("known: echo, silent"), "{error}");
     let error = chosen(&["--configuration", "no such thing"]).unwrap_err();
-    assert!(error.to_string().contains("are: \"one\", "), "{error}");
+    assert!(error.to_string().ends_with("are: \"one\""), "{error}");
 }
 
 #[test]
