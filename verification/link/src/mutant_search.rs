@@ -8,7 +8,7 @@
 //!
 //! | protocol | examples |
 //! |---|---|
-//! | Raft | Logs are compared by length only. An acknowledgement from an earlier term is counted. A vote is forgotten within its term. A truncated configuration stays in effect. |
+//! | Raft | Logs are compared by length only. An append's preceding term is not compared (3 % of the runs reach that, but none of the first 100). An acknowledgement from an earlier term is counted. A vote is forgotten within its term. A truncated configuration stays in effect. |
 //! | ZAB | A repeated TRUNC is applied again. |
 //! | Multi-Paxos | A ballot is reused after a restart. A vote overwrites the promise on disk. An acceptor answers a candidate that is behind its snapshot. |
 //! | Paxos | A ballot is used before it is durable. |
