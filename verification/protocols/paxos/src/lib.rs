@@ -10,12 +10,8 @@
 //! In the built-in simulations and some built-in configurations, `audit.rs` also compares each step of a node with the
 //! promises of its documentation. The models that this crate's functions return run Paxos without that audit.
 //!
-//! The checks are tested with *mutants*: patches that each add a deliberate bug. The following two changes to Paxos are
-//! not used as mutants, because they violate no safety property:
-//!
-//! - A proposer counts its own acceptance before the `Accepted` record is durable. This change is safe, because the node
-//!   sends its later messages only after that record is durable.
-//! - A preempted proposer retries with too low a round, or never retries. This change violates only liveness.
+//! The checks are tested with *mutants*: patches that each add a deliberate bug. A preempted proposer that retries with
+//! too low a round, or never retries, is not among them, because it violates only liveness.
 
 mod audit;
 mod clients;
