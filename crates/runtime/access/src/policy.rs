@@ -252,12 +252,13 @@ fn refusal(denied: Denied, is_grpc: bool) -> Response {
     response
 }
 
-/// The answer to a request that was running when its right was revoked. A refusal would claim that it had no effect.
+/// The answer to a request that was running when its right was revoked. A refusal would claim that it had no effect,
+/// and status 503 would invite a retry.
 fn interruption(denied: &Denied, is_grpc: bool) -> Response {
     let message = format!("the request was interrupted, and may have had an effect: {denied}");
     match is_grpc {
         true => Status::aborted(message).into_http(),
-        false => json_error(StatusCode::SERVICE_UNAVAILABLE, &message),
+        false => json_error(StatusCode::GATEWAY_TIMEOUT, &message),
     }
 }
 
@@ -311,6 +312,32 @@ mod tests {
             let request = Request::get(path).body(Body::empty()).unwrap();
             assert_eq!(routes.call(request).await.unwrap().status(), expected);
         }
+    }
+
+    /// The answer to a request whose handler is still running when its caller loses all rights.
+    async fn interrupted(content_type: &str) -> Response {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "[anonymous]\nroles = ['admin']").unwrap();
+        let access = Access::open(file.path()).unwrap();
+        let (path, rules) = (file.path().to_owned(), access.clone());
+        let revoke_and_wait = async move || {
+            std::fs::write(path, "[anonymous]\nroles = []").unwrap();
+            rules.reload();
+            std::future::pending::<()>().await;
+        };
+        let routes = Router::new().route("/write", get(revoke_and_wait));
+        let policy = Policy::default().route("/write", Right::service("mine"));
+        let request = Request::get("/write").header(CONTENT_TYPE, content_type);
+        let request = request.body(Body::empty()).unwrap();
+        policy.enforce(&access, routes).call(request).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_interrupted_request_has_an_unknown_outcome() {
+        assert_eq!(interrupted("application/json").await.status(), 504);
+        let response = interrupted("application/grpc").await;
+        let status = Status::from_header_map(response.headers()).unwrap();
+        assert_eq!(status.code(), Code::Aborted);
     }
 
     #[tokio::test]
