@@ -62,7 +62,8 @@ async fn what_waits_is_sent_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_durable_at_a_crash_is_sent() {
     let (backend, dir) = (Backend::start(Protocol::Grpc), tempfile::tempdir().unwrap());
-    let away = backend.stop().await;
+    // A dropped forwarder may still complete a request, so the first one has a backend of its own.
+    let away = Backend::start(Protocol::Grpc).stop().await;
     let forwarder = open(dir.path(), config(away.endpoint(), Protocol::Grpc));
     offer(&forwarder, &traces(1..=40));
     // As a process that is killed leaves it: nothing is closed.
@@ -70,7 +71,6 @@ async fn what_was_durable_at_a_crash_is_sent() {
     copy(dir.path(), crashed.path());
     drop(forwarder);
 
-    let backend = away.start();
     let forwarder = open(crashed.path(), config(backend.endpoint(), Protocol::Grpc));
     until("an empty queue", || forwarder.figures().queued_bytes == 0).await;
     assert_eq!(backend.seen.spans(), spans_of(1..=40));
