@@ -76,7 +76,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: quorate-collector}
       containers:
         - name: collector
-          image: quorate:0.9.0
+          image: quorate:0.10.0
           args:
             - collector
             - --data=/var/lib/quorate/data

@@ -55,7 +55,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: quorate}
       containers:
         - name: member
-          image: quorate:0.9.0
+          image: quorate:0.10.0
           command: [sh, -ec]
           # A member's id is the number of its pod plus one.
           args:

@@ -18,7 +18,7 @@ fn assert_quoted(path: &str, language: &str, code: &str) {
 #[test]
 fn embedding_guide_quotes_the_current_examples() {
     let page = "docs/library/embedding.md";
-    let by_path = r#"path = "../../crates/runtime/quorate", version = "0.9.0""#;
+    let by_path = r#"path = "../../crates/runtime/quorate", version = "0.10.0""#;
     let by_clone = r#"path = "../quorate/crates/runtime/quorate""#;
     let manifest = read("examples/inventory/Cargo.toml");
     // The guide omits the command `failover`.
