@@ -13,7 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let builder = tonic_prost_build::configure()
         .extern_path(".etcdserverpb", "::quorate_etcd_core::pb")
         .build_transport(false)
-        .codec_path("quorate::transport::SmallCodec")
+        .codec_path("quorate::protocol::transport::SmallCodec")
         .emit_rerun_if_changed(false);
     Ok(builder.compile_fds(compiler.file_descriptor_set())?)
 }

@@ -106,7 +106,6 @@
 #![warn(missing_docs)]
 
 mod allowance;
-mod compat;
 mod delays;
 mod effects;
 mod gate;
@@ -123,8 +122,6 @@ mod timers;
 mod unsynced_entries;
 
 pub use allowance::{Allowance, Work};
-#[allow(deprecated)]
-pub use compat::{Exit, ManualOutside, Outside};
 pub use delays::Delays;
 pub use effects::{Effects, Promise, TimerEffect};
 pub use gate::Gate;
@@ -260,14 +257,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// node's steps in between, and writes them. Once all are durable, the records before the first of them are
     /// released. So [`Machine::apply`] must produce the same state from all records and from those since the first of
     /// these. A machine with [checkpoints](Machine::checkpoint) of its own may do without.
-    fn compact(&self, config: &Self::Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
-        #[allow(deprecated, reason = "existing machines override the former name")]
-        self.restate(config, last)
-    }
-
-    /// The former name of [`Machine::compact`], whose default calls this method.
-    #[deprecated(since = "0.3.0", note = "renamed to `compact`")]
-    fn restate(&self, _config: &Self::Config, _last: Option<&Self::Record>) -> Vec<Self::Record> {
+    fn compact(&self, _config: &Self::Config, _last: Option<&Self::Record>) -> Vec<Self::Record> {
         Vec::new()
     }
 

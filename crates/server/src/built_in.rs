@@ -5,8 +5,10 @@ use std::path::PathBuf;
 
 use axum::Router;
 use axum::routing::any;
-use quorate::driver::{Divergence, ReplayReport, replay};
-use quorate::{Bytes, Finding, GroupId, Replica, RoleName, Severity, Unsupported};
+use quorate::node::{Finding, Severity};
+use quorate::protocol::driver::{Divergence, ReplayReport, replay};
+use quorate::replica::{RoleName, Unsupported};
+use quorate::{Bytes, GroupId, Replica};
 use quorate_client::Backup;
 use quorate_feed::{Feed, FeedService};
 use quorate_kv::Map;
@@ -105,7 +107,9 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
         group: crate::detector::DETECTOR,
         name: "failure detector",
         start: |name, kv, _| crate::detector::start(name, kv),
-        replay: |config, logs| replay::<quorate::swim::Swim>(&config.node.detector_config(), logs),
+        replay: |config, logs| {
+            replay::<quorate::protocol::swim::Swim>(&config.node.detector_config(), logs)
+        },
     },
     BuiltIn {
         group: crate::AVAILABLE,

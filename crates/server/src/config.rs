@@ -9,7 +9,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use quorate::{Member, Network, NodeId, NodeOptions, Reads, Tuning, Unsupported, raft, views};
+use quorate::node::{Member, Network};
+use quorate::protocol::{raft, views};
+use quorate::replica::{Reads, Unsupported};
+use quorate::{NodeId, NodeOptions, Tuning};
 use quorate_access::Access;
 use quorate_coordination::saga::Worker;
 use quorate_kv::{Map, Protocol};
@@ -166,10 +169,11 @@ impl Config {
 
     /// The findings about the certificates that have expired or soon will. A member starts with them.
     #[doc(hidden)]
-    pub fn certificate_findings(&self) -> Result<Vec<quorate::Finding>, Error> {
+    pub fn certificate_findings(&self) -> Result<Vec<quorate::node::Finding>, Error> {
         let peers = self.security.peers()?.map(|it| it.tls);
         let all = peers.into_iter().chain(self.security.clients()?);
-        let findings = all.flat_map(|tls| quorate::Finding::of_certificates(self.node.id, &tls));
+        let findings =
+            all.flat_map(|tls| quorate::node::Finding::of_certificates(self.node.id, &tls));
         Ok(findings.collect())
     }
 

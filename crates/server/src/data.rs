@@ -26,9 +26,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate::checksums::Checksums;
-use quorate::replica::VersionStatus;
+use quorate::node::{Finding, Severity};
+use quorate::replica::{Comparison, MembersListener, VersionStatus};
 use quorate::stored::StoreStatus;
-use quorate::{Comparison, Finding, MembersListener, Node, NodeId, Replica, Severity};
+use quorate::{Node, NodeId, Replica};
 use quorate_access::Access;
 use quorate_client::{Backup, DataStatus, StatusDetails};
 use quorate_kv::Map;
@@ -171,7 +172,7 @@ impl Data for Spaces {
     }
 }
 
-/// The data of a protocol that runs in [`views`](quorate::views), with its checksums if the members keep copies of the
+/// The data of a protocol that runs in [`views`](quorate::protocol::views), with its checksums if the members keep copies of the
 /// same data.
 pub(crate) struct InViews<L>(
     pub(crate) L,

@@ -1,6 +1,7 @@
 //! The member's failure detector as a service: it stops the member if it fails, and has metrics.
 
-use quorate::{GroupId, Node, PeerState, Replica};
+use quorate::node::PeerState;
+use quorate::{GroupId, Node, Replica};
 use quorate_kv::Map;
 
 use crate::{Error, Metrics, Service};

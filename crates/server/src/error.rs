@@ -3,11 +3,10 @@
 use std::fmt::Display;
 use std::io;
 
-use quorate::node::RepairError;
-use quorate::storage::OpenError;
-use quorate::{
-    ConsensusError, DataLoss, FoundingError, GroupId, NodeError, RestoreError, StartError,
-};
+use quorate::GroupId;
+use quorate::node::{DataLoss, FoundingError, NodeError, RepairError, RestoreError};
+use quorate::protocol::storage::OpenError;
+use quorate::replica::{ConsensusError, StartError};
 
 use crate::FIRST_USER_GROUP;
 

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use quorate::{FoundingError, MembershipStatus, NodeId};
+use quorate::NodeId;
+use quorate::node::{FoundingError, MembershipStatus};
 
 use crate::error::remedy;
 

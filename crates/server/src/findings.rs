@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate::{Finding, Node, Severity};
+use quorate::Node;
+use quorate::node::{Finding, Severity};
 use quorate_admin::TRANSACTIONS_LACK_MAJORITY;
 use quorate_client::FindingStatus;
 

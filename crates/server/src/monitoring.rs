@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::node::Tls;
-use quorate::transport::PeerStats;
+use quorate::protocol::transport::PeerStats;
 use quorate::{Node, NodeId, Replica};
 use quorate_kv::Map;
 use quorate_process::exposition::{Format, Monitored};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
-use quorate::driver::{
+use quorate::protocol::driver::{
     Divergence, ReplayReport, around_difference, event_log_node, event_log_other_format,
     event_logs, shortened,
 };

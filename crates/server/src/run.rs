@@ -6,8 +6,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::node::serve_clients_with;
-use quorate::{FoundingError, MembershipStatus, Node};
+use quorate::Node;
+use quorate::node::{FoundingError, MembershipStatus, serve_clients_with};
 use quorate_access::Access;
 use quorate_coordination::saga::{End, RunResult, Worker};
 use quorate_process::signals::Signals;

@@ -1,12 +1,10 @@
 //! Opening a member, and registering its services.
 
-use quorate::driver::DrivenMachine;
-use quorate::node::Tls;
-use quorate::raft::Raft;
-use quorate::{
-    Consensus, ConsensusError, Finding, GroupId, Node, NodeId, Replica, RestoreError, StateMachine,
-    Unsupported, Wire,
-};
+use quorate::node::{Finding, RestoreError, Tls};
+use quorate::protocol::driver::DrivenMachine;
+use quorate::protocol::raft::Raft;
+use quorate::replica::{Consensus, ConsensusError, Unsupported};
+use quorate::{GroupId, Node, NodeId, Replica, StateMachine, Wire};
 use quorate_access::{Access, warn_if_reachable};
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
@@ -103,7 +101,7 @@ impl Server {
     ///
     /// ```no_run
     /// use quorate_server::{Config, Error, Server, Start};
-    /// # type Mine<S> = quorate::raft::Raft<S>;
+    /// # type Mine<S> = quorate::protocol::raft::Raft<S>;
     ///
     /// #[tokio::main(flavor = "current_thread")]
     /// async fn main() -> Result<(), Error> {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::response::IntoResponse;
-use quorate::{Finding, Replica, Severity, StateMachine};
+use quorate::node::{Finding, Severity};
+use quorate::{Replica, StateMachine};
 use quorate_access::{Policy, Rule};
 use tonic::body::Body;
 use tonic::codegen::http;

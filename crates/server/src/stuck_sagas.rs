@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quorate::{Bytes, Finding, Replica, RoleName, Severity, StateMachine};
+use quorate::node::{Finding, Severity};
+use quorate::replica::RoleName;
+use quorate::{Bytes, Replica, StateMachine};
 use quorate_coordination::saga::{AFTER, PREFIX, needs_operator};
 use quorate_kv::client::key_after;
 use quorate_kv::{Map, Query, Response};

@@ -8,7 +8,9 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use quorate::{MembersListener, NodeId, Replica, View};
+use quorate::protocol::View;
+use quorate::replica::MembersListener;
+use quorate::{NodeId, Replica};
 use quorate_admin::TRANSACTIONS_LACK_MAJORITY;
 use quorate_kv::Map;
 use quorate_register::Registers;

@@ -5,8 +5,9 @@
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
+use quorate::replica::Comparison;
 use quorate::timers::TimersPart;
-use quorate::{Comparison, Replica, Timers, Wire, wire_by_serde};
+use quorate::{Replica, Timers, Wire, wire_by_serde};
 use quorate_admin::Cluster;
 use quorate_admin::backup::{self, BackupError, Conflict, Restore, Scope, Source};
 use quorate_client::Backup;

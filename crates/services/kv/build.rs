@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     tonic_prost_build::configure()
         .bytes(".")
-        .codec_path("quorate::transport::SmallCodec")
+        .codec_path("quorate::protocol::transport::SmallCodec")
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;
     Ok(())

@@ -6,7 +6,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .build_server(false)
         .bytes(".")
-        .codec_path("quorate::transport::SmallCodec")
+        .codec_path("quorate::protocol::transport::SmallCodec")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -78,7 +78,7 @@ async fn fails_if_the_replica_stops_without_a_signal() {
 #[test]
 fn only_errors_that_may_take_effect_are_unknown() {
     let leader = NodeId(1);
-    let too_new = quorate::replicated::versions::check_command(1, 2).unwrap_err();
+    let too_new = quorate::protocol::replicated::versions::check_command(1, 2).unwrap_err();
     let unreadable = Unreadable::new("Command", Malformed::new("a test"));
     let message = "a test".to_owned();
     let no_leader = NotReady::NoLeader {

@@ -1,7 +1,7 @@
 //! What members record under kills, stops and broken networks is what was specified.
 
 use quorate::NodeId;
-use quorate::driver::event_logs;
+use quorate::protocol::driver::event_logs;
 use quorate_process::task;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::programs;

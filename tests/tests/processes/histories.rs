@@ -1,7 +1,7 @@
 //! What clients saw while leaders were killed, and what the members say of it.
 
-use quorate::driver::{Divergence, event_logs, replay};
-use quorate::raft::{Config, Raft};
+use quorate::protocol::driver::{Divergence, event_logs, replay};
+use quorate::protocol::raft::{Config, Raft};
 use quorate::{GroupId, NodeId};
 use quorate_kv::{Client, ClientOptions, Map};
 use quorate_tests::chance;
@@ -92,7 +92,10 @@ async fn a_history_with_killed_leaders_is_linearizable_and_replays() {
     tampering_is_noticed(&cluster);
 }
 
-fn replayed(cluster: &Cluster, id: u32) -> Result<quorate::driver::ReplayReport, Divergence> {
+fn replayed(
+    cluster: &Cluster,
+    id: u32,
+) -> Result<quorate::protocol::driver::ReplayReport, Divergence> {
     let members = cluster.ids().into_iter().map(NodeId);
     let config = Config::new(NodeId(id), members, Map::new());
     let config = Config {

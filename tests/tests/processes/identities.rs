@@ -1,6 +1,7 @@
 //! Users can store identities in their own commands and states, with serde.
 
-use quorate::{Index, NodeId, SessionId, Term};
+use quorate::replica::{SessionId, Term};
+use quorate::{Index, NodeId};
 use quorate_coordination::ClaimId;
 use quorate_transactions::TransactionId;
 

@@ -1,6 +1,6 @@
 //! Write-once registers under contention, while members are killed and return.
 
-use quorate::driver::{event_logs, replay};
+use quorate::protocol::driver::{event_logs, replay};
 use quorate::{GroupId, NodeId};
 use quorate_register::{Client, ClientOptions, Machine, config};
 use quorate_tests::chance;

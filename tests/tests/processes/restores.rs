@@ -1,10 +1,10 @@
 //! A restore that succeeds has restored everything, and one that cannot do so is refused.
 
 use crate::backups::run;
-use quorate::{
-    ChangeError, GroupId, MembersChange, MembersListener, Network, Node, NodeId, NodeOptions,
-    Replica, RestoreError, Tuning, View,
-};
+use quorate::node::{Network, RestoreError};
+use quorate::protocol::View;
+use quorate::replica::{ChangeError, MembersChange, MembersListener};
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_coordination::saga;
 use quorate_kv::backup::RESTORING;
 use quorate_kv::{Level, Map};

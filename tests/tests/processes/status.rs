@@ -3,9 +3,9 @@
 use quorate_process::task;
 use std::fs;
 
-use quorate::{
-    GroupId, Member, MembersChange, Node, NodeId, NodeOptions, Reads, Tuning, serve_clients,
-};
+use quorate::node::{Member, serve_clients};
+use quorate::replica::{MembersChange, Reads};
+use quorate::{GroupId, Node, NodeId, NodeOptions, Tuning};
 use quorate_admin::{STATUS_TIMEOUT, Survey};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::move_data;

@@ -57,7 +57,6 @@ mod assumptions;
 mod bound;
 mod checkpoints;
 mod checks;
-mod compat;
 mod conclusion;
 mod covered;
 mod entry;
@@ -97,8 +96,6 @@ pub use checkpoints::use_checkpoints;
 pub use checks::{
     Beginning, Checks, CounterexampleListener, Listener, Progress, Settings, Simulation, Task,
 };
-#[allow(deprecated)]
-pub use compat::Described;
 pub use conclusion::{Summary, conclusion};
 pub use covered::covered;
 pub use entry::Entry;

@@ -631,11 +631,6 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         self.liveness_timeout
     }
 
-    // The deprecated name of `liveness_timeout`, for existing callers.
-    fn patience(&self) -> Time {
-        Subject::liveness_timeout(self)
-    }
-
     fn settled(&self, _: View<'_, P::Machine>) -> Result<(), String> {
         match self.promises.open() {
             Some(promise) => Err(format!("not yet: {promise}")),

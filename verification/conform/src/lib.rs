@@ -35,7 +35,6 @@
 
 mod causal_replay;
 mod collectors;
-mod compat;
 mod history;
 mod member;
 mod order;
@@ -48,15 +47,10 @@ mod validation;
 mod windows;
 
 pub use collectors::{CollectorReport, conform_collectors};
-#[allow(deprecated)]
-pub use compat::{Hop, Path, TransactionPath, transactions};
 pub use raft::RaftLike;
 pub use report::{Finding, MemberReport, Part, Report, Specification};
 pub use run::{MemberLogs, Options, conform};
 pub use tlc::{Tools, ToolsError};
-
-/// The earlier name of [`MemberLogs`].
-pub use self::MemberLogs as Life;
 
 use quorate_driver::Divergence;
 use std::path::PathBuf;

@@ -436,17 +436,7 @@ impl<P: Safety> Protocol for Model<P> {
         state.clients().exhausted(&self.limits)
     }
 
-    // The deprecated name of `display_machine`, for existing callers.
-    fn glance(&self, machine: &MachineOf<P>) -> String {
-        self.display_machine(machine)
-    }
-
     fn display_clients(&self, clients: &Self::Clients) -> String {
         clients.display(&self.limits)
-    }
-
-    // The deprecated name of `display_clients`, for existing callers.
-    fn glance_clients(&self, clients: &Self::Clients) -> String {
-        self.display_clients(clients)
     }
 }

@@ -130,6 +130,6 @@ pub use quorate_machine::{GroupId, NodeId};
 #[cfg(feature = "cbor")]
 pub use quorate_wire::wire_by_cbor;
 pub use quorate_wire::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
-// Earlier releases had all names at the root. These paths keep working.
+// The examples of release 0.9 import these names from the root.
 #[doc(hidden)]
 pub use {checking::*, protocol::*};

@@ -93,13 +93,11 @@
 //! | `actors` | the conversion of an `ActorModel`, and stateright's explorer |
 //! | `run_model` | simulated runs as paths of a model |
 //! | `mutant_search` | the program that looks for a seeded bug |
-//! | `compat` | deprecated names |
 //!
 //! There is one exception: a protocol that was converted from an `ActorModel` returns the original's check as a trait
 //! object of `plain`.
 
 pub mod actors;
-mod compat;
 mod configuration;
 mod describe;
 mod explorer;
@@ -118,9 +116,7 @@ mod system;
 mod text;
 mod watchdog;
 
-#[allow(deprecated)]
-pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};
-pub use configuration::known_bad_design::{KnownBadDesign, Specimen};
+pub use configuration::known_bad_design::KnownBadDesign;
 #[doc(hidden)]
 pub use configuration::typed::Typed;
 pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};

@@ -1,4 +1,4 @@
-//! The rules on the real values of a machine, for `quorate::link`.
+//! The rules on the real values of a machine, for `quorate::checking::link`.
 //!
 //! An [`Execution`] needs an [`Interpretation`](crate::Interpretation) and every parameter of a step. This module derives
 //! the interpretation from the declarations of the rules, and finds the parameters that a mapping leaves open.

@@ -75,6 +75,3 @@ pub use run::{Compared, Failed, RunError, Source, Specified, run};
 pub use subject::{Move, Subject};
 pub use tlc::{Tlc, TlcError};
 pub use value::Value;
-
-/// The earlier name of [`mapping`].
-pub use self::mapping as grain;

@@ -122,7 +122,6 @@
 
 mod campaign;
 mod clock;
-mod compat;
 mod determinism;
 mod disk;
 mod driver;

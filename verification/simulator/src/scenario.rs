@@ -237,11 +237,6 @@ impl<M: Machine> Subject for Scenario<M> {
         self.liveness_timeout
     }
 
-    // The deprecated name of `liveness_timeout`, for existing callers.
-    fn patience(&self) -> Time {
-        Subject::liveness_timeout(self)
-    }
-
     fn settled(&self, view: View<'_, M>) -> Result<(), String> {
         let missing = self
             .eventually

@@ -157,13 +157,6 @@ pub trait Subject {
 
     /// The time after the end of faults within which `settled` must succeed; 60 seconds by default.
     fn liveness_timeout(&self) -> Time {
-        #[allow(deprecated, reason = "existing subjects implement the former name")]
-        self.patience()
-    }
-
-    /// The former name of [`Subject::liveness_timeout`], whose default calls this method.
-    #[deprecated(since = "0.3.0", note = "renamed to `liveness_timeout`")]
-    fn patience(&self) -> Time {
         Time::seconds(60)
     }
 

@@ -7,8 +7,8 @@ use std::path::Path;
 
 const SWITCH: &str = "quorate_mutation_switch";
 
-/// Modules with encodings, with tests, or with code that only the properties call.
-const SKIPPED_MODULES: [&str; 6] = ["compat", "invariants", "model", "notation", "tests", "wire"];
+/// Modules with encodings, with tests, or with code that only the properties or replays call.
+const SKIPPED_MODULES: [&str; 6] = ["invariants", "model", "notation", "replay", "tests", "wire"];
 
 /// Files with code that only the runtime and the operator's commands call.
 const SKIPPED_FILES: [&str; 3] = [

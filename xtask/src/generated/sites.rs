@@ -295,10 +295,10 @@ fn contains(expression: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
     search.1
 }
 
-/// Whether an item is missing from some builds, or is kept only for earlier releases.
+/// Whether an item is missing from some builds.
 fn is_optional(attributes: &[Attribute]) -> bool {
     let mut paths = attributes.iter().map(Attribute::path);
-    paths.any(|path| path.is_ident("cfg") || path.is_ident("deprecated"))
+    paths.any(|path| path.is_ident("cfg"))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate::SalvageError;
+use quorate::replica::SalvageError;
 use quorate_admin::backup::{
     self, BackupError, Conflict, Contents, Groups, Restore, Restored, Scope, Source,
     is_standard_output,

@@ -1,7 +1,7 @@
 //! `quorate cluster`: a local cluster, the status of a cluster, and leadership transfer.
 
 use clap::{Args, Subcommand};
-use quorate::Unsupported;
+use quorate::replica::Unsupported;
 use quorate_admin::{MemberStatus, Survey};
 use quorate_kv::Client;
 use quorate_tool_support::{Failure, Outcome, print, runtime};

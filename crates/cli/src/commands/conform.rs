@@ -12,8 +12,8 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate::NodeId;
-use quorate::driver::event_log_node;
-use quorate::raft::Raft;
+use quorate::protocol::driver::event_log_node;
+use quorate::protocol::raft::Raft;
 use quorate_conform::{ConformError, MemberLogs, Options, Tools, conform, conform_collectors};
 use quorate_kv::Map;
 use quorate_server::{Config, KV, Recording};
@@ -171,9 +171,9 @@ impl ConformArgs {
 
 /// The checks know only Raft's specification and invariants.
 fn check_raft(config: &Config) -> Result<(), Failure> {
-    quorate::Unsupported::check(config.consensus().name(), "quorate conform").map_err(|error| {
-        Failure::usage(format!("{error}. quorate replay works with every protocol"))
-    })
+    quorate::replica::Unsupported::check(config.consensus().name(), "quorate conform").map_err(
+        |error| Failure::usage(format!("{error}. quorate replay works with every protocol")),
+    )
 }
 
 /// A member's event logs of the key-value store.

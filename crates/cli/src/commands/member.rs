@@ -6,7 +6,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate::{RestoreError, Unsupported};
+use quorate::node::RestoreError;
+use quorate::replica::Unsupported;
 use quorate_kv::Protocol;
 use quorate_process::log;
 use quorate_server::{Config, Error, Server, Start};

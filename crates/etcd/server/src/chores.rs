@@ -6,7 +6,7 @@ use crate::errors::Reply;
 use crate::ids::member_id;
 use crate::server::Server;
 use futures_util::future::join_all;
-use quorate::MembersChange;
+use quorate::replica::MembersChange;
 use quorate::stored::StoredReplica;
 use quorate_etcd_core::Revision;
 use quorate_etcd_core::log::command::Kind;

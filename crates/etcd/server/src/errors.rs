@@ -1,6 +1,7 @@
 //! The errors that clients get, with etcd's codes and texts.
 
-use quorate::{NotReady, RequestError};
+use quorate::RequestError;
+use quorate::replica::NotReady;
 use quorate_etcd_core::Error;
 use quorate_etcd_core::log::Refusal;
 use tonic::{Code, Status};

@@ -2,7 +2,7 @@
 
 use crate::services;
 use parking_lot::Mutex;
-use quorate::storage::Durations;
+use quorate::protocol::storage::Durations;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;

@@ -7,7 +7,7 @@ use crate::ids::GROUP;
 use crate::refounding::SALVAGED;
 use crate::{Fatal, identity};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
-use quorate::SalvageError;
+use quorate::replica::SalvageError;
 use quorate::stored::{Salvage, Store};
 use quorate_etcd_core::snapshot::{self, Imported};
 use quorate_etcd_core::{Error, View};

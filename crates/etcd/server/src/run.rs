@@ -10,12 +10,13 @@ use crate::role::Role;
 use crate::server::{Phase, Queues, READS_MAX, Server, probes, renewals, watches};
 use crate::url::Url;
 use crate::{Fatal, chores, refounding};
-use quorate::storage::OpenError;
+use quorate::node::{FoundingError, MembershipStatus, Network, NodeError};
+use quorate::protocol::storage::OpenError;
+use quorate::protocol::transport;
+use quorate::replica::NotReady;
 use quorate::stored::{StoreOptions, StoredObserver, StoredReplica};
 use quorate::task::{self, Tasks};
-use quorate::{
-    FoundingError, MembershipStatus, Network, Node, NodeError, NotReady, process, transport,
-};
+use quorate::{Node, process};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
 use quorate_process::log;
@@ -272,7 +273,7 @@ async fn open(
     if let Some(tls) = config.client_tls.clone() {
         let id = node.id();
         node.add_findings(Box::new(move || {
-            quorate::Finding::of_certificates(id, &tls)
+            quorate::node::Finding::of_certificates(id, &tls)
         }));
     }
     node.start_probes();

@@ -4,7 +4,7 @@ use crate::Fatal;
 use crate::flags::Flags;
 use crate::url::Url;
 use quorate::node::{KeyPair, PeerTls, Tls};
-use quorate::transport::tls::{Policy, host};
+use quorate::protocol::transport::tls::{Policy, host};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};

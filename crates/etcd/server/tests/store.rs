@@ -33,9 +33,10 @@ mod tasks;
 mod timeouts;
 
 use bytes::Bytes;
+use quorate::replica::Outcome;
 use quorate::stored::{Store, StoreError, StoreOptions, StoredReplica, check_store};
 use quorate::testing::Cluster;
-use quorate::{GroupId, Outcome, RequestError};
+use quorate::{GroupId, RequestError};
 use quorate_etcd::disk::{Disk, Proto, Reader};
 use quorate_etcd::internals::Tree;
 use quorate_etcd_core::log::command::Kind;

@@ -102,9 +102,6 @@ pub fn stable_is_durable<'a, P: Payload>(
     others.all(|(_, disk)| covers(disk.received(), stable))
 }
 
-/// The earlier name of [`stable_is_durable`].
-pub use stable_is_durable as floor_is_held;
-
 /// Checks that `holder` has not discarded a message that `other` still needs. Returns the sender of a message that was
 /// discarded too early, or `None` if the check passes.
 pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> Option<NodeId> {

@@ -99,11 +99,6 @@ impl<P: Payload> Ledger<P> {
         &self.holds
     }
 
-    /// The earlier name of [`Self::received`].
-    pub fn holds(&self) -> &Clock {
-        self.received()
-    }
-
     /// This member's vector clock: the number of delivered messages of each member.
     pub fn delivered(&self) -> &Clock {
         &self.delivered
@@ -112,11 +107,6 @@ impl<P: Payload> Ledger<P> {
     /// The number of stable messages of each member: those known to have reached every member.
     pub fn stable(&self) -> &Clock {
         &self.floor
-    }
-
-    /// The earlier name of [`Self::stable`].
-    pub fn floor(&self) -> &Clock {
-        self.stable()
     }
 
     /// The number of messages of each member that the application has consumed. Only whole batches count.

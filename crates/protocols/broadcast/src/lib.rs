@@ -144,7 +144,6 @@
 
 mod batch;
 mod compact;
-mod compat;
 mod config;
 pub mod invariants;
 mod ledger;
@@ -152,6 +151,7 @@ mod lost;
 mod message;
 mod positions;
 mod repair;
+mod replay;
 mod restore;
 mod retransmit;
 mod spread;
@@ -213,11 +213,6 @@ impl<P: Payload> Broadcast<P> {
     /// member is known to have on disk.
     pub fn matrix_clock(&self) -> &[Clock] {
         &self.rows
-    }
-
-    /// The earlier name of [`Self::matrix_clock`].
-    pub fn rows(&self) -> &[Clock] {
-        self.matrix_clock()
     }
 
     /// The number of messages queued for broadcast.
@@ -335,11 +330,6 @@ impl<P: Payload> Machine for Broadcast<P> {
 
     fn compact(&self, _config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
         self.ledger.compacted_after(last)
-    }
-
-    // The deprecated name of `compact`, for existing callers.
-    fn restate(&self, config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
-        self.compact(config, last)
     }
 
     /// Splits a `Supply` between its batches. A supply has a batch of every sender that the peer lacks, so its size grows

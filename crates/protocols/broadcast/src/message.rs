@@ -141,11 +141,6 @@ impl<P> Message<P> {
         }
     }
 
-    /// The earlier name of [`Self::received`].
-    pub fn holds(&self) -> &Clock {
-        self.received()
-    }
-
     /// The batches that this message carries.
     pub fn batches(&self) -> &[Arc<Batch<P>>] {
         match self {

@@ -21,7 +21,6 @@
 //! saga worker are covered by tests over real processes, and not by the model checker.
 
 mod barrier;
-mod compat;
 pub mod counter;
 mod extension;
 mod fence;
@@ -33,8 +32,6 @@ mod queue;
 mod tracker;
 
 pub use barrier::{Outcome, Place};
-#[allow(deprecated)]
-pub use compat::{Keeper, Standing};
 pub use extension::{Extension, ExtensionPart};
 pub use fence::{Fence, Outdated, Protected};
 pub use lease::TTL_MIN_MS;

@@ -380,11 +380,6 @@ impl<W: Work> Machine for Commit<W> {
         self.compacted_after(last)
     }
 
-    // The deprecated name of `compact`, for existing callers.
-    fn restate(&self, config: &Config, last: Option<&Record>) -> Vec<Record> {
-        self.compact(config, last)
-    }
-
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
         match message {
             Message::Prepare { txn, .. } => txn.epoch <= sender.epoch,

@@ -86,7 +86,6 @@
 mod acceptor;
 mod ballot;
 mod compact;
-mod compat;
 mod config;
 mod digest;
 mod effects;
@@ -101,8 +100,6 @@ mod slots;
 mod wire;
 
 pub use ballot::{Acceptor, Ballot, Instance, Proposal};
-#[allow(deprecated)]
-pub use compat::Wish;
 pub use config::{Config, ConfigError};
 pub use message::{Command, Durable, Message, Output, Record, Refusal, Slot, Timer};
 pub use proposer::{Attempt, Phase, RequestKind, Waiting};
@@ -330,11 +327,6 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
 
     fn compact(&self, _config: &Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
         self.state.compact(last)
-    }
-
-    // The deprecated name of `compact`, for existing callers.
-    fn restate(&self, config: &Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
-        self.compact(config, last)
     }
 
     fn restore(

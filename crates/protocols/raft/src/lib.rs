@@ -481,11 +481,6 @@ impl<S: StateMachine> Machine for Raft<S> {
         }
     }
 
-    // The deprecated name of `compact`, for existing callers.
-    fn restate(&self, config: &Config<S>, last: Option<&Self::Record>) -> Vec<Self::Record> {
-        self.compact(config, last)
-    }
-
     fn waits_for(&self, config: &Config<S>, timer: Timer, delayed: &[NodeId]) -> bool {
         self.waits_for_disks(config, timer, delayed)
     }

@@ -257,11 +257,6 @@ impl<M: Machine> Machine for Views<M> {
         self.compacted_after(last)
     }
 
-    // The deprecated name of `compact`, for existing callers.
-    fn restate(&self, config: &Config<M>, last: Option<&Record<M>>) -> Vec<Record<M>> {
-        self.compact(config, last)
-    }
-
     fn waits_for(&self, _config: &Config<M>, timer: Timer<M::Timer>, delayed: &[NodeId]) -> bool {
         match (timer, &self.part) {
             (Timer::Part(timer), Some(part)) => {

@@ -6,7 +6,6 @@
 //! kept apart from everything else: [`Failed::unknown`].
 
 pub mod cluster_id;
-mod compat;
 mod credentials;
 mod details;
 mod error;
@@ -15,8 +14,6 @@ mod members;
 pub mod reason;
 mod spans;
 
-#[allow(deprecated)]
-pub use compat::words;
 pub use credentials::{Channel, Credentials, Token, TokenError};
 pub use details::{Backup, DataStatus, FindingStatus, StatusDetails};
 pub use error::{ClientError, ErrorKind, Failed, Tried, is_denied};

@@ -63,7 +63,6 @@
 //! no network: the events are all there is.
 
 mod compaction;
-mod compat;
 mod driver;
 mod edge;
 mod event_log;

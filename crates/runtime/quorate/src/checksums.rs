@@ -30,8 +30,8 @@ mod findings;
 
 pub use findings::Comparison;
 
-use crate::replica::Idle;
-use crate::{Bytes, GroupId, Malformed, NodeId, Replica, RoleName, StateMachine, Wire};
+use crate::replica::{Idle, RoleName};
+use crate::{Bytes, GroupId, Malformed, NodeId, Replica, StateMachine, Wire};
 use findings::Findings;
 use parking_lot::Mutex;
 use prost::Message as _;

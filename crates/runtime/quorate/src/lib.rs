@@ -27,7 +27,6 @@
 pub mod checking;
 #[doc(hidden)]
 pub mod checksums;
-mod compat;
 #[doc(hidden)]
 pub mod internals;
 pub mod node;
@@ -50,6 +49,8 @@ pub use quorate_machine::{GroupId, NodeId};
 pub use quorate_process::task;
 #[doc(inline)]
 pub use quorate_raft::{Index, SnapshotFormat, StateMachine};
+#[doc(hidden)]
+pub use quorate_replicated as replicated;
 #[doc(inline)]
 pub use quorate_transport::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
 #[doc(inline)]
@@ -61,48 +62,3 @@ pub use quorate_wire::wire_by_cbor;
 pub use replica::{Replica, RequestError, Tuning};
 #[doc(inline)]
 pub use timers::{Tick, Timers};
-
-// Earlier releases had all names at the root. These paths keep working.
-#[cfg(feature = "check")]
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use compat::Described;
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use compat::Standing;
-#[doc(hidden)]
-pub use {
-    checksums::Comparison,
-    node::{
-        DataLoss, DiskFull, Finding, FoundingError, GroupError, Member, MembershipStatus,
-        MemoryFull, MemoryUse, Network, NoRoom, NodeError, PeerState, RemoveError, RestoreError,
-        Running, Severity, serve_clients, serve_clients_by,
-    },
-    pending::{Entered, Pending, Rejected},
-    quorate_driver as driver, quorate_machine as machine,
-    quorate_machine::{Effects, Event, Machine, majority},
-    quorate_raft as raft,
-    quorate_raft::{Consensus, Outcome, RoleName, SessionId, Term},
-    quorate_replicated as replicated, quorate_storage as storage, quorate_swim as swim,
-    quorate_transport as transport, quorate_views as views,
-    quorate_views::View,
-    replica::{
-        Change, ChangeError, Changes, ConsensusError, GroupSet, GroupSetError, GroupStartError,
-        HandOverError, Lagged, LeadershipEvent, LeadershipEvents, MembersChange, MembersListener,
-        NewGroup, NotObservable, NotReady, Observer, ObserverAccess, ObserverError,
-        ObserverOptions, ObserverStartError, ObserverStatus, Reads, SalvageError, StartError,
-        Status, SubmitError, Unsupported, WriteError,
-    },
-};
-#[cfg(feature = "actors")]
-#[doc(hidden)]
-pub use {
-    quorate_actors as actors,
-    quorate_actors::{ActorConfig, ClientMessage, FromActor},
-};
-#[cfg(feature = "check")]
-#[doc(hidden)]
-pub use {
-    quorate_lite::*,
-    scenario::{Answer, Answers, Callers, ReplicaScenario},
-};

@@ -9,7 +9,7 @@
 //! A cluster is *founded* once, when all its members have met, each with a new data directory. From then on it knows
 //! these directories: a member that restarts with another one has lost what it promised, and takes no part.
 //!
-//! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
+//! Groups may run unrelated protocols: a [`Machine`](crate::protocol::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
 
 mod attachments;
@@ -39,8 +39,6 @@ mod space;
 mod stopped;
 mod upkeep;
 
-#[allow(deprecated)]
-pub use crate::compat::{Applicant, Standing};
 pub(crate) use checked_log::{RecordCheck, record_check};
 #[doc(hidden)]
 pub use clients::{http_timeout, serve_clients_with};
@@ -220,7 +218,7 @@ struct Peers {
 impl Node {
     /// Opens the record log and this node's address for peers. No peer is connected before [`Node::connect`].
     ///
-    /// A damaged log is salvaged, and the groups that have lost records are [repaired](crate::Machine::repair) from the other
+    /// A damaged log is salvaged, and the groups that have lost records are [repaired](crate::protocol::Machine::repair) from the other
     /// members when they start.
     ///
     /// # Errors

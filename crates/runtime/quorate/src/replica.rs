@@ -341,7 +341,7 @@ where
 }
 
 impl<S: StateMachine> Replica<S> {
-    /// The [name](crate::Consensus::NAME) of the protocol that this replica runs on.
+    /// The [name](crate::replica::Consensus::NAME) of the protocol that this replica runs on.
     pub fn consensus(&self) -> &'static str {
         self.0.engine.name()
     }

@@ -8,7 +8,8 @@ mod upgrade;
 
 pub use answers::{Answer, Answers};
 
-use crate::{Index, NodeId, SessionId, StateMachine, Term};
+use crate::replica::{SessionId, Term};
+use crate::{Index, NodeId, StateMachine};
 use answers::{Opaque, Told};
 use client::Encoded;
 use parking_lot::Mutex;
@@ -71,7 +72,7 @@ const FIRST_SESSION: u64 = 1_000_000;
 ///     .client([5])
 ///     .always("5 is added once", |sum| [0, 5].contains(&sum.0));
 /// assert!(check(sum, Options::default())?.passed());
-/// # Ok::<(), quorate::CheckError>(())
+/// # Ok::<(), quorate::checking::CheckError>(())
 /// ```
 pub struct ReplicaScenario<S: StateMachine>(Encoded<S>);
 
@@ -230,7 +231,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
     ///         answers.iter().any(|answer| *answer.response == Response::Taken)
     ///     });
     /// assert!(check(seat, Options::default())?.passed());
-    /// # Ok::<(), quorate::CheckError>(())
+    /// # Ok::<(), quorate::checking::CheckError>(())
     /// ```
     #[must_use]
     pub fn always_of_answers(
@@ -661,11 +662,6 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         format!("{role} in term {term}, {commit} of {last} log entries committed")
     }
 
-    // The deprecated name of `display_machine`, for existing callers.
-    fn glance(&self, raft: &Raft<S>) -> String {
-        self.display_machine(raft)
-    }
-
     fn display_clients(&self, callers: &Callers) -> String {
         let clients = callers.progress.iter().zip(&self.scripts).enumerate();
         let clients = clients.map(|(client, ((_, answered), script))| {
@@ -673,11 +669,6 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
             format!("client {client}: {answered} of {all} commands answered")
         });
         clients.collect::<Vec<_>>().join(" · ")
-    }
-
-    // The deprecated name of `display_clients`, for existing callers.
-    fn glance_clients(&self, callers: &Callers) -> String {
-        self.display_clients(callers)
     }
 
     fn label(&self, request: &Request<Raft<S>>) -> String {

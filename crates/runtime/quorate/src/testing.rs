@@ -63,7 +63,8 @@ pub use group::Group;
 pub use simulation::simulate;
 pub use versions::Program;
 
-use crate::{GroupId, Node, NodeId, NodeOptions, ObserverOptions};
+use crate::replica::ObserverOptions;
+use crate::{GroupId, Node, NodeId, NodeOptions};
 use files::TempDir;
 use host::{Host, is_simulated};
 use parking_lot::{Mutex, RwLock};
@@ -397,7 +398,7 @@ impl<T> Cluster<T> {
         addresses
     }
 
-    /// The options for an [`Observer`](crate::Observer) of `group`. Cuts do not affect its connections.
+    /// The options for an [`Observer`](crate::replica::Observer) of `group`. Cuts do not affect its connections.
     pub fn observer_options(&self, group: GroupId) -> ObserverOptions {
         ObserverOptions::new(NAME, group, self.addresses())
     }

@@ -52,9 +52,6 @@ pub use query::{Answer, QueryError};
 pub use server::{InvalidServer, Server};
 pub use survey::{InvalidSurvey, Rejection, SERVERS_MAX, ServerResult, Survey, survey};
 
-/// The earlier name of [`ServerResult`].
-pub use self::ServerResult as Said;
-
 use std::time::Duration;
 
 /// Options for querying time servers.

@@ -14,7 +14,7 @@ const YIELD_BYTES: usize = 32 << 10;
 
 /// tonic's protobuf codec with buffers of 1 KiB. The default codec allocates two buffers of 8 KiB for each call.
 ///
-/// Select it with `tonic_prost_build::configure().codec_path("quorate::transport::SmallCodec")`.
+/// Select it with `tonic_prost_build::configure().codec_path("quorate::protocol::transport::SmallCodec")`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct SmallCodec<T, U>(PhantomData<(T, U)>);

@@ -62,7 +62,6 @@
 mod accept;
 mod call_back;
 mod codec;
-mod compat;
 mod config;
 mod copies;
 mod dial;
@@ -91,8 +90,6 @@ mod tests;
 
 pub use accept::{Accepted, Incoming};
 pub use codec::SmallCodec;
-#[allow(deprecated)]
-pub use compat::{Applicant, RecallError, Seat, Standing};
 pub use config::{Backoff, Limits, PeerConfig, PeerTls};
 pub use founding::{FoundingError, Missing};
 pub use gather::Gathering;

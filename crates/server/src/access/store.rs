@@ -11,7 +11,8 @@ use axum::extract::Request;
 use axum::middleware::map_request;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::{Index, Replica, RoleName};
+use quorate::replica::RoleName;
+use quorate::{Index, Replica};
 use quorate_access::{Caller, Denied, Policy, Right, Rule};
 use quorate_claims::LeaseId;
 use quorate_kv::owners::{Identify, are_stored};
@@ -283,7 +284,7 @@ impl Store {
     }
 }
 
-fn unavailable(error: quorate::SubmitError) -> Status {
+fn unavailable(error: quorate::replica::SubmitError) -> Status {
     quorate_client::elsewhere(error.to_string(), "")
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use quorate::node::{KeyPair, PeerTls, Tls};
-use quorate::transport::tls::host;
-use quorate::{Member, NodeId};
+use quorate::NodeId;
+use quorate::node::{KeyPair, Member, PeerTls, Tls};
+use quorate::protocol::transport::tls::host;
 use serde::Deserialize;
 
 use crate::Error;

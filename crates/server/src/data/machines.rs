@@ -4,9 +4,9 @@ use quorate_process::task;
 use std::hash::{DefaultHasher, Hasher};
 
 use bytes::{Bytes, BytesMut};
-use quorate::replica::VersionStatus;
-use quorate::replicated::versions::{FIRST, check_command, migrations};
-use quorate::{Comparison, Index, Replica, RequestError, StateMachine, Wire};
+use quorate::protocol::replicated::versions::{FIRST, check_command, migrations};
+use quorate::replica::{Comparison, VersionStatus};
+use quorate::{Index, Replica, RequestError, StateMachine, Wire};
 use quorate_client::reason::NO_ROOM;
 use quorate_client::{Backup, elsewhere};
 use quorate_kv::Map;

@@ -56,7 +56,7 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use quorate::SalvageError;
+use quorate::replica::SalvageError;
 use quorate_client::Backup;
 use quorate_kv::ClientError;
 use quorate_kv::backup::{SnapshotError, Summary};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate::Unsupported;
+use quorate::replica::Unsupported;
 use quorate_kv::proto::{Applicant, ChangeMembersRequest};
 use quorate_kv::{Client, ClientError, ClientOptions};
 use quorate_process::deadline::Deadline;

@@ -12,7 +12,8 @@ use quorate_process::task::{Boxed, SpawnBoxed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate::{Severity, majority};
+use quorate::node::Severity;
+use quorate::protocol::majority;
 use quorate_client::{ClientError, Members, StatusDetails};
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::proto::{Applicant, StatusRequest, StatusResponse};

@@ -9,10 +9,12 @@ use crate::members;
 use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
-use quorate::driver::{self, Handle, TrySubmitError};
+use quorate::node::GroupError;
+use quorate::protocol::driver::{self, Handle, TrySubmitError};
+use quorate::protocol::{Rejected, View, views};
 use quorate::spans::{Fallible, caller, child_span, end_as, wait_span};
 use quorate::task;
-use quorate::{GroupError, GroupId, Node, NodeId, Rejected, View, views};
+use quorate::{GroupId, Node, NodeId};
 use quorate_broadcast::{Broadcast, Clock, Command, Config, ConfigError};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,7 +60,7 @@ impl Default for Options {
     }
 }
 
-/// The configuration of a member's [machine](Member), as needed for a [replay](quorate::driver::replay()) of its event
+/// The configuration of a member's [machine](Member), as needed for a [replay](quorate::protocol::driver::replay()) of its event
 /// log. `founders` is empty for a member that joined later. Logs of releases before 0.9 need [`replay`](crate::replay()).
 pub fn member_config(
     id: NodeId,
@@ -568,7 +570,7 @@ enum Asked {
     Now(Waiting),
 }
 
-impl quorate::MembersListener for Feed {
+impl quorate::replica::MembersListener for Feed {
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
         task::spawn_for_request(async move {

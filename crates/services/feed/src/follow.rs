@@ -3,7 +3,8 @@
 use crate::outputs::{Shared, report_consumed};
 use crate::post::Post;
 use bytes::Bytes;
-use quorate::{NodeId, View};
+use quorate::NodeId;
+use quorate::protocol::View;
 use quorate_broadcast::{Clock, Delivery, Ledger};
 use std::sync::Arc;
 use tokio::sync::watch;

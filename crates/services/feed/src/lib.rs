@@ -84,9 +84,6 @@ pub use service::FeedService;
 /// The vector clock (a message count per member), and the machine's configuration.
 pub use quorate_broadcast::{Clock, Config};
 
-/// The earlier name of [`MessageBatch`].
-pub use self::MessageBatch as Told;
-
 /// The generated service, client and messages of `feed.proto`.
 #[allow(unreachable_pub, clippy::all)]
 pub mod proto {

@@ -4,7 +4,7 @@ use crate::feed::{Member, ahead};
 use crate::outputs::Shared;
 use crate::post::{Origin, Post};
 use quorate::NodeId;
-use quorate::driver::Handle;
+use quorate::protocol::driver::Handle;
 use quorate_broadcast::Clock;
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -4,7 +4,8 @@ use crate::feed::{Machine, Options, PublishError};
 use crate::kept::{Kept, Requests};
 use crate::post::{Invalid, Origin, Post};
 use parking_lot::Mutex;
-use quorate::{NodeId, Pending, View, views};
+use quorate::NodeId;
+use quorate::protocol::{Pending, View, views};
 use quorate_broadcast::{Clock, Delivery, Ledger, Output, Refusal};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -175,7 +176,7 @@ impl Outputs {
     fn begin(&self, learned: &[quorate_broadcast::Record<Post>]) {
         let mut ledger = Ledger::default();
         for record in learned {
-            <Machine as quorate::Machine>::apply(&mut ledger, record);
+            <Machine as quorate::protocol::Machine>::apply(&mut ledger, record);
         }
         let Options {
             kept_messages,

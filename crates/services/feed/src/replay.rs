@@ -4,9 +4,10 @@
 //! a log differs, the replay begins again, and takes that log and all before it for those of an earlier release.
 
 use crate::{Machine as Broadcast, member_config};
-use quorate::driver::{Divergence, Moment, ReplayReport, Replayer};
-use quorate::views::{self, Views};
-use quorate::{Effects, Event, Machine, NodeId, View};
+use quorate::NodeId;
+use quorate::protocol::driver::{Divergence, Moment, ReplayReport, Replayer};
+use quorate::protocol::views::{self, Views};
+use quorate::protocol::{Effects, Event, Machine, View};
 use std::convert::identity;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Replays the event logs of member `id`, in the order of its starts. `founders` is empty for a member that joined later.
 ///
-/// Unlike [`quorate::driver::replay()`] with [`member_config`], this also accepts the effects of releases before 0.9. It then
+/// Unlike [`quorate::protocol::driver::replay()`] with [`member_config`], this also accepts the effects of releases before 0.9. It then
 /// logs a warning that names the last such log.
 ///
 /// # Errors

@@ -1,8 +1,9 @@
 //! The retained messages in the log of a stopped member, for backups.
 
 use bytes::Bytes;
-use quorate::storage::{ReadError, RecordLog};
-use quorate::{GroupId, Machine, Wire};
+use quorate::protocol::Machine;
+use quorate::protocol::storage::{ReadError, RecordLog};
+use quorate::{GroupId, Wire};
 
 use crate::kept::Kept;
 use crate::{Member, Options};

@@ -26,7 +26,6 @@
 
 pub mod backup;
 pub mod client;
-mod compat;
 mod extension;
 mod item;
 mod level;
@@ -52,8 +51,6 @@ mod wire;
 #[doc(no_inline)]
 pub use backup as snapshot;
 pub use client::{Client, ClientError, ClientOptions, Credentials, ErrorKind, KeyPair, Tls, Token};
-#[allow(deprecated)]
-pub use compat::Terms;
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use level::{Guarantees, Level, UnknownLevel};
 pub use member::{routes, start};

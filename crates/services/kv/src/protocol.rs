@@ -1,11 +1,10 @@
 //! The consensus protocols that the store runs on. Each is instantiated here, so it is compiled once, in this crate.
 
 use crate::Map;
-use quorate::driver::{Divergence, ReplayReport, replay};
 use quorate::node::StoppedMember;
-use quorate::{
-    Consensus, ConsensusError, GroupId, Index, Node, Reads, Replica, SalvageError, Tuning,
-};
+use quorate::protocol::driver::{Divergence, ReplayReport, replay};
+use quorate::replica::{Consensus, ConsensusError, Reads, SalvageError};
+use quorate::{GroupId, Index, Node, Replica, Tuning};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_raft::{Config, Raft};
 use quorate_zab::Zab;
@@ -87,7 +86,7 @@ impl Protocol {
         let name = stopped.protocol(group)?;
         let Ok(protocol) = name.parse::<Protocol>() else {
             // The store of a program with a protocol of its own.
-            quorate::Unsupported::check(&name, quorate::Unsupported::SALVAGE)?;
+            quorate::replica::Unsupported::check(&name, quorate::replica::Unsupported::SALVAGE)?;
             return Err(SalvageError::Unreadable(group));
         };
         with_machine!(protocol, M => stopped.state::<M, Map>(group, Map::new()))

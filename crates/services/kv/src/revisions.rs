@@ -2,7 +2,8 @@
 
 use crate::state::Map;
 use parking_lot::Mutex;
-use quorate::{Index, Replica, SubmitError};
+use quorate::replica::SubmitError;
+use quorate::{Index, Replica};
 use quorate_claims::Numbering;
 use std::sync::Arc;
 

@@ -22,9 +22,9 @@ use crate::{ANY_MEMBER, EXPIRING, MESSAGE_BYTES_MAX, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
-use quorate::replica::HandOverError;
+use quorate::replica::{Change, HandOverError, RoleName, SessionId, SubmitError};
 use quorate::spans::{until, wait_span};
-use quorate::{Change, Index, NodeId, Replica, RoleName, SessionId, SubmitError};
+use quorate::{Index, NodeId, Replica};
 use quorate_claims::LeaseId;
 use quorate_client::reason::{NO_ROOM, NOT_HELD, NOT_POSSIBLE};
 use quorate_client::{cluster_id, elsewhere};
@@ -397,8 +397,11 @@ impl Kv for KvService {
         request: Request<proto::HandOverRequest>,
     ) -> Result<Response<proto::HandOverResponse>, Status> {
         let proto::HandOverRequest { from, to } = request.into_inner();
-        quorate::Unsupported::check(self.replica.consensus(), quorate::Unsupported::HAND_OVER)
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        quorate::replica::Unsupported::check(
+            self.replica.consensus(),
+            quorate::replica::Unsupported::HAND_OVER,
+        )
+        .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let members = self.replica.node().members();
         if to > 0 && !members.contains_key(&NodeId(to)) {
             return Err(Status::invalid_argument(format!("there is no member {to}")));

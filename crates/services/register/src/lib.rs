@@ -64,7 +64,7 @@ pub use service::RegisterService;
 pub type Machine = quorate_paxos::Paxos<Key, Value>;
 
 /// The state machine of one member, with support for membership changes.
-pub type Member = quorate::views::Views<Machine>;
+pub type Member = quorate::protocol::views::Views<Machine>;
 
 /// The generated service, client and messages of `register.proto`.
 #[allow(unreachable_pub, clippy::all)]

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate::storage::{ReadError, RecordLog};
-use quorate::{GroupId, Machine, Wire, majority};
+use quorate::protocol::storage::{ReadError, RecordLog};
+use quorate::protocol::{Machine, majority};
+use quorate::{GroupId, Wire};
 
 use crate::polls::latest_value;
 use crate::proto::{ListResponse, Listed};

@@ -12,11 +12,13 @@
 mod compared;
 
 use bytes::Bytes;
-use quorate::driver::{Handle, TrySubmitError};
+use quorate::node::GroupError;
+use quorate::protocol::driver::{Handle, TrySubmitError};
+use quorate::protocol::{Pending, Rejected, View, views};
+use quorate::replica::MembersListener;
 use quorate::spans::{Fallible, child_span, end_as};
 use quorate::task;
-use quorate::views;
-use quorate::{GroupError, GroupId, MembersListener, Node, NodeId, Pending, Rejected, View};
+use quorate::{GroupId, Node, NodeId};
 use quorate_paxos::{Command, Config, ConfigError, Instance, Output, Record, Refusal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,8 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+use quorate::node::{Member, serve_clients};
 use quorate::task;
-use quorate::{GroupId, Member, Node, NodeId, NodeOptions, serve_clients};
+use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_register::proto::registers_client::RegistersClient;
 use quorate_register::proto::{ProposeRequest, ReadRequest};
 use quorate_register::{

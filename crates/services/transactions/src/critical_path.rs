@@ -11,9 +11,11 @@
 
 use crate::replay::History;
 use quorate::Wire;
-use quorate::driver::{Divergence, DrivenMachine, Moment, Replayer};
-use quorate::machine::{EffectQueue, Effects, Environment, Event, Machine, NodeId, Promise, Ticks};
-use quorate::views::{self as views, Views};
+use quorate::protocol::driver::{Divergence, DrivenMachine, Moment, Replayer};
+use quorate::protocol::machine::{
+    EffectQueue, Effects, Environment, Event, Machine, NodeId, Promise, Ticks,
+};
+use quorate::protocol::views::{self as views, Views};
 use quorate_commit::{
     Command, Commit, Message, Mode, Outcome, Output, RequestId, Timer, TxnId, Work,
 };

@@ -3,7 +3,8 @@
 use crate::contradictions::Contradictions;
 use crate::names::Names;
 use parking_lot::Mutex;
-use quorate::{Finding, NodeId, Severity};
+use quorate::NodeId;
+use quorate::node::{Finding, Severity};
 use quorate_commit::TxnId;
 use std::collections::BTreeSet;
 use std::sync::Arc;

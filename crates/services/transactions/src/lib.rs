@@ -72,7 +72,6 @@
 
 mod callers;
 pub mod client;
-mod compat;
 mod contradictions;
 pub mod critical_path;
 mod fence;
@@ -93,8 +92,6 @@ mod work;
 
 pub use callers::{Outcome, RunError, TransactionStatus};
 pub use client::{Client, ClientError, ClientOptions, Credentials, ErrorKind, KeyPair, Tls, Token};
-#[allow(deprecated)]
-pub use compat::Standing;
 pub use contradictions::ContradictionsService;
 pub use findings::ResolveError;
 pub use id::{InvalidId, TransactionId};

@@ -3,7 +3,8 @@
 //! Callers name members by their numbers, and the machine by their [names](View::name).
 
 use parking_lot::Mutex;
-use quorate::{NodeId, View};
+use quorate::NodeId;
+use quorate::protocol::View;
 use std::time::{Duration, Instant};
 
 /// How long a member that is to be removed begins no transaction. Longer than a change of members takes as a rule.

@@ -6,7 +6,7 @@ use crate::members::Members;
 use crate::participant::{Instruction, Instructions};
 use crate::reasons::Reasons;
 use bytes::Bytes;
-use quorate::views;
+use quorate::protocol::views;
 use quorate_commit::external::{self, External};
 use quorate_commit::{self as commit, Output, Reason, Rejection, TxnId};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use crate::proto;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate::transport::{Inbound, Transport};
+use quorate::protocol::transport::{Inbound, Transport};
 use quorate::{GroupId, Malformed, NodeId};
 use quorate_commit::TxnId;
 use std::collections::{HashMap, VecDeque};

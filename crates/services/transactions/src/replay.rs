@@ -4,10 +4,11 @@
 //! its release, but there are no downgrades: the logs of earlier releases come first.
 
 use bytes::Bytes;
-use quorate::driver::{Divergence, Moment, ReplayReport, Replayer};
-use quorate::machine::{Effects, Event, Machine, NodeId};
-use quorate::views::{self, Views};
-use quorate::{View, Wire};
+use quorate::Wire;
+use quorate::protocol::View;
+use quorate::protocol::driver::{Divergence, Moment, ReplayReport, Replayer};
+use quorate::protocol::machine::{Effects, Event, Machine, NodeId};
+use quorate::protocol::views::{self, Views};
 use quorate_commit::{self as commit, Commit, Work};
 use std::convert::identity;
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Replays the event logs of member `id`, in the order of its starts. `founders` is empty for a member that joined later.
 ///
-/// Unlike [`quorate::driver::replay()`] with [`member_config`](crate::member_config), this also accepts the aborts of releases
+/// Unlike [`quorate::protocol::driver::replay()`] with [`member_config`](crate::member_config), this also accepts the aborts of releases
 /// before 0.9, and of a store that [outlives its member](crate::Participant::outlives_member). It then logs a warning that names the
 /// last such log.
 ///

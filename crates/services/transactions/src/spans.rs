@@ -3,8 +3,9 @@
 use crate::callers::{Outcome, RunError};
 use crate::members::Members;
 use crate::participant::Running;
+use quorate::NodeId;
+use quorate::protocol::{Event, views};
 use quorate::spans::{Fallible, Followed, Following, TIMED_OUT, caller, child_span};
-use quorate::{Event, NodeId, views};
 use quorate_commit::{Message, Mode, RequestId, Stage, Timer, TxnId, Vote};
 use std::sync::Arc;
 use tracing::Span;

@@ -12,10 +12,12 @@ use crate::spans;
 use crate::{Options, Share, TransactionId, WORK_BYTES_MAX, Work};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::driver::{Handle, TrySubmitError};
+use quorate::node::GroupError;
+use quorate::protocol::driver::{Handle, TrySubmitError};
+use quorate::protocol::{View, views};
 use quorate::spans::Followed;
 use quorate::task;
-use quorate::{GroupError, GroupId, Node, NodeId, View, views};
+use quorate::{GroupId, Node, NodeId};
 use quorate_commit::external::{self, External};
 use quorate_commit::{self as commit, Command, Config, Decision, Mode, RequestId, TxnId};
 use std::collections::{BTreeSet, HashSet};
@@ -152,7 +154,8 @@ impl Transactions {
         let transport = node.transport().clone();
         let cluster_id: ClusterId = Box::new(move || transport.cluster_id());
         let names = Names::new(outlives_member.then_some(cluster_id));
-        let unreadable = |error: io::Error| quorate::driver::StartError::Replay(error.into());
+        let unreadable =
+            |error: io::Error| quorate::protocol::driver::StartError::Replay(error.into());
         let contradictions = Contradictions::load(node, groups.commit).map_err(unreadable);
         let contradictions = contradictions.map_err(GroupError::Driver)?;
         let findings = Arc::new(Findings::new(node.id(), names, contradictions));
@@ -467,7 +470,7 @@ impl Transactions {
     }
 }
 
-impl quorate::MembersListener for Transactions {
+impl quorate::replica::MembersListener for Transactions {
     fn require_name(&self, name: NodeId) {
         self.0.members.require_name(name);
     }

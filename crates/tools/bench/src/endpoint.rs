@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use quorate::transport::Gathering;
+use quorate::protocol::transport::Gathering;
 use quorate_client::{Channel, Credentials};
 use quorate_tool_support::{Failure, TlsArgs};
 use tokio::net::TcpStream;

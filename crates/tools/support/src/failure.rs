@@ -70,8 +70,8 @@ impl From<quorate_coordination::Error> for Failure {
 
 impl From<quorate_server::Error> for Failure {
     fn from(error: quorate_server::Error) -> Self {
-        use quorate::RestoreError;
-        use quorate::storage::OpenError;
+        use quorate::node::RestoreError;
+        use quorate::protocol::storage::OpenError;
         use quorate_server::Error;
         match error {
             Error::Io { attempt, source } => Failure::local(attempt)(source),

@@ -69,7 +69,6 @@
 //! assert!(assembly.open(&trace).is_none());
 //! ```
 
-mod compat;
 mod config;
 pub mod invariants;
 pub mod judge;
@@ -81,8 +80,6 @@ mod span;
 mod sync;
 mod wheel;
 
-#[allow(deprecated)]
-pub use compat::Ripe;
 pub use config::Config;
 pub use judge::Cause;
 pub use lifecycle::Phase;

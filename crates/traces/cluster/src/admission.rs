@@ -90,11 +90,13 @@ impl Newcomer {
     fn serve(self: &Arc<Self>, listener: TcpListener) -> oneshot::Sender<()> {
         let (serving, ended) = oneshot::channel();
         let service = NodeServer::from_arc(Arc::clone(self));
-        let router = quorate::transport::server().add_service(service);
-        let incoming = quorate::transport::incoming_peers(listener);
+        let router = quorate::protocol::transport::server().add_service(service);
+        let incoming = quorate::protocol::transport::incoming_peers(listener);
         let stop = async move { ended.await.unwrap_or_default() };
         let tls = self.options.tls.clone();
-        task::spawn_for_request(quorate::transport::serve(router, incoming, tls, stop));
+        task::spawn_for_request(quorate::protocol::transport::serve(
+            router, incoming, tls, stop,
+        ));
         serving
     }
 

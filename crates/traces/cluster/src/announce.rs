@@ -171,7 +171,7 @@ async fn announce(
     // A node that has not been added yet introduces itself through the transport.
     if is_member(node) {
         let tls = peer_tls(options.tls.as_ref());
-        let channel = quorate::transport::channel_to_peer(address, tls.as_ref())?;
+        let channel = quorate::protocol::transport::channel_to_peer(address, tls.as_ref())?;
         timeout(TIMEOUT, node.transport().introduce(member, channel)).await??;
     }
     Ok(())

@@ -4,7 +4,7 @@
 //! member starts at the first incomplete hour, and the removal of a member with a queue is recorded as a loss.
 
 use crate::{AdminError, Cluster};
-use quorate::RoleName;
+use quorate::replica::RoleName;
 use quorate_ownership::{ArchiveReport, Command, Response};
 
 impl Cluster {

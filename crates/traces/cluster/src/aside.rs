@@ -5,7 +5,7 @@
 
 use crate::directory::{MARK, MEMBER};
 use crate::inventory;
-use quorate::storage::{Disk, OpenError, Options, RecordLog, is_unreadable};
+use quorate::protocol::storage::{Disk, OpenError, Options, RecordLog, is_unreadable};
 use quorate_process::disk::{create_private_dir, sync_dir};
 use quorate_trace_store::{EmbeddedStore, StoreError};
 use std::fs;

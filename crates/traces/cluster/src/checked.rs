@@ -2,7 +2,7 @@
 //!
 //! The checksum is a last line of spaces and tabs. JSON parsers ignore it, so earlier releases and tools read these files too.
 
-use quorate::storage::is_unreadable;
+use quorate::protocol::storage::is_unreadable;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;

@@ -9,9 +9,10 @@ use crate::recording::Recording;
 use crate::writer::{Closed, Writer};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::machine::{Environment, Host, Ticks};
-use quorate::storage::{ReadError, RecordLog};
-use quorate::{Effects, Event, NodeId};
+use quorate::NodeId;
+use quorate::protocol::machine::{Environment, Host, Ticks};
+use quorate::protocol::storage::{ReadError, RecordLog};
+use quorate::protocol::{Effects, Event};
 use quorate_ledger::{
     Command, Config, Excerpt, Kind, LedgerId, Ledgers, Message, Output, Position, Record, Report,
     Timer,

@@ -2,8 +2,8 @@
 
 use crate::impairment::{Impaired, Impairment};
 use crate::{AdminError, Kind, NodeId, Shared, Status, Table};
-use quorate::Severity::{Critical, Degraded, Notice, Unready};
-use quorate::{Finding, Severity};
+use quorate::node::Severity::{Critical, Degraded, Notice, Unready};
+use quorate::node::{Finding, Severity};
 use quorate_ownership::Health;
 use quorate_ownership::copies::Shortfall;
 use std::collections::BTreeSet;

@@ -5,8 +5,9 @@
 
 use crate::peers::{decode, encode};
 use bytes::Bytes;
-use quorate::storage::{AppendError, ReadError, RecordLog};
-use quorate::{GroupId, Machine};
+use quorate::GroupId;
+use quorate::protocol::Machine;
+use quorate::protocol::storage::{AppendError, ReadError, RecordLog};
 use quorate_ledger::{Durable, Kind, LedgerId, Ledgers, Position, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};

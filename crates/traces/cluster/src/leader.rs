@@ -6,7 +6,9 @@
 use crate::Shared;
 use crate::cadence::BEAT;
 use crate::impairment::Impairment;
-use quorate::{Finding, MembersChange, NodeId, RoleName, Severity};
+use quorate::NodeId;
+use quorate::node::{Finding, Severity};
+use quorate::replica::{MembersChange, RoleName};
 use quorate_ownership::{Command, Health, Member, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;

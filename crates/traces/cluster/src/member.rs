@@ -9,11 +9,9 @@ use crate::directory::{Identity, MEMBER, has_member_files};
 use crate::peers::peer_tls;
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, announce, aside, inventory, seeds};
-use quorate::node::{RepairError, RestoreError};
-use quorate::transport::FetchError;
-use quorate::{
-    FoundingError, GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning,
-};
+use quorate::node::{FoundingError, Network, NodeError, RepairError, RestoreError};
+use quorate::protocol::transport::FetchError;
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_ownership::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -199,7 +197,7 @@ fn check_not_rehearsal(options: &Options, identity: &Identity) -> Result<(), Sta
 async fn are_others_intact(options: &Options, identity: &Identity) -> bool {
     let peers = Contact::read(&options.dir).unwrap_or_default().peers;
     let others = peers.iter().filter(|it| **it != options.peer).count();
-    let needed = others.min(quorate::majority(others + 1));
+    let needed = others.min(quorate::protocol::majority(others + 1));
     running_members(options, identity).await.len() >= needed.max(1)
 }
 

@@ -91,7 +91,8 @@ pub(crate) struct Connection(NodeClient<Channel>, Arc<Exchange>);
 
 impl Connection {
     pub(crate) fn new(address: &str, tls: Option<&Tls>) -> Result<Self, CallError> {
-        let channel = quorate::transport::channel_to_peer(address, peer_tls(tls).as_ref());
+        let channel =
+            quorate::protocol::transport::channel_to_peer(address, peer_tls(tls).as_ref());
         let channel =
             channel.map_err(|_| CallError::new(format!("{address:?} is not host:port")))?;
         let client = NodeClient::new(channel).max_decoding_message_size(ENVELOPE_BYTES_MAX);

@@ -3,8 +3,9 @@
 //! The journal deletes released entries, so its contents at a start cannot be rebuilt from the recorded records. Each
 //! file therefore begins with an empty machine and a [`Command::Recover`], and can be replayed by itself.
 
-use quorate::driver::{Fingerprint, Recorder};
-use quorate::{Effects, Event, GroupId, NodeId};
+use quorate::protocol::driver::{Fingerprint, Recorder};
+use quorate::protocol::{Effects, Event};
+use quorate::{GroupId, NodeId};
 use quorate_ledger::{Command, Durable, Ledgers};
 use std::io;
 use std::path::Path;

@@ -16,7 +16,7 @@ use crate::traces::Traces;
 use crate::{LedgerId, Slots, StartError, aside, epochs, seeds};
 use futures_util::future::join_all;
 use quorate::GroupId;
-use quorate::storage::{Disk, Options, RecordLog};
+use quorate::protocol::storage::{Disk, Options, RecordLog};
 use quorate_trace_store::{Bookmark, EmbeddedStore, StoreError, TraceStore, decode_fragments};
 use std::collections::BTreeSet;
 use std::error::Error;

@@ -1,10 +1,10 @@
-//! The released form of a collector's findings, in its JSON and its metrics. Code raises them as [`quorate::Finding`].
+//! The released form of a collector's findings, in its JSON and its metrics. Code raises them as [`quorate::node::Finding`].
 
 use crate::Status;
-use quorate::Severity;
+use quorate::node::Severity;
 use serde::{Deserialize, Serialize};
 
-/// A [`quorate::Finding`] as a collector reports it. It may come from a node of another release.
+/// A [`quorate::node::Finding`] as a collector reports it. It may come from a node of another release.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Finding {
@@ -27,9 +27,9 @@ impl Finding {
     }
 }
 
-impl From<quorate::Finding> for Finding {
+impl From<quorate::node::Finding> for Finding {
     /// An unready collector refuses spans. A finding about queries needs [`Finding::new`] with [`Level::Queries`].
-    fn from(finding: quorate::Finding) -> Finding {
+    fn from(finding: quorate::node::Finding) -> Finding {
         let level = match finding.severity {
             Severity::Notice => Level::Notice,
             Severity::Degraded => Level::Degraded,

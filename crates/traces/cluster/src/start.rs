@@ -14,8 +14,9 @@ use crate::{
     Cluster, Collector, LedgerId, Options, Shared, StartError, announce, backfill, blocking,
     compare, leader, member, monitor, refetch, serve, syncs, tasks, zone,
 };
-use quorate::storage::{RecordLog, StorageError};
-use quorate::{DataLoss, FoundingError, MembershipStatus, Node, NodeId};
+use quorate::node::{DataLoss, FoundingError, MembershipStatus};
+use quorate::protocol::storage::{RecordLog, StorageError};
+use quorate::{Node, NodeId};
 use quorate_ownership::{Command, Response};
 use quorate_trace_store::TraceStore;
 use std::sync::Arc;
@@ -243,7 +244,7 @@ impl Cluster {
             let members = || table.members().keys();
             let fit = members().filter(|it| shared.monitor.is_fit(**it)).count();
             let reachable = members().filter(|it| shared.monitor.is_reachable(**it));
-            let has_majority = reachable.count() >= quorate::majority(members().len());
+            let has_majority = reachable.count() >= quorate::protocol::majority(members().len());
             let is_possible = was_running && has_majority && fit >= table.copies().into();
             if !is_possible || begun.elapsed() > HAND_OVER_TIMEOUT {
                 return false;

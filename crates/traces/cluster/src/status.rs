@@ -3,7 +3,8 @@
 use crate::impairment::Impaired;
 use crate::monitor::Stage;
 use crate::{Cluster, Finding, Health, Shortfall, Slot, Slots, Table};
-use quorate::{NodeId, PeerState};
+use quorate::NodeId;
+use quorate::node::PeerState;
 use quorate_ledger::Kind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 pub enum NotReady {
     /// The node has not been added yet, or the Raft group has no leader.
     #[error("waiting for a majority of the nodes: {0}")]
-    Raft(quorate::NotReady),
+    Raft(quorate::replica::NotReady),
     /// The table has not recorded the node's start yet.
     #[error("the node is starting")]
     Starting,

@@ -5,7 +5,7 @@
 use crate::failures::Failures;
 use crate::{Shared, blocking};
 use parking_lot::Mutex;
-use quorate::storage::is_unreadable;
+use quorate::protocol::storage::is_unreadable;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;

@@ -45,7 +45,6 @@ mod access;
 mod calls;
 mod cluster;
 mod compact;
-mod compat;
 mod config;
 mod disk;
 mod disk_health;
@@ -87,8 +86,6 @@ mod waits;
 
 pub use access::Settings;
 pub use cluster::{ClusterSettings, Mode, recover_cluster};
-#[allow(deprecated)]
-pub use compat::decode_text;
 pub use config::{
     Acknowledge, Archive, Assembly, Config, ConfigError, DOCUMENTED, Data, Forward,
     ForwardProtocol, Intake, Listen, Sampling, ServerTls, Store, Telemetry, Tls,

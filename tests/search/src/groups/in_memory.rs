@@ -7,9 +7,10 @@ use super::member::check_space;
 use super::protocol::{Call, Failure, GroupStatus, Method, Query, Reply, Response};
 use super::state::{Command, State};
 use futures_util::future::join_all;
+use quorate::replica::{Reads, RoleName, StartError};
 use quorate::{
-    GroupId, Index, Node, Reads, Replica, RequestError, RoleName, SnapshotFormat, StartError,
-    StateMachine, Tuning, task, wire_by_serde,
+    GroupId, Index, Node, Replica, RequestError, SnapshotFormat, StateMachine, Tuning, task,
+    wire_by_serde,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -6,12 +6,11 @@ use super::state::{Command, Work};
 use super::store::{Answer, List, Switches};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use quorate::node::{DiskFull, MembershipStatus, RestoreError};
+use quorate::replica::{GroupSet, GroupSetError, NotReady, Outcome, Reads, RoleName, SessionId};
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::task;
-use quorate::{
-    DiskFull, GroupId, GroupSet, GroupSetError, MembershipStatus, Node, NodeId, NodeOptions,
-    NotReady, Outcome, Reads, RequestError, RestoreError, RoleName, SessionId,
-};
+use quorate::{GroupId, Node, NodeId, NodeOptions, RequestError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,6 +1,7 @@
 //! The simulation `raft-leases` has the durations of production, and the manual states the drift that they permit.
 
-use quorate::{NodeId, NodeOptions, Reads, Tuning};
+use quorate::replica::Reads;
+use quorate::{NodeId, NodeOptions, Tuning};
 use quorate_verify_raft::simulation::Ledger;
 use quorate_verify_raft::simulation::leases::{DRIFT_PERCENT, LEASE_TICKS, PROMISE_TICKS};
 use std::time::Duration;

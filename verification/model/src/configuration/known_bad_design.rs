@@ -18,9 +18,6 @@ pub struct KnownBadDesign<P> {
     pub breaks: &'static str,
 }
 
-/// The earlier name of [`KnownBadDesign`].
-pub type Specimen<P> = KnownBadDesign<P>;
-
 impl<P: Protocol> Configuration for KnownBadDesign<P> {
     fn title(&self) -> &str {
         self.protocol.name()

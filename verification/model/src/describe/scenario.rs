@@ -691,11 +691,6 @@ impl<M: Machine> Protocol for Scenario<M> {
             .join(" · ")
     }
 
-    // The deprecated name of `display_clients`, for existing callers.
-    fn glance_clients(&self, clients: &History<M>) -> String {
-        self.display_clients(clients)
-    }
-
     fn is_busy(&self, node: &Up<M>) -> bool {
         node.gate().waiting().len() >= self.promises_max
     }

@@ -332,13 +332,6 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 
     /// A one-line summary of a machine, for counterexamples and the explorer; by default its non-empty fields.
     fn display_machine(&self, machine: &Self::Machine) -> String {
-        #[allow(deprecated, reason = "existing protocols override the former name")]
-        self.glance(machine)
-    }
-
-    /// The former name of [`Protocol::display_machine`], whose default calls this method.
-    #[deprecated(since = "0.3.0", note = "renamed to `display_machine`")]
-    fn glance(&self, machine: &Self::Machine) -> String {
         fields(&format!("{machine:?}"))
     }
 
@@ -368,13 +361,6 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 
     /// A one-line summary of all clients, for the explorer; by default the non-empty fields.
     fn display_clients(&self, clients: &Self::Clients) -> String {
-        #[allow(deprecated, reason = "existing protocols override the former name")]
-        self.glance_clients(clients)
-    }
-
-    /// The former name of [`Protocol::display_clients`], whose default calls this method.
-    #[deprecated(since = "0.3.0", note = "renamed to `display_clients`")]
-    fn glance_clients(&self, clients: &Self::Clients) -> String {
         fields(&format!("{clients:?}"))
     }
 

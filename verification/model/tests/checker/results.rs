@@ -231,44 +231,6 @@ fn an_initial_state_out_of_bounds_is_an_error() {
 }
 
 #[test]
-fn overrides_of_the_deprecated_display_methods_are_called() {
-    /// A protocol written for release 0.2.
-    struct Released(Toy<Inert>);
-    impl Protocol for Released {
-        type Machine = Inert;
-        type Clients = ();
-        fn name(&self) -> &str {
-            "released"
-        }
-        fn nodes(&self) -> &[quorate_machine::NodeId] {
-            self.0.nodes()
-        }
-        fn config(&self, node: quorate_machine::NodeId) -> &Group {
-            self.0.config(node)
-        }
-        fn bounds(&self) -> &Bounds {
-            self.0.bounds()
-        }
-        fn clients(&self) {}
-        fn requests(&self, _: &State<Self>, _: &mut Vec<Request<Inert>>) {}
-        fn requested(&self, (): &mut (), _: &Request<Inert>) {}
-        fn output(&self, (): &mut (), _: quorate_machine::NodeId, (): &()) {}
-        fn properties(&self) -> Vec<Property<Self>> {
-            vec![]
-        }
-        fn glance(&self, _: &Inert) -> String {
-            "the machine".to_owned()
-        }
-        fn glance_clients(&self, (): &()) -> String {
-            "the clients".to_owned()
-        }
-    }
-    let protocol = Released(Toy::new(1));
-    assert_eq!(protocol.display_machine(&Inert), "the machine");
-    assert_eq!(protocol.display_clients(&()), "the clients");
-}
-
-#[test]
 fn progress_ends_with_the_final_figures() {
     let last = Arc::new(Mutex::new(None));
     let seen = Arc::clone(&last);

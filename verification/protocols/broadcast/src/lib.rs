@@ -371,22 +371,12 @@ impl Protocol for BroadcastModel {
         Vec::from_iter(are_sent.then_some("broadcasts"))
     }
 
-    // The deprecated name of `display_machine`, for existing callers.
-    fn glance(&self, member: &Broadcast<u8>) -> String {
-        self.display_machine(member)
-    }
-
     fn display_clients(&self, applications: &Applications) -> String {
         let each = self.nodes.iter().enumerate().map(|(slot, node)| {
             let (asked, told) = (applications.broadcast_count(slot), applications.told(slot));
             format!("{node}: {asked} sent, delivered {told:?}")
         });
         each.collect::<Vec<_>>().join(" · ")
-    }
-
-    // The deprecated name of `display_clients`, for existing callers.
-    fn glance_clients(&self, applications: &Applications) -> String {
-        self.display_clients(applications)
     }
 
     fn label(&self, request: &Request<Broadcast<u8>>) -> String {

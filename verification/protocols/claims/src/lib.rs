@@ -7,7 +7,6 @@
 
 pub mod attendance;
 mod clients;
-mod compat;
 mod counter;
 #[cfg(feature = "entry")]
 mod entry;
@@ -19,8 +18,6 @@ pub mod simulation;
 pub mod starvation;
 mod system;
 
-#[allow(deprecated)]
-pub use compat::lively;
 #[cfg(feature = "entry")]
 pub use entry::ENTRY;
 pub use scopes::{liveness_scenarios, scope};

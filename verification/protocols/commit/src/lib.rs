@@ -476,18 +476,8 @@ impl Protocol for CommitModel {
         )
     }
 
-    // `glance` is a deprecated alias of `display_machine`, kept for code that still calls it.
-    fn glance(&self, node: &Node) -> String {
-        self.display_machine(node)
-    }
-
     fn display_clients(&self, surroundings: &Surroundings) -> String {
         surroundings.display()
-    }
-
-    // `glance_clients` is a deprecated alias of `display_clients`, kept for code that still calls it.
-    fn glance_clients(&self, surroundings: &Surroundings) -> String {
-        self.display_clients(surroundings)
     }
 
     fn label(&self, request: &Request<Node>) -> String {

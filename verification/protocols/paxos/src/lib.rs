@@ -415,11 +415,6 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         )
     }
 
-    // The deprecated name of `display_machine`, for existing callers.
-    fn glance(&self, machine: &M) -> String {
-        self.display_machine(machine)
-    }
-
     fn display_clients(&self, clients: &Clients) -> String {
         let asked = clients
             .clients
@@ -441,11 +436,6 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
                 })
             });
         asked.collect::<Vec<_>>().join(" · ")
-    }
-
-    // The deprecated name of `display_clients`, for existing callers.
-    fn glance_clients(&self, clients: &Clients) -> String {
-        self.display_clients(clients)
     }
 
     /// Returns the liveness property: every request is eventually answered. Clients are assumed to retry, at another node

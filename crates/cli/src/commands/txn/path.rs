@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate::driver::Divergence;
+use quorate::protocol::driver::Divergence;
 use quorate_server::{Recording, TRANSACTIONS};
 use quorate_tool_support::{Failure, Outcome, print};
 use quorate_transactions::TransactionId;

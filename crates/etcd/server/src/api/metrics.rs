@@ -4,7 +4,7 @@ use crate::ids::member_id;
 use crate::metrics::Metrics;
 use crate::server::Server;
 use crate::{ETCD_VERSION, services};
-use quorate::storage::Durations;
+use quorate::protocol::storage::Durations;
 use quorate_etcd_core::pb::AlarmType;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};

@@ -12,7 +12,7 @@ use futures_util::{Stream, StreamExt, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use prost::Message;
-use quorate::transport::SmallCodec;
+use quorate::protocol::transport::SmallCodec;
 use std::task::Poll;
 use tonic::body::Body;
 use tonic::codec::{Codec, CompressionEncoding};

@@ -3,7 +3,7 @@
 use super::Reader;
 use crate::dispatcher::Dispatcher;
 use parking_lot::Mutex;
-use quorate::storage::Durations;
+use quorate::protocol::storage::Durations;
 use quorate_etcd_core::log::{Accounts, Summary};
 use quorate_etcd_core::{Change, Deadlines, Error, View, pb};
 use std::sync::Arc;

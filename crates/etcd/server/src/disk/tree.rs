@@ -9,7 +9,7 @@ use fjall::{
     PersistMode, Readable, Slice, Snapshot,
 };
 use parking_lot::Mutex;
-use quorate::storage::lsm::{self, Failure, keyspace_options};
+use quorate::protocol::storage::lsm::{self, Failure, keyspace_options};
 use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor, is_present};
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

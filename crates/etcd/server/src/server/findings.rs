@@ -1,7 +1,7 @@
 //! The member's findings. The metrics and `/readyz?verbose` have all of them, and the status has those that need an operator.
 
 use super::Server;
-use quorate::{Finding, Severity};
+use quorate::node::{Finding, Severity};
 
 impl Server {
     /// A learner has only the findings about its certificates.

@@ -6,7 +6,7 @@
 use super::Server;
 use crate::disk::Reader;
 use crate::errors::{Reply, stopped, unavailable};
-use quorate::storage::Claim;
+use quorate::protocol::storage::Claim;
 use quorate_etcd_core::log::Sweep;
 use quorate_etcd_core::log::command::Kind;
 use quorate_process::disk;

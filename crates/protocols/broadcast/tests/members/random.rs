@@ -80,9 +80,6 @@ fn check_compacted(node: &Node<Member>) {
         return;
     };
     let records = member.compact(node.config(), None);
-    #[allow(deprecated, reason = "the former name must give the same records")]
-    let former = member.restate(node.config(), None);
-    assert_eq!(former, records);
     for mut ledger in [Ledger::default(), node.durable_once_synced()] {
         for record in &records {
             Member::apply(&mut ledger, record);

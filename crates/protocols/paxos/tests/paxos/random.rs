@@ -128,9 +128,6 @@ proptest! {
                 fx = Effects::new();
             } else {
                 log.compact(&config, &node);
-                #[allow(deprecated, reason = "the former name must give the same records")]
-                let former = node.restate(&config, None);
-                prop_assert_eq!(former, node.compact(&config, None));
             }
             for durable in log.found() {
                 prop_assert_eq!(&durable, node.state());

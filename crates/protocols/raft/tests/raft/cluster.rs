@@ -144,9 +144,6 @@ impl ScriptedConsensus for RaftScript {
 /// give the same state as applying them after the existing records.
 fn check_compacted(raft: &Member, node: &Node<Member>) {
     let records = raft.compact(node.config(), None);
-    #[allow(deprecated, reason = "the former name must give the same records")]
-    let former = raft.restate(node.config(), None);
-    assert_eq!(former, records);
     let (mut all, mut alone) = (node.durable_once_synced(), Durable::default());
     for record in &records {
         Member::apply(&mut all, record);

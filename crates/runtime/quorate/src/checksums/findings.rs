@@ -1,7 +1,8 @@
 //! Which members differ from the others, according to the checksums seen so far.
 
 use super::Sums;
-use crate::{NodeId, majority};
+use crate::NodeId;
+use crate::protocol::majority;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The results of comparing the members' copies of some data, as one member knows them. A member stays in a list

@@ -10,7 +10,8 @@
 //! use their own timeouts.
 
 use super::{Inner, Node};
-use crate::{GroupError, GroupId, NodeId, NodeOptions};
+use crate::node::GroupError;
+use crate::{GroupId, NodeId, NodeOptions};
 use parking_lot::Mutex;
 use quorate_driver::Handle;
 use quorate_swim::{Changed, Command, Config, Status, Swim, Tuning};

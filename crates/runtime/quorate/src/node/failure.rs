@@ -75,7 +75,7 @@ impl Failure {
 
 impl Node {
     /// Calls `hook` if the disk fails, instead of ending the process with the status
-    /// [`EXIT_DISK_FAILED`](crate::storage::EXIT_DISK_FAILED). Call it before you start the first group.
+    /// [`EXIT_DISK_FAILED`](crate::protocol::storage::EXIT_DISK_FAILED). Call it before you start the first group.
     ///
     /// The node acknowledges nothing that depends on the failed write or on a later one. It stops all groups, closes its
     /// connections, and then calls `hook` once, on a thread of its own. [`Node::shutdown`] returns the same error. After

@@ -2,7 +2,8 @@
 
 use super::Node;
 use super::identity::{self, Acceptance};
-use crate::{Finding, Member, NodeId, NodeOptions, Severity};
+use crate::node::{Finding, Member, Severity};
+use crate::{NodeId, NodeOptions};
 use quorate_transport::tls::host;
 use quorate_transport::{Address, Joiner, Origin, PeerTls, Stage};
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ impl Node {
 
     /// Whether this node is not a founder of the cluster: it joined later, or is yet to be
     /// [added](crate::replica::AsLeader::change_members). It has no part in groups whose members do not change, and none in those
-    /// that [follow](crate::MembersListener) before it was added.
+    /// that [follow](crate::replica::MembersListener) before it was added.
     pub fn has_joined(&self) -> bool {
         let identity = self.0.transport.identity();
         identity.is_some_and(|own| match own.stage {

@@ -1,6 +1,7 @@
 //! Options for opening a node.
 
-use crate::{NodeError, NodeId};
+use crate::NodeId;
+use crate::node::NodeError;
 use quorate_transport::PeerTls;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

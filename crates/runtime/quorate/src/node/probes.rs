@@ -14,7 +14,8 @@
 
 use super::findings::Severity;
 use super::{Fitness, Inner, Node, ShortageReport};
-use crate::{Bytes, GroupId, Malformed, NoRoom, NodeId};
+use crate::node::NoRoom;
+use crate::{Bytes, GroupId, Malformed, NodeId};
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_raft::Members;

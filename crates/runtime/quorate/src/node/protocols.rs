@@ -7,7 +7,9 @@
 //! members with different protocols would then wait for each other without an error.
 
 use super::{GroupFile, Node, identity};
-use crate::{ConsensusError, GroupError, GroupId, StartError};
+use crate::GroupId;
+use crate::node::GroupError;
+use crate::replica::{ConsensusError, StartError};
 use quorate_machine::Piece;
 use quorate_storage::ReadError;
 use std::collections::BTreeMap;

@@ -7,7 +7,8 @@
 //! The file has a line `FIRST LAST` for each range of removed groups.
 
 use super::{Node, protocols};
-use crate::{GroupError, GroupId};
+use crate::GroupId;
+use crate::node::GroupError;
 use quorate_driver::StartError;
 use quorate_process::task;
 use quorate_storage::{OpenError, RecordLog};
@@ -194,7 +195,7 @@ impl Node {
     /// starts on this data directory again. Removing it a second time does no harm.
     ///
     /// This concerns one node. The other members continue without it, as if it had failed. A
-    /// [`GroupSet`](crate::GroupSet) removes its groups on all members.
+    /// [`GroupSet`](crate::replica::GroupSet) removes its groups on all members.
     ///
     /// # Errors
     ///

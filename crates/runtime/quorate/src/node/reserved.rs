@@ -1,4 +1,4 @@
-//! Ranges of group numbers that belong to a [`GroupSet`](crate::GroupSet), whose groups start after the node has connected.
+//! Ranges of group numbers that belong to a [`GroupSet`](crate::replica::GroupSet), whose groups start after the node has connected.
 //!
 //! A [restore](Node::restore) normally gives up the groups that have not started by then. For a reserved group it keeps the
 //! other members' records in the file `restore-GROUP` instead. They still cover all that the member has promised when the

@@ -1,14 +1,15 @@
 //! Stopping one group of a node, so that it can start again while the others run.
 
 use super::{Groups, HELPER_BITS, Node};
-use crate::{GroupError, GroupId};
+use crate::GroupId;
+use crate::node::GroupError;
 use quorate_process::task;
 
 impl Node {
     /// Stops `group` on this node if it runs, and keeps its data. The group can then be started again, as after the
     /// [failure of its store](crate::stored::StoreStatus::fault). Its old handles stay stopped.
     ///
-    /// A [`GroupSet`](crate::GroupSet) has [its own call](crate::GroupSet::restart). A replica whose members others
+    /// A [`GroupSet`](crate::replica::GroupSet) has [its own call](crate::replica::GroupSet::restart). A replica whose members others
     /// [follow](crate::Replica::follow_members_of) can only be restarted together with its node.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! A group whose outputs wait for the application.
 
-use crate::{GroupError, GroupId, Node};
+use crate::node::GroupError;
+use crate::{GroupId, Node};
 use quorate_driver::{Closed, DrivenMachine, Handle};
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};

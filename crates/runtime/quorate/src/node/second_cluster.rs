@@ -6,8 +6,9 @@
 
 use super::Node;
 use super::identity::ACCEPT_FILE;
+use crate::NodeId;
+use crate::node::{Finding, Severity};
 use crate::replica::NotReady;
-use crate::{Finding, NodeId, Severity};
 use quorate_process::{disk, task};
 use std::path::Path;
 use std::time::Duration;

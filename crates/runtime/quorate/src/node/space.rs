@@ -7,7 +7,9 @@
 //! behind, whose free space says nothing about the data that it has yet to store. But a write is refused only if some member is known
 //! to be short. Missing reports alone refuse nothing.
 
-use crate::{GroupId, MemoryFull, Node, NodeId, majority};
+use crate::node::MemoryFull;
+use crate::protocol::majority;
+use crate::{GroupId, Node, NodeId};
 use quorate_storage::{Claim, Options, Room, Shortage};
 use std::path::Path;
 

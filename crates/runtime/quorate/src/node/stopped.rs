@@ -3,10 +3,10 @@
 use super::recovery::fetched;
 use super::recovery::repair::{self, Own};
 use super::{GroupFile, copies, identity, protocols};
+use crate::protocol::{Effects, Machine};
 use crate::replica::versions::survives_new_group;
-use crate::{
-    Consensus, Effects, GroupId, Index, Machine, NodeId, SalvageError, StateMachine, Tuning, Wire,
-};
+use crate::replica::{Consensus, SalvageError};
+use crate::{GroupId, Index, NodeId, StateMachine, Tuning, Wire};
 use parking_lot::Mutex;
 use quorate_machine::Repair;
 use quorate_raft::{Output, Replicated};

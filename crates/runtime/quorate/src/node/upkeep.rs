@@ -4,7 +4,8 @@
 //! run are moved to the end of the log.
 
 use super::{Inner, Lifecycle, Node};
-use crate::{GroupId, Machine};
+use crate::GroupId;
+use crate::protocol::Machine;
 use quorate_driver::Handle;
 use quorate_process::task;
 use quorate_storage::Move;

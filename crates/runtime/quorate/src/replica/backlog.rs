@@ -4,7 +4,7 @@
 //! that is behind therefore keeps only about a second of work in its log. Other commands wait here, and leave when their
 //! callers give up. All commands use this one queue, so the tick of a timer cannot overtake the renewal of a lease.
 //!
-//! A queued command is also [pending](crate::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
+//! A queued command is also [pending](crate::protocol::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
 //!
 //! A follower forwards its commands at once, because the leader can order only the commands that it knows. The exception is a
 //! follower that is far behind while its callers give up: the leader does not slow down for it, so it delays them itself.

@@ -1,6 +1,7 @@
 //! A running consensus machine with its protocol erased, so that the rest of a replica is compiled once for all protocols.
 
-use crate::{Index, NodeId, RoleName, StateMachine, Term};
+use crate::replica::{RoleName, Term};
+use crate::{Index, NodeId, StateMachine};
 use quorate_driver::{Closed, Handle, TrySubmitError};
 use quorate_raft::{Command, Consensus, Payload, Raft, Replicated, Role, Snapshot};
 use std::any::Any;

@@ -1,8 +1,10 @@
 //! Errors of a replica, one enum per boundary.
 
 use super::NotInEffect;
-use crate::node::RAFT;
-use crate::{GroupError, Malformed, NodeId, NotReady, Rejected, Unreadable};
+use crate::node::{GroupError, RAFT};
+use crate::protocol::Rejected;
+use crate::replica::NotReady;
+use crate::{Malformed, NodeId, Unreadable};
 use quorate_raft::{ConfigError, Refusal};
 use std::path::PathBuf;
 
@@ -66,7 +68,7 @@ pub struct Unsupported {
 impl Unsupported {
     /// Adding and removing members.
     pub const MEMBERSHIP_CHANGES: &str = "membership changes";
-    /// [`Reads::Leased`](crate::Reads::Leased).
+    /// [`Reads::Leased`](crate::replica::Reads::Leased).
     pub const LEASES: &str = "lease reads";
     /// Leadership transfer.
     pub const HAND_OVER: &str = "leadership hand-over";
@@ -101,7 +103,7 @@ pub enum HandOverError {
 
 /// Why a request [to the leader](crate::replica::AsLeader) was not answered. The operator `?` converts it to a [`RequestError`].
 ///
-/// Within a [`ChangeError`](crate::ChangeError::Submit) or a [`HandOverError`], no variant proves that the request has no effect.
+/// Within a [`ChangeError`](crate::replica::ChangeError::Submit) or a [`HandOverError`], no variant proves that the request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// This member does not lead. The request had no effect and will have none.

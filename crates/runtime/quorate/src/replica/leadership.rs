@@ -10,7 +10,8 @@ pub(super) mod promises;
 
 use super::outputs::Leadership;
 use super::{Replica, SubmitError};
-use crate::{NodeId, RoleName, StateMachine, Term, Wire};
+use crate::replica::{RoleName, Term};
+use crate::{NodeId, StateMachine, Wire};
 use std::fmt;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -221,7 +222,8 @@ where
     ///   [`Node::resume_jobs`](crate::Node::resume_jobs).
     ///
     /// ```no_run
-    /// # use quorate::{Replica, StateMachine, Term};
+    /// # use quorate::{Replica, StateMachine};
+    /// # use quorate::replica::Term;
     /// # use std::time::Duration;
     /// # fn example<S: StateMachine<Command = u64, Query = ()>>(replica: Replica<S>) {
     /// # async fn send_reminders(_: Term) {}

@@ -7,9 +7,10 @@ pub(super) mod roster;
 mod steps;
 
 use super::{Relay, Replica, SubmitError, Unsupported};
-use crate::{
-    Bytes, GroupId, Index, MembershipStatus, NodeId, RoleName, StateMachine, View, Wire, majority,
-};
+use crate::node::MembershipStatus;
+use crate::protocol::{View, majority};
+use crate::replica::RoleName;
+use crate::{Bytes, GroupId, Index, NodeId, StateMachine, Wire};
 use quorate_raft::{Command, Members};
 use quorate_transport::{Joiner, Roster, RosterEntry};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,7 +73,7 @@ pub enum ChangeError {
         "a new member does not answer, and the change was given up. Start the new one again, with --join"
     )]
     GivenUp,
-    /// The replica of a group in a [`GroupSet`](crate::GroupSet) has stopped on this member, or cannot be started. So this
+    /// The replica of a group in a [`GroupSet`](crate::replica::GroupSet) has stopped on this member, or cannot be started. So this
     /// member cannot see whether that group has changed. A change that has begun continues on the other members.
     #[error(
         "group {} has failed on this member, so the change cannot be completed here. Repeat it at another leader, or after a \

@@ -22,11 +22,10 @@ pub(super) use store::{KeptStore, ObservedStore, StoreFacts, Transfers};
 use super::Changes;
 use super::outputs::News;
 use super::requests::sessions::Sessions;
-use crate::node::{FINISH_TIMEOUT, PeerTls};
-use crate::{
-    GroupId, Index, NoRoom, NodeId, NotReady, Outcome, Pending, RequestError, SessionId,
-    StateMachine, Wire,
-};
+use crate::node::{FINISH_TIMEOUT, NoRoom, PeerTls};
+use crate::protocol::Pending;
+use crate::replica::{NotReady, Outcome, SessionId};
+use crate::{GroupId, Index, NodeId, RequestError, StateMachine, Wire};
 use follow::Follower;
 use quorate_process::task::Tasks;
 use quorate_transport::ObserverClient;
@@ -299,7 +298,7 @@ impl<S: StateMachine> Observer<S> {
     }
 
     /// The changes that the observer applies from now on, in the order of the log. When it installs a snapshot, the
-    /// stream has [`Lagged`](crate::Lagged) in place of the changes.
+    /// stream has [`Lagged`](crate::replica::Lagged) in place of the changes.
     pub fn subscribe(&self) -> Changes<S> {
         let changes = self.0.changes.upgrade();
         // The stream of an observer that has stopped ends at once.

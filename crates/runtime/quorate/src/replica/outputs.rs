@@ -6,6 +6,7 @@
 mod pacing;
 
 use crate::pending::Full;
+use crate::protocol::Pending;
 use crate::replica::backlog::Backlog;
 use crate::replica::engine::Engine;
 use crate::replica::integrity::store_lags::StoreLags;
@@ -13,8 +14,8 @@ use crate::replica::members::Known;
 use crate::replica::requests::batches::{BatchSubscribers, ChangeBatches};
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::spans::{Election, Writes};
-use crate::replica::{Lagged, SubmitError, Tuning};
-use crate::{GroupId, Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
+use crate::replica::{Lagged, Outcome, RoleName, SessionId, SubmitError, Term, Tuning};
+use crate::{GroupId, Index, NodeId, StateMachine};
 use pacing::Pacing;
 use parking_lot::Mutex;
 use quorate_driver::TrySubmitError;

@@ -1,10 +1,10 @@
 //! Whether a member can serve, and if not, why.
 
+use crate::node::{Finding, FoundingError, MembershipStatus, Severity};
+use crate::protocol::majority;
 use crate::replica::snapshots::read_back::Readability;
 use crate::replica::{Replica, SubmitError, TooOld};
-use crate::{
-    Finding, FoundingError, Index, MembershipStatus, NodeId, Severity, StateMachine, Wire, majority,
-};
+use crate::{Index, NodeId, StateMachine, Wire};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

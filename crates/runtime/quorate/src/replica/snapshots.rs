@@ -14,7 +14,8 @@
 pub(crate) mod read_back;
 
 use super::engine::{EngineHandle, MachineView};
-use crate::{Bytes, GroupId, MembershipStatus, Node, StateMachine};
+use crate::node::MembershipStatus;
+use crate::{Bytes, GroupId, Node, StateMachine};
 use quorate_driver::Closed;
 use quorate_process::task;
 use quorate_raft::{Command, Position, Snapshot, StateCopy};

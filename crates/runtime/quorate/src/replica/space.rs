@@ -1,8 +1,8 @@
 //! The check that a group has room for a client's write.
 
-use crate::node::Select;
+use crate::node::{DiskFull, NoRoom, Select};
 use crate::stored::{Store, StoredReplica};
-use crate::{DiskFull, NoRoom, Replica, StateMachine};
+use crate::{Replica, StateMachine};
 
 impl<S: StateMachine> Replica<S> {
     /// Checks that the leader and a majority of the voters have disk space and memory. Call it before you accept a command

@@ -23,10 +23,12 @@ pub(crate) use read::{ReadProgress, ReadSpan};
 
 use super::SubmitError;
 use super::members::Known;
+use crate::protocol::Event;
+use crate::replica::{Consensus, RoleName, Term};
 use crate::spans::{
     CANCELLED, Fallible, Followed, Following, TraceContext, begin, child_span, fail, root_span,
 };
-use crate::{Consensus, Event, GroupId, Index, NodeId, RoleName, StateMachine, Term};
+use crate::{GroupId, Index, NodeId, StateMachine};
 use quorate_raft::{Payload, Request};
 use quorate_replicated::EntryProgress;
 use std::collections::BTreeMap;

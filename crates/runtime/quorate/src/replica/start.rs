@@ -16,7 +16,9 @@ use super::versions::{self, Versions};
 use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
 use crate::checksums::Checksums;
 use crate::node::{FINISH_TIMEOUT, RAFT, record_check};
-use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
+use crate::protocol::Machine;
+use crate::replica::Consensus;
+use crate::{GroupId, Node, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, Filter, Handle};
 use quorate_raft::{Config, Output, Raft};
@@ -53,7 +55,7 @@ where
     ///
     /// `genesis` is the state before the first command, the same on every member. Reads the group's whole
     /// log, so it may block for a while; must be called within a tokio runtime, and before
-    /// [`Node::connect`]. A [`GroupSet`](crate::GroupSet) creates and removes groups while the node runs.
+    /// [`Node::connect`]. A [`GroupSet`](crate::replica::GroupSet) creates and removes groups while the node runs.
     ///
     /// A group that is new after the cluster's members have changed refuses requests as busy until it has the present
     /// voters. For that, all of them must run it, and so must a majority of the founders.

@@ -75,11 +75,12 @@ pub use store::{Batch, Checksum, Damaged, Encoded, NoteChange, Store, StoreError
 pub(crate) use worker::panic_text;
 
 use super::AsLeader;
-use crate::testing::Group;
-use crate::{
-    ChangeError, Comparison, Finding, Index, LeadershipEvents, MembersChange, Node, NodeId,
-    NotReady, Replica, RequestError, Severity, Status, SubmitError, Term,
+use crate::node::{Finding, Severity};
+use crate::replica::{
+    ChangeError, Comparison, LeadershipEvents, MembersChange, NotReady, Status, SubmitError, Term,
 };
+use crate::testing::Group;
+use crate::{Index, Node, NodeId, Replica, RequestError};
 use copy::LocalCopy;
 use serve::ObserverQuestion;
 use std::error::Error;

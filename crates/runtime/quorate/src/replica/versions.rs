@@ -15,10 +15,9 @@ pub(super) use in_memory::{admit_record, filter};
 
 use super::members::Known;
 use super::outputs::Leadership;
-use crate::node::GroupFile;
-use crate::{
-    Bytes, Finding, GroupId, Malformed, Node, NodeId, RequestError, RoleName, Severity, StartError,
-};
+use crate::node::{Finding, GroupFile, Severity};
+use crate::replica::{RoleName, StartError};
+use crate::{Bytes, GroupId, Malformed, Node, NodeId, RequestError};
 use prost::Message;
 use quorate_process::disk;
 use quorate_process::task::{self, Boxed};

@@ -9,8 +9,8 @@ use std::hash::{Hash, Hasher};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
-/// The answers that clients of a [`ReplicaScenario`](crate::ReplicaScenario) were given so far, and the state that a
-/// query would see: the input of [`always_of_answers`](crate::ReplicaScenario::always_of_answers).
+/// The answers that clients of a [`ReplicaScenario`](crate::checking::ReplicaScenario) were given so far, and the state that a
+/// query would see: the input of [`always_of_answers`](crate::checking::ReplicaScenario::always_of_answers).
 pub struct Answers<'a, S: StateMachine> {
     told: &'a Told<S>,
     scripts: &'a [Vec<S::Command>],
@@ -19,7 +19,7 @@ pub struct Answers<'a, S: StateMachine> {
 /// An answer to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Answer<'a, S: StateMachine> {
-    /// The client, numbered from 0 in the order of [`ReplicaScenario::client`](crate::ReplicaScenario::client).
+    /// The client, numbered from 0 in the order of [`ReplicaScenario::client`](crate::checking::ReplicaScenario::client).
     pub client: usize,
     /// The place of the command among those of the client, from 0.
     pub number: usize,

@@ -14,10 +14,11 @@
 //! search. It stands for every schedule of snapshots, because each one is shown to make no difference.
 
 use super::upgrade::OldProgram;
+use crate::replica::SessionId;
 use crate::replica::snapshots::read_back::{load, save};
 use crate::replica::stored::panic_text;
 use crate::replica::versions::survives_new_group;
-use crate::{Index, SessionId, StateMachine, Unreadable, Wire};
+use crate::{Index, StateMachine, Unreadable, Wire};
 use quorate_raft::{Output, Payload, Replicated};
 use quorate_replicated::versions::{FIRST, migrations};
 use quorate_wire::read_back::{encode_command, guard};

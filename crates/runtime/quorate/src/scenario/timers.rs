@@ -1,7 +1,8 @@
 //! The ticks of [`Timers`] in a scenario. They are the commands of one more client, which waits for no answer.
 
 use super::{Callers, FIRST_SESSION, ReplicaScenario};
-use crate::{NodeId, SessionId, StateMachine, Tick, Timers};
+use crate::replica::SessionId;
+use crate::{NodeId, StateMachine, Tick, Timers};
 use quorate_model::{Property, Request, State};
 use quorate_raft::{Command, Payload, Raft};
 use std::sync::Arc;

@@ -1,7 +1,9 @@
 //! The error of a test cluster.
 
 use super::StartFailure;
-use crate::{ChangeError, GroupId, Index, NodeError, NodeId, NotReady, RestoreError};
+use crate::node::{NodeError, RestoreError};
+use crate::replica::{ChangeError, NotReady};
+use crate::{GroupId, Index, NodeId};
 use quorate_storage::StorageError;
 use std::io;
 use std::time::Duration;

@@ -1,10 +1,9 @@
 //! The operations of a test cluster that concern one replicated group: finding its leader, and changing its members.
 
 use super::{Cluster, ClusterError, StateHandle};
-use crate::{
-    ChangeError, MembersChange, NodeId, NotReady, Replica, RoleName, StateMachine, Status, Wire,
-    majority,
-};
+use crate::protocol::majority;
+use crate::replica::{ChangeError, MembersChange, NotReady, RoleName, Status};
+use crate::{NodeId, Replica, StateMachine, Wire};
 use std::time::Duration;
 
 /// One member's replica of a group, as far as a [`Cluster`] needs it.
@@ -116,7 +115,7 @@ impl<T: Send + 'static> Cluster<T> {
         self.wait_for("a majority follows a leader", find).await
     }
 
-    /// [`Cluster::leader`] for a replica that `find` looks up, such as one of a [`GroupSet`](crate::GroupSet). A member for
+    /// [`Cluster::leader`] for a replica that `find` looks up, such as one of a [`GroupSet`](crate::replica::GroupSet). A member for
     /// which it returns `None` counts as down.
     ///
     /// # Errors

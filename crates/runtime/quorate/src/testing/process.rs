@@ -2,7 +2,8 @@
 
 use super::host::{Host, is_simulated};
 use super::{ClusterError, Cuts, Service, StartFn, files};
-use crate::{Network, Node, NodeId, NodeOptions};
+use crate::node::Network;
+use crate::{Node, NodeId, NodeOptions};
 use quorate_process::task::Boxed;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};

@@ -1,7 +1,8 @@
 //! A test cluster whose members run one of two programs, for the test of a rolling upgrade.
 
 use super::{Cluster, ClusterError, ClusterOptions, Group, StartFailure, StateHandle};
-use crate::{ChangeError, MembersChange, Node, NodeId, NotReady, Status};
+use crate::replica::{ChangeError, MembersChange, NotReady, Status};
+use crate::{Node, NodeId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::Path;

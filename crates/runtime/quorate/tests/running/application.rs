@@ -6,13 +6,15 @@ mod sizes;
 mod slow;
 
 use super::GROUP;
-use quorate::driver::{DrivenMachine, event_logs, replay};
-use quorate::raft::Raft;
-use quorate::storage::OpenError;
+use quorate::node::NodeError;
+use quorate::protocol::driver::{DrivenMachine, event_logs, replay};
+use quorate::protocol::raft::Raft;
+use quorate::protocol::storage::OpenError;
+use quorate::replica::{Consensus, Reads, RoleName, Term};
 use quorate::task::SpawnBoxed;
 use quorate::{
-    Bytes, BytesMut, Consensus, Index, Malformed, Node, NodeError, NodeId, NodeOptions, Reads,
-    Replica, RoleName, SnapshotFormat, StateMachine, Term, Tuning, Wire,
+    Bytes, BytesMut, Index, Malformed, Node, NodeId, NodeOptions, Replica, SnapshotFormat,
+    StateMachine, Tuning, Wire,
 };
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;

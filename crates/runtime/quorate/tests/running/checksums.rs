@@ -1,9 +1,10 @@
 //! Members compare the states of an application's own state machine, on each consensus protocol.
 
 use super::{GROUP, Sum, open, peers, tuning};
-use quorate::driver::DrivenMachine;
-use quorate::raft::Raft;
-use quorate::{Comparison, Consensus, NodeId, Reads, Replica};
+use quorate::protocol::driver::DrivenMachine;
+use quorate::protocol::raft::Raft;
+use quorate::replica::{Comparison, Consensus, Reads};
+use quorate::{NodeId, Replica};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;

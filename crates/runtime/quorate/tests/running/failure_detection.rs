@@ -1,9 +1,10 @@
 //! The failure detector in a cluster with members that do not run SWIM.
 
 use crate::{NODES, open, peers};
+use quorate::node::PeerState;
+use quorate::protocol::transport::PROTOCOL_VERSIONS;
 use quorate::task;
-use quorate::transport::PROTOCOL_VERSIONS;
-use quorate::{GroupId, Node, NodeId, PeerState};
+use quorate::{GroupId, Node, NodeId};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
 use std::time::Duration;

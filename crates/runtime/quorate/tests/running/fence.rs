@@ -1,7 +1,7 @@
 //! The peers of a member that returns without its records are told to discard what they have from it.
 
 use crate::{GROUP, NODES, open, peers};
-use quorate::machine::{Effects, Event, Machine};
+use quorate::protocol::machine::{Effects, Event, Machine};
 use quorate::{Node, NodeId};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;

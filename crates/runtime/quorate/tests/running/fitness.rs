@@ -1,8 +1,10 @@
 //! Embedded replicas hand over when their member is unfit, without any call of the program, and agree on whether they have room.
 
 use crate::{GROUP, NODES, Sum};
+use quorate::node::NoRoom;
+use quorate::replica::{Reads, RoleName};
 use quorate::testing::Cluster;
-use quorate::{GroupId, NoRoom, Node, NodeId, Reads, Replica, RoleName, Tuning};
+use quorate::{GroupId, Node, NodeId, Replica, Tuning};
 use quorate_lockstep::Host;
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_macros::simulated;

@@ -1,10 +1,9 @@
 //! Replicas that follow the members of another replica on the same nodes.
 
 use crate::Sum;
-use quorate::{
-    ChangeError, GroupId, MembersChange, Network, Node, NodeId, NodeOptions, Replica, RoleName,
-    Tuning,
-};
+use quorate::node::Network;
+use quorate::replica::{ChangeError, MembersChange, RoleName};
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
 use std::collections::BTreeMap;

@@ -1,9 +1,9 @@
 //! Which data directories belong to a cluster: three nodes on loopback.
 
 use crate::Sum;
-use quorate::{
-    FoundingError, GroupId, MembershipStatus, Node, NodeId, NodeOptions, Outcome, Replica, Tuning,
-};
+use quorate::node::{FoundingError, MembershipStatus};
+use quorate::replica::Outcome;
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
 use std::collections::BTreeMap;

@@ -1,11 +1,10 @@
 //! Groups that are created and removed while the cluster runs.
 
 use crate::Sum;
+use quorate::node::RemoveError;
+use quorate::replica::{GroupSet, GroupSetError, Reads, StartError};
 use quorate::testing::Cluster;
-use quorate::{
-    GroupId, GroupSet, GroupSetError, Node, NodeId, NodeOptions, Reads, RemoveError, Replica,
-    RequestError, StartError, Tuning,
-};
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, RequestError, Tuning};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
 use quorate_zab::Zab;
@@ -314,7 +313,7 @@ async fn a_late_group_takes_no_request_until_it_has_the_present_voters() {
         Replica::start_on::<Zab<Sum>>(node, GroupId(3), tuning, Reads::Confirmed, Sum::ZERO);
     assert!(matches!(
         fixed,
-        Err(quorate::ConsensusError::Unsupported(_))
+        Err(quorate::replica::ConsensusError::Unsupported(_))
     ));
 
     let others = [IDS[1], IDS[2]].map(|id| start(cluster.node(id), 2).unwrap());

@@ -1,8 +1,8 @@
 //! A state machine that does not say how long its commands are: a member that was away is brought up all the same.
 
+use quorate::replica::{SessionId, WriteError};
 use quorate::{
-    Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, SessionId,
-    StateMachine, Tuning, WriteError,
+    Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, StateMachine, Tuning,
 };
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;

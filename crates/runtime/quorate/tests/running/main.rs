@@ -37,10 +37,9 @@ mod versions;
 #[allow(unreachable_pub)]
 mod register;
 
-use quorate::{
-    GroupError, GroupId, Node, NodeError, NodeId, NodeOptions, Outcome, Replica, RoleName, Running,
-    SubmitError, Tuning,
-};
+use quorate::node::{GroupError, NodeError, Running};
+use quorate::replica::{Outcome, RoleName, SubmitError};
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
 use register::{Command, Config, Output, Register};

@@ -4,7 +4,7 @@
 #[allow(unreachable_pub)]
 mod model;
 
-use quorate::{Checks, Options, Settings, Verdict, check};
+use quorate::checking::{Checks, Options, Settings, Verdict, check};
 
 const LOST: &str = "a later primary has every acknowledged write";
 

@@ -1,13 +1,15 @@
 //! An application's own state machine on each consensus protocol, through `Replica::start_on`.
 
 use super::{GROUP, Sum, tuning};
-use quorate::driver::DrivenMachine;
-use quorate::raft::Raft;
-use quorate::storage::OpenError;
-use quorate::{
-    ChangeError, Consensus, ConsensusError, GroupId, HandOverError, MembersChange, Node, NodeError,
-    NodeId, NodeOptions, Reads, Replica, RequestError, RoleName, SalvageError, Unsupported,
+use quorate::node::NodeError;
+use quorate::protocol::driver::DrivenMachine;
+use quorate::protocol::raft::Raft;
+use quorate::protocol::storage::OpenError;
+use quorate::replica::{
+    ChangeError, Consensus, ConsensusError, HandOverError, MembersChange, Reads, RoleName,
+    SalvageError, Unsupported,
 };
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, RequestError};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;

@@ -1,10 +1,11 @@
 //! Three members on loopback that take commands and queries, whichever of them leads.
 
-use quorate::storage::{Disk, OpenError, Options, RecordLog};
+use quorate::node::{MembershipStatus, NodeError};
+use quorate::protocol::storage::{Disk, OpenError, Options, RecordLog};
+use quorate::replica::{NotReady, Outcome, RoleName, Status};
 use quorate::task::SpawnBoxed;
 use quorate::{
-    GroupId, Index, MembershipStatus, Node, NodeError, NodeId, NodeOptions, NotReady, Outcome,
-    Replica, RequestError, RoleName, StateMachine, Status, Tuning,
+    GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, StateMachine, Tuning,
 };
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;

@@ -1,8 +1,9 @@
 //! Many idle groups: they send nothing, still survive every fault, and their leaders are spread over the members.
 
 use crate::Sum;
+use quorate::replica::{Reads, RoleName};
 use quorate::testing::Cluster;
-use quorate::{GroupId, NodeId, Reads, Replica, RoleName, Tuning};
+use quorate::{GroupId, NodeId, Replica, Tuning};
 use quorate_test_macros::simulated;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;

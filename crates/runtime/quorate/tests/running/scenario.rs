@@ -1,7 +1,8 @@
 //! Broken state machines in a `ReplicaScenario`: what their authors read.
 
-use quorate::model::{Replay, replay};
-use quorate::{Counterexample, Index, Options, ReplicaScenario, Report, StateMachine, check};
+use quorate::checking::model::{Replay, replay};
+use quorate::checking::{Counterexample, Options, ReplicaScenario, Report, check};
+use quorate::{Index, StateMachine};
 
 /// The apples in a shop. Orders have numbers, and this shop forgets them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -146,8 +147,9 @@ fn answers_are_no_part_of_the_state_unless_a_property_reads_them() {
             .client(["Ada"])
             .client(["Alan"])
     };
-    let clients =
-        |scenario: ReplicaScenario<Seat>| format!("{:?}", quorate::Protocol::clients(&scenario));
+    let clients = |scenario: ReplicaScenario<Seat>| {
+        format!("{:?}", quorate::checking::Protocol::clients(&scenario))
+    };
     assert!(clients(plain()).contains("told: None"));
     let reads = plain().always_of_answers("anything", |_| true);
     assert!(clients(reads).contains("told: Some"));
@@ -157,12 +159,16 @@ fn answers_are_no_part_of_the_state_unless_a_property_reads_them() {
 fn the_bounds_say_whether_commands_were_encoded() {
     let unencoded = ("commands passed through an encoding", 0);
     assert!(
-        quorate::Protocol::bounds(&order_again())
+        quorate::checking::Protocol::bounds(&order_again())
             .own
             .contains(&unencoded)
     );
     let encoded = ReplicaScenario::new("a sum", crate::Sum::ZERO).client([1]);
-    assert!(!quorate::Protocol::bounds(&encoded).own.contains(&unencoded));
+    assert!(
+        !quorate::checking::Protocol::bounds(&encoded)
+            .own
+            .contains(&unencoded)
+    );
 }
 
 #[test]
@@ -177,25 +183,25 @@ fn client_can_be_named_by_its_path_for_commands_without_an_encoding() {
     let by_path = with_clients(new(), vec![vec!["Ada"], vec!["Alan"]]);
     let by_method = new().client(["Ada"]).client(["Alan"]);
     assert_eq!(
-        quorate::Protocol::bounds(&by_path).own,
-        quorate::Protocol::bounds(&by_method).own
+        quorate::checking::Protocol::bounds(&by_path).own,
+        quorate::checking::Protocol::bounds(&by_method).own
     );
 }
 
 #[test]
 fn members_that_never_crash_do_not_crash_in_a_search() {
     let recovers = |stable: &[u32]| {
-        let bounds = quorate::Bounds {
+        let bounds = quorate::checking::Bounds {
             crashes: 1,
             in_flight: 1,
             unsynced: 1,
-            ..quorate::Bounds::default()
+            ..quorate::checking::Bounds::default()
         };
         let idle = ReplicaScenario::new("an idle shop", Shop { apples: 0 });
         let stable = stable.iter().copied().map(quorate::NodeId);
         let idle = idle.terms(1).bounds(bounds).never_crashing(stable);
         let report = check(idle, Options::default()).unwrap();
-        let example = report.property(quorate::model::RECOVERS);
+        let example = report.property(quorate::checking::model::RECOVERS);
         let trace = example.and_then(|one| one.trace.clone());
         trace.map(|trace| trace.steps[0].headline())
     };

@@ -18,9 +18,10 @@ mod verbs;
 pub(crate) mod inventory;
 
 use inventory::{Command, Goods, Inventory, Response};
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
+use quorate::replica::Reads;
 use quorate::testing::{Cluster, StartFailure};
-use quorate::{GroupId, Node, NodeId, Reads, Replica, Tuning};
+use quorate::{GroupId, Node, NodeId, Replica, Tuning};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_zab::Zab;
 
@@ -35,7 +36,7 @@ pub(crate) const ZAB: Protocol = start::<Zab<Inventory>>;
 
 fn start<M>(node: &Node) -> Result<Shop, StartFailure>
 where
-    M: quorate::Consensus<Inventory> + quorate::driver::DrivenMachine,
+    M: quorate::replica::Consensus<Inventory> + quorate::protocol::driver::DrivenMachine,
 {
     let (tuning, genesis) = (Tuning::default(), Inventory::default());
     let shop = Replica::start_on::<M>(node, GROUP, tuning, Reads::Confirmed, genesis);

@@ -23,7 +23,7 @@ mod space;
 mod starting;
 
 use list::{Controls, List};
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
 use quorate::stored::{Ordered, StoreOptions, StoreStartError, StoredReplica};
 use quorate::testing::Cluster;
 use quorate::{GroupId, Node, NodeId};

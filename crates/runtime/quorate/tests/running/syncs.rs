@@ -3,12 +3,10 @@
 mod held;
 
 use crate::{GROUP, Sum};
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
+use quorate::replica::{ConsensusError, Outcome, Reads, SessionId};
 use quorate::testing::Cluster;
-use quorate::{
-    Bytes, ConsensusError, GroupId, Index, Node, NodeId, Outcome, Reads, Replica, RequestError,
-    SessionId, Tuning,
-};
+use quorate::{Bytes, GroupId, Index, Node, NodeId, Replica, RequestError, Tuning};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_process::task;
 use quorate_zab::Zab;

@@ -16,9 +16,9 @@ mod two_leaders;
 mod value;
 
 use parking_lot::Mutex;
-use quorate::replica::ObserverAccess;
+use quorate::replica::{Observer, ObserverAccess};
 use quorate::testing::{Cluster, ClusterOptions, simulate};
-use quorate::{GroupId, Index, NodeId, Observer, Replica, RequestError, SnapshotFormat};
+use quorate::{GroupId, Index, NodeId, Replica, RequestError, SnapshotFormat};
 use quorate::{StateMachine, Tuning, wire_by_cbor};
 use quorate_process::task::{self, SpawnBoxed};
 use quorate_test_macros::uses_simulation;

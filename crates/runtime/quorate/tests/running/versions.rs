@@ -15,15 +15,14 @@ mod stopped;
 mod too_old;
 
 use on_disk::OnDisk;
-use quorate::driver::DrivenMachine;
-use quorate::raft::Raft;
-use quorate::replica::{ChangeError, Comparison, Consensus, MembersChange, ObserverAccess, Status};
+use quorate::protocol::driver::DrivenMachine;
+use quorate::protocol::raft::Raft;
+use quorate::replica::{
+    ChangeError, Comparison, Consensus, MembersChange, NotReady, ObserverAccess, Reads, Status,
+};
 use quorate::stored::{Ordered, StoreError, StoreOptions, StoredReplica};
 use quorate::testing::{ClusterOptions, Group, Program, StartFailure, StateHandle};
-use quorate::{
-    GroupId, Index, Node, NodeId, NotReady, Reads, Replica, RequestError, StateMachine, Tuning,
-    Wire,
-};
+use quorate::{GroupId, Index, Node, NodeId, Replica, RequestError, StateMachine, Tuning, Wire};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_zab::Zab;
 use std::path::Path;

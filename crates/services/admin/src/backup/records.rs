@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
-use quorate::replicated::versions::FIRST;
+use quorate::protocol::replicated::versions::FIRST;
 use quorate_client::{Backup, Channel, ClientError, Members, describe, silence};
 use tokio::time::{Instant, timeout};
 use tonic::Streaming;

@@ -4,8 +4,9 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use quorate::GroupId;
 use quorate::node::StoppedMember;
-use quorate::{GroupId, SalvageError};
+use quorate::replica::SalvageError;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::backup::{SnapshotError, SnapshotWriter, Summary, write_map};
 use quorate_kv::client::Snapshot;

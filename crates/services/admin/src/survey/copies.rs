@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use quorate::{Comparison, NodeId, Severity, Unsupported};
+use quorate::NodeId;
+use quorate::node::Severity;
+use quorate::replica::{Comparison, Unsupported};
 use quorate_client::{Backup, DataStatus, StatusDetails};
 
 use super::{MemberStatus, Survey};

@@ -5,7 +5,7 @@ use quorate_process::task::SpawnBoxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate::Severity;
+use quorate::node::Severity;
 use quorate_client::{ClientError, Members};
 use quorate_kv::backup::RESTORE_UNKNOWN;
 use tokio::task::JoinSet;
@@ -172,7 +172,9 @@ impl Survey {
     /// The size of a majority of the voters of `leader`.
     pub(super) fn needed_by(&self, leader: u32) -> usize {
         let voters = self.voters_of(leader);
-        voters.map_or(self.needed(), |voters| quorate::majority(voters.len()))
+        voters.map_or(self.needed(), |voters| {
+            quorate::protocol::majority(voters.len())
+        })
     }
 
     fn answered(&self, id: u32) -> Option<&MemberStatus> {

@@ -1,6 +1,6 @@
 //! The findings that the members report about themselves, and their effect on the verdict.
 
-use quorate::Severity;
+use quorate::node::Severity;
 use quorate_client::FindingStatus;
 
 use super::{MemberStatus, Survey};

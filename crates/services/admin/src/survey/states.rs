@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::PeerState;
+use quorate::node::PeerState;
 
 use super::Survey;
 

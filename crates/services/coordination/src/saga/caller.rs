@@ -35,10 +35,6 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The limit on the attempts that was the default up to release 0.7.
-    #[deprecated(note = "these attempts last only 25 seconds: use `saga::NO_ATTEMPT_LIMIT`")]
-    pub const ATTEMPTS: u32 = 8;
-
     /// A caller that may call every participant. `attempts` is its [`Participants::attempts`], usually
     /// [`NO_ATTEMPT_LIMIT`](super::NO_ATTEMPT_LIMIT). `timeout` limits each HTTP request, and `tls` is for `https://` URLs.
     pub fn new(attempts: u32, timeout: Duration, tls: Option<Tls>) -> Self {

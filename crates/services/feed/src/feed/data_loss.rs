@@ -4,8 +4,10 @@
 //! member itself therefore proves a loss. The member must stop, or it would give their numbers to new messages.
 
 use super::Member;
-use quorate::driver::Handle;
-use quorate::{DataLoss, GroupId, Node, views};
+use quorate::node::DataLoss;
+use quorate::protocol::driver::Handle;
+use quorate::protocol::views;
+use quorate::{GroupId, Node};
 
 /// Stops `node` when a message of `group` proves a loss. Call it before the node connects.
 pub(super) fn watch(node: &Node, group: GroupId, handle: &Handle<Member>) {

@@ -1,6 +1,7 @@
 //! What a client reports when its deadline cuts an attempt off.
 
-use quorate::{serve_clients, task};
+use quorate::node::serve_clients;
+use quorate::task;
 use quorate_feed::proto::feed_server::{Feed, FeedServer};
 use quorate_feed::{Client, ClientOptions, proto};
 use quorate_test_macros::simulated;

@@ -7,8 +7,9 @@ mod reader;
 mod saved_clock;
 
 use bytes::Bytes;
+use quorate::node::serve_clients;
 use quorate::task;
-use quorate::{GroupId, Node, NodeId, NodeOptions, serve_clients};
+use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_feed::proto::PublishRequest;
 use quorate_feed::proto::feed_client::FeedClient;
 use quorate_feed::{

@@ -1,8 +1,9 @@
 //! A start refuses a saved clock that counts lost messages of the member itself, and no other clock.
 
 use bytes::Bytes;
+use quorate::node::Network;
 use quorate::testing::{Cluster, simulate};
-use quorate::{Network, Node, NodeId, NodeOptions};
+use quorate::{Node, NodeId, NodeOptions};
 use quorate_feed::{Clock, Feed, Options, Reader, StartError};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::uses_simulation;

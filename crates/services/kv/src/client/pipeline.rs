@@ -21,7 +21,7 @@ use crate::{MESSAGE_BYTES_MAX, PIPELINE};
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
-use quorate::transport::SmallCodec;
+use quorate::protocol::transport::SmallCodec;
 use quorate_client::{Channel, cluster_id, describe, elsewhere};
 use quorate_process::task::SpawnBoxed;
 use std::collections::BTreeMap;

@@ -11,8 +11,9 @@ use crate::waiters::Waiter;
 use crate::wire::claim_id;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate::Replica;
+use quorate::replica::{RoleName, SubmitError, Term};
 use quorate::spans::{back_off, during, wait_span};
-use quorate::{Replica, RoleName, SubmitError, Term};
 use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
 };

@@ -5,9 +5,10 @@ use crate::backup::{HALF_RESTORED, RESTORE_UNKNOWN, is_half_restored};
 use crate::proto;
 use crate::spaces::in_minority;
 use crate::state::Map;
+use quorate::NodeId;
 use quorate::node::{Address, Incarnation, Joiner};
-use quorate::transport::Origin;
-use quorate::{ChangeError, MembersChange, NodeId};
+use quorate::protocol::transport::Origin;
+use quorate::replica::{ChangeError, MembersChange};
 use quorate_client::{StatusDetails, elsewhere};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -82,7 +83,7 @@ impl KvService {
 
     /// The map, if the status of this member depends on it.
     pub(super) async fn map_for_status(&self) -> Option<Map> {
-        let leads = self.replica.status().role == quorate::RoleName::Leader;
+        let leads = self.replica.status().role == quorate::replica::RoleName::Leader;
         if !leads && self.replica.node().joiners().is_empty() {
             return None;
         }

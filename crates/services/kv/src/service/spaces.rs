@@ -10,7 +10,7 @@ use crate::wire::Invalid;
 use crate::{proto, wire};
 use bytes::Bytes;
 use prost::Message;
-use quorate::{MembersChange, RoleName};
+use quorate::replica::{MembersChange, RoleName};
 use quorate_client::reason::NO_ROOM;
 use quorate_gossip::{Exported, Snapshot, Token as Vector};
 use quorate_process::task;
@@ -70,7 +70,7 @@ impl LevelsService {
     /// Refuses a write to an AP space for lack of room. If only this member's disk is full, the client is sent to the others.
     pub(super) fn check_room(&self) -> Result<(), Status> {
         let node = self.kv.replica.node();
-        let refusal = |full: quorate::NoRoom| match node.check_majority_room() {
+        let refusal = |full: quorate::node::NoRoom| match node.check_majority_room() {
             Ok(()) => NO_ROOM.attach(quorate_client::elsewhere(format!("{NO_ROOM}{full}"), "")),
             Err(_) => NO_ROOM.status(Code::FailedPrecondition, full),
         };

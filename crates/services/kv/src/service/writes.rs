@@ -6,7 +6,7 @@ use crate::proto::{WriteRequest, WriteResponse};
 use crate::state::{Command, Response as Answer};
 use crate::wire::{Invalid, detach};
 use futures_util::future::Either;
-use quorate::{Outcome, SessionId, SubmitError, WriteError};
+use quorate::replica::{Outcome, SessionId, SubmitError, WriteError};
 use std::sync::Arc;
 use tonic::Status;
 

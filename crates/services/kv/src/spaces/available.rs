@@ -10,10 +10,12 @@ use crate::state::Map;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use quorate::driver::Handle;
+use quorate::node::GroupError;
+use quorate::protocol::driver::Handle;
+use quorate::protocol::storage::{ReadError, RecordLog};
+use quorate::protocol::{Machine, Pending};
 use quorate::spans::{self, Fallible, child_span};
-use quorate::storage::{ReadError, RecordLog};
-use quorate::{GroupError, GroupId, Machine, Node, NodeId, Pending, Wire};
+use quorate::{GroupId, Node, NodeId, Wire};
 use quorate_client::elsewhere;
 use quorate_gossip::{
     Command, Config, Entry, Exported, Gossip, Output, Policy, Refusal, Snapshot, Token as Vector,

@@ -2,8 +2,9 @@
 
 use super::Inner;
 use bytes::Bytes;
+use quorate::NodeId;
 use quorate::checksums::{Compared, Sums};
-use quorate::{NodeId, RoleName};
+use quorate::replica::RoleName;
 use quorate_gossip::Token as Vector;
 use quorate_process::task;
 use std::num::NonZeroUsize;

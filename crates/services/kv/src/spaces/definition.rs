@@ -303,7 +303,7 @@ impl Mode {
             Quorum::Members(count) => count as usize,
             Quorum::All => members,
         };
-        (count > quorate::majority(members)).then_some(count)
+        (count > quorate::protocol::majority(members)).then_some(count)
     }
 
     /// Checks that a cluster of so many `members` can have a space of this mode.
@@ -315,7 +315,7 @@ impl Mode {
                 ..
             } => match quorum as usize {
                 count if count > members => Err(SpaceError::QuorumTooLarge { quorum, members }),
-                count if count < quorate::majority(members) => {
+                count if count < quorate::protocol::majority(members) => {
                     Err(SpaceError::QuorumTooSmall { quorum, members })
                 }
                 _ => Ok(()),

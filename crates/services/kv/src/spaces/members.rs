@@ -7,7 +7,9 @@
 //!   majority. The next step keeps one member of every such majority.
 
 use super::{Inner, Spaces};
-use quorate::{MembersListener, NodeId, View, majority};
+use quorate::NodeId;
+use quorate::protocol::{View, majority};
+use quorate::replica::MembersListener;
 use quorate_gossip::Token as Vector;
 use std::collections::BTreeMap;
 use std::time::Duration;

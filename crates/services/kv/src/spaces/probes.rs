@@ -11,7 +11,7 @@ use crate::token::decode_vector;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate::transport::Inbound;
+use quorate::protocol::transport::Inbound;
 use quorate::{GroupId, Index, Malformed, NodeId, Replica};
 use quorate_gossip::Token as Vector;
 use std::collections::BTreeMap;

@@ -200,3 +200,9 @@ fn who_has_lost_a_lock_changes_nothing() {
     assert_eq!(map.apply(Index(6), &write(2)), Response::NotHeld);
     assert_eq!(map.get(&bytes("a")).map(|item| item.revision), Some(4));
 }
+
+#[test]
+fn debug_text_of_write_options_is_that_of_stored_counterexamples() {
+    let text = format!("{:?}", WriteOptions::default());
+    assert_eq!(text, "Terms { guard: None, lease: None }");
+}

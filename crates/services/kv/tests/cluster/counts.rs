@@ -3,7 +3,7 @@
 use crate::support::Cluster;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use quorate::Pending;
+use quorate::protocol::Pending;
 use quorate_kv::proto::command::Kind;
 use quorate_kv::proto::{Command, GetRequest, OpenSessionRequest, Put, WriteRequest};
 use quorate_raft::{Entry, Index, Message, Payload, Position, SessionId, Term};

@@ -11,7 +11,7 @@ mod support;
 mod transactions;
 
 use bytes::Bytes;
-use quorate::RoleName;
+use quorate::replica::RoleName;
 use quorate_kv::proto;
 use quorate_kv::{Client, ClientError, ClientOptions, Expected, VALUE_BYTES_MAX};
 use quorate_process::task::{self, SpawnBoxed};

@@ -3,7 +3,7 @@
 use crate::support::Cluster;
 use crate::{bytes, put};
 use futures_util::TryStreamExt;
-use quorate::serve_clients;
+use quorate::node::serve_clients;
 use quorate_kv::proto::pipeline_request::Kind as Asked;
 use quorate_kv::proto::pipeline_response::Kind as Answered;
 use quorate_kv::proto::{GetRequest, PipelineRequest, WriteRequest};

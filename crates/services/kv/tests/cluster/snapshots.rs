@@ -1,7 +1,7 @@
 //! The log ends: what a member keeps is in proportion to what is stored.
 
 use crate::support::Cluster;
-use quorate::storage::{Disk, Options, RecordLog};
+use quorate::protocol::storage::{Disk, Options, RecordLog};
 use quorate::{GroupId, NodeId};
 use std::path::Path;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! A cluster in one process.
 
-use quorate::{
-    GroupId, Member, Node, NodeId, NodeOptions, Replica, RoleName, Tuning, serve_clients,
-};
+use quorate::node::{Member, serve_clients};
+use quorate::replica::RoleName;
+use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::{Client, ClientOptions, KvService, Map};
 use quorate_process::task;

@@ -2,8 +2,8 @@
 
 use super::*;
 use bytes::Bytes;
-use quorate::driver::{Fingerprint, Recorder, event_logs};
-use quorate::machine::{GroupId, Host};
+use quorate::protocol::driver::{Fingerprint, Recorder, event_logs};
+use quorate::protocol::machine::{GroupId, Host};
 use quorate_commit::{Config, Record, Vote};
 use std::path::Path as File;
 

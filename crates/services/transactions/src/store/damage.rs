@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use fjall::Error;
-use quorate::storage::lsm::{self, Failure};
+use quorate::protocol::storage::lsm::{self, Failure};
 
 use super::StoreError;
 

@@ -5,8 +5,8 @@
 use super::{EmbeddedStore, Store, StoreError, decode};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::machine::Piece;
-use quorate::storage::ReadError;
+use quorate::protocol::machine::Piece;
+use quorate::protocol::storage::ReadError;
 use quorate::{GroupId, Node};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;

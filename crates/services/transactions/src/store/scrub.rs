@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use fjall::Keyspace;
-use quorate::storage::lsm::{self, Pace};
+use quorate::protocol::storage::lsm::{self, Pace};
 use quorate_process::task::Tasks;
 
 use super::{Shared, damage};

@@ -7,7 +7,7 @@
 
 use super::{EmbeddedStore, LOOK_EVERY};
 use fjall::Keyspace;
-use quorate::storage::{Claim, Room, Shortage};
+use quorate::protocol::storage::{Claim, Room, Shortage};
 use quorate_process::task::Tasks;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

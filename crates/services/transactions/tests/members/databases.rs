@@ -487,7 +487,7 @@ fn a_member_that_joins_again_coordinates_nothing_in_its_earlier_view() {
     simulate(1, async || {
         let bank = Bank::start(Options::default()).await;
         let at = bank.at(ONE);
-        quorate::MembersListener::require_name(at, NodeId(ONE.0 + 1));
+        quorate::replica::MembersListener::require_name(at, NodeId(ONE.0 + 1));
         let work = [(ONE, "debit".into()), (TWO, "credit".into())];
         let refused = at.run_opaque(at.new_id(), work.into(), Mode::Blocking);
         assert_eq!(refused.await, Err(RunError::Away));

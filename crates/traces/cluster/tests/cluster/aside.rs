@@ -1,6 +1,6 @@
 //! Record logs with a bad sector.
 
-use quorate::storage::{Disk, Options, RecordLog};
+use quorate::protocol::storage::{Disk, Options, RecordLog};
 use quorate_cluster::{is_damage, open_log, open_queue};
 use std::fs;
 

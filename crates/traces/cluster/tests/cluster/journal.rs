@@ -1,7 +1,7 @@
 //! The ledgers' entries in the record log.
 
 use bytes::Bytes;
-use quorate::storage::{Disk, Options, RecordLog};
+use quorate::protocol::storage::{Disk, Options, RecordLog};
 use quorate_cluster::internals::{Journal, PART_BYTES};
 use quorate_ledger::{Kind, LedgerId, Position, Record};
 

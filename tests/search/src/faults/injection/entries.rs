@@ -13,7 +13,7 @@ use crate::faults::record_log::{END, RecordLog};
 use crate::plan::{Fault, time};
 use crate::world::{Node, World};
 use quorate::NodeId;
-use quorate::transport::Identity;
+use quorate::protocol::transport::Identity;
 use quorate_lockstep::Host;
 use std::fs;
 use std::path::{Path, PathBuf};

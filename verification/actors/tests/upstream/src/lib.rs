@@ -18,7 +18,7 @@ macro_rules! register_model {
             client_count: usize,
             server_count: usize,
         ) -> ActorModel<
-            impl quorate::model::actors::ModelActor,
+            impl quorate::checking::model::actors::ModelActor,
             impl Send + Sync + 'static,
             LinearizabilityTester<Id, Register<Value>>,
         > {
@@ -54,7 +54,7 @@ example!(
     lww,
     "lww-register.rs",
     /// Two actors, which make random choices and send messages to themselves. The boundary makes the model finite.
-    pub fn model() -> ActorModel<impl quorate::model::actors::ModelActor> {
+    pub fn model() -> ActorModel<impl quorate::checking::model::actors::ModelActor> {
         use stateright::Checker;
         // The example returns its model only inside of a checker.
         let checker = build_checker(2).target_max_depth(1).spawn_bfs().join();

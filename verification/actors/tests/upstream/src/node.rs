@@ -3,7 +3,8 @@
 
 #![allow(clippy::print_stdout, reason = "a test talks to this program")]
 
-use quorate::{ActorConfig, ClientMessage, FromActor, GroupId, Node, NodeId, NodeOptions};
+use quorate::protocol::{ActorConfig, ClientMessage, FromActor};
+use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_actors_upstream::abd;
 use stateright::actor::register::RegisterMsg;
 use std::error::Error;

@@ -1,8 +1,8 @@
 //! stateright's examples give the same results under Quorate as under stateright, and one runs as three processes.
 
-use quorate::model::actors::{ModelActor, ModelHistory};
-use quorate::model::check_liveness;
-use quorate::{ActorScenario, Checks, Options, Settings, Table, Verdict, check, passed};
+use quorate::checking::model::actors::{ModelActor, ModelHistory};
+use quorate::checking::model::check_liveness;
+use quorate::checking::{ActorScenario, Checks, Options, Settings, Table, Verdict, check, passed};
 use quorate_actors_upstream::{abd, lww, paxos, single_copy};
 use quorate_tests::console::Console;
 use quorate_tests::process::free_addresses;

@@ -193,8 +193,7 @@ impl Machine for Bits {
         }
     }
 
-    /// The engines reach this through the default of `compact`, so it tests both names.
-    fn restate(&self, _: &(NodeId, Flaw), last: Option<&Record>) -> Vec<Record> {
+    fn compact(&self, _: &(NodeId, Flaw), last: Option<&Record>) -> Vec<Record> {
         match (last, self.flaw) {
             (None, _) | (_, Flaw::Restate) => vec![Record::Low(self.known & LOW)],
             (Some(Record::Low(_)), Flaw::Compact) => Vec::new(),

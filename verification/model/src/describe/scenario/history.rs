@@ -75,11 +75,6 @@ impl<M: Machine> History<M> {
     pub fn summary<S: Summary<M>>(&self) -> Option<&S> {
         self.summaries.get()
     }
-
-    /// The former name of [`History::outputs`].
-    pub fn told(&self) -> impl Iterator<Item = &M::Output> {
-        self.outputs()
-    }
 }
 
 /// The history of a [`Scenario`](super::Scenario) as one client sees it, to decide on its next request.

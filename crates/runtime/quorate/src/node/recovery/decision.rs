@@ -1,7 +1,7 @@
 //! The decision whether the repair of a group asks the other members, waits for them or gives up.
 //!
 //! The functions here use no clock and no I/O. Whether the fetched records suffice is decided by the group's
-//! [machine](crate::Machine::repair).
+//! [machine](crate::protocol::Machine::repair).
 
 use crate::{GroupId, NodeId};
 use quorate_transport::{FetchError, Incarnation};

@@ -3,7 +3,8 @@
 //! `damaged/from-MEMBER/` has a [file of pieces](pieces) for each group. The files are not synced, and are fetched again after
 //! a restart.
 
-use crate::{Bytes, GroupId, Machine, NodeId, Wire};
+use crate::protocol::Machine;
+use crate::{Bytes, GroupId, NodeId, Wire};
 use quorate_machine::{Piece, Remains};
 use quorate_storage::{RecordLog, pieces};
 use quorate_transport::{FetchError, Identity, Witness};

@@ -1,7 +1,7 @@
 //! The groups that no longer run on this member, because neither a repair nor a restore could bring back their records.
 
-use crate::node::copies;
-use crate::{GroupError, GroupId, Node};
+use crate::node::{GroupError, copies};
+use crate::{GroupId, Node};
 use quorate_driver::StartError;
 use quorate_storage::OpenError;
 use std::collections::BTreeSet;

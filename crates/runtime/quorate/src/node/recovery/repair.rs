@@ -1,7 +1,7 @@
 //! The repair of groups that have lost records to damage, from what all members have left.
 //!
 //! Opening the node [salvages](RecordLog::open_or_salvage) the log. Each damaged group is repaired when it is started, because
-//! only then is its machine known: [`Machine::repair`](crate::Machine::repair) decides whether the members that have answered
+//! only then is its machine known: [`Machine::repair`](crate::protocol::Machine::repair) decides whether the members that have answered
 //! suffice, and [`decision`] decides what to do if they do not.
 //!
 //! The exchange is that of a restore, for the damaged groups only, and the member keeps its incarnation. A running group sends
@@ -26,7 +26,9 @@ use super::decision::{self, Answers, Progress, Sources, Step};
 use super::fetched::{self, Decoder};
 use super::restore::Rewrite;
 use super::{Phase, lost};
-use crate::{GroupError, GroupId, Machine, Node, NodeId, Wire, majority};
+use crate::node::GroupError;
+use crate::protocol::{Machine, majority};
+use crate::{GroupId, Node, NodeId, Wire};
 use quorate_driver::{DrivenMachine, StartError};
 use quorate_machine::{Piece, Remains, Repair};
 use quorate_storage::RecordLog;

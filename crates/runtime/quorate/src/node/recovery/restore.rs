@@ -3,9 +3,10 @@
 use super::recall::{CHANGING, DIFFERING};
 use super::{Phase, fetched, lost};
 use crate::node::{
-    Failure, Network, Node, NodeError, PeerTls, copies, identity, members, reserved,
+    Failure, GroupError, Network, Node, NodeError, PeerTls, copies, identity, members, reserved,
 };
-use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
+use crate::replica::ConsensusError;
+use crate::{GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, StartError};
 use quorate_process::disk;
 use quorate_process::task::Boxed;
@@ -126,7 +127,7 @@ impl Node {
     ///
     /// Start its groups as usual; each recovers the records that it needs and persists them. The member rejoins with
     /// [`Node::connect`], and what it had promised still holds. A group whose protocol cannot restore a member
-    /// ([`Machine::restore`](crate::Machine::restore)) does not start, now or later: see [`Node::has_lost`].
+    /// ([`Machine::restore`](crate::protocol::Machine::restore)) does not start, now or later: see [`Node::has_lost`].
     ///
     /// # Errors
     ///

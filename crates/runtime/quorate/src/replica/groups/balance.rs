@@ -6,9 +6,10 @@
 //! One task decides both, and returns a group only to a [fit](Fitness) member. So neither can undo the other.
 
 use crate::checksums::Checksums;
-use crate::node::Fitness;
+use crate::node::{Finding, Fitness};
+use crate::replica::RoleName;
 use crate::replica::requests::relay::Relay;
-use crate::{Finding, GroupId, Node, NodeId, Replica, RoleName, StateMachine, Wire};
+use crate::{GroupId, Node, NodeId, Replica, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::Handle;
 use quorate_process::task::Boxed;

@@ -4,9 +4,10 @@
 //! earlier instead, and applies the missing entries to the clone. This works with every protocol, and adds no work to `apply`.
 
 use crate::checksums::{Compared, Sums};
+use crate::replica::RoleName;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
-use crate::{Bytes, Index, NodeId, RoleName, StateMachine};
+use crate::{Bytes, Index, NodeId, StateMachine};
 use quorate_process::task;
 use quorate_raft::{Payload, Replicated};
 use std::sync::Arc;

@@ -4,9 +4,9 @@
 //! incoming messages, carries a leader's statement to its follower, and keeps the commit index across restarts in the
 //! file `committed-GROUP`.
 
-use crate::node::GroupFile;
-use crate::replica::Idle;
-use crate::{Bytes, DataLoss, GroupId, Index, Malformed, Node, NodeId, StateMachine, Term};
+use crate::node::{DataLoss, GroupFile};
+use crate::replica::{Idle, Term};
+use crate::{Bytes, GroupId, Index, Malformed, Node, NodeId, StateMachine};
 use quorate_driver::{Closed, Handle};
 use quorate_process::task;
 use quorate_raft::{Acknowledged, Committed, Position, Raft};

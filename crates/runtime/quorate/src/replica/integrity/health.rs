@@ -1,8 +1,9 @@
 //! Whether a member counts towards its group's majority: as the member sees itself, and as its leader sees it.
 
-use crate::node::OVERDUE;
+use crate::node::{Finding, OVERDUE, Severity};
+use crate::protocol::majority;
 use crate::replica::{ChangeError, Replica, SubmitError};
-use crate::{Finding, Index, NodeId, Severity, StateMachine, Wire, majority};
+use crate::{Index, NodeId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -8,12 +8,12 @@
 //! even if it cannot decode the message with the change.
 
 use crate::checksums::VERSION;
-use crate::node::{OVERDUE, ReplicaState, StateOf};
-use crate::replica::Idle;
+use crate::node::{DataLoss, OVERDUE, ReplicaState, StateOf};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
 use crate::replica::versions::{self, Versions};
-use crate::{Bytes, DataLoss, GroupId, Index, Malformed, Node, NodeId, StateMachine, Term};
+use crate::replica::{Idle, Term};
+use crate::{Bytes, GroupId, Index, Malformed, Node, NodeId, StateMachine};
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_driver::Closed;

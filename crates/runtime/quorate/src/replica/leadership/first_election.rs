@@ -4,9 +4,10 @@
 //! and is repeated only after an election timeout. Pre-votes disturb no leader, so the group's [preferred] voter asks more
 //! often once its node takes part in the cluster. If all did, they would split the vote.
 
+use crate::replica::Consensus;
 use crate::replica::groups::balance::preferred;
 use crate::replica::members::Known;
-use crate::{Consensus, GroupId, Node, StateMachine};
+use crate::{GroupId, Node, StateMachine};
 use quorate_driver::Handle;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};

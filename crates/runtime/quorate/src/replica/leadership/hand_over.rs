@@ -2,8 +2,8 @@
 
 use crate::checksums::Checksums;
 use crate::node::Fitness;
-use crate::replica::{AsLeader, HandOverError, Relay, Replica, SubmitError, Unsupported};
-use crate::{Node, NodeId, RoleName, StateMachine, Wire};
+use crate::replica::{AsLeader, HandOverError, Relay, Replica, RoleName, SubmitError, Unsupported};
+use crate::{Node, NodeId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::cmp::Reverse;
 

@@ -1,9 +1,10 @@
 //! Groups of other protocols whose members are those of a replica.
 
 use super::steps::Following;
-use crate::node::OVERDUE;
+use crate::node::{Finding, OVERDUE, Severity};
+use crate::protocol::View;
 use crate::replica::{ChangeError, Replica, SubmitError};
-use crate::{Finding, Node, NodeId, Severity, StateMachine, View, Wire};
+use crate::{Node, NodeId, StateMachine, Wire};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ const STOPPED_AFTER: Duration = Duration::from_secs(10);
 /// The interval at which a change checks whether it waits for a stopped group.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// A group that follows the members of a replica, see [`Replica::share_members_with`]. Its machine is one of [`views`](crate::views).
+/// A group that follows the members of a replica, see [`Replica::share_members_with`]. Its machine is one of [`views`](crate::protocol::views).
 pub trait MembersListener: Send + 'static {
     /// Reports the current members. Called again with the same view after a restart.
     fn enter(&self, view: View);

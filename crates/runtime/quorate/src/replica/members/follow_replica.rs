@@ -7,8 +7,8 @@
 
 use crate::replica::members::Known;
 use crate::replica::requests::relay::Relay;
-use crate::replica::{ChangeError, MembersChange, Replica, SubmitError};
-use crate::{Bytes, GroupId, NodeId, StateMachine, Status, Wire};
+use crate::replica::{ChangeError, MembersChange, Replica, Status, SubmitError};
+use crate::{Bytes, GroupId, NodeId, StateMachine, Wire};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

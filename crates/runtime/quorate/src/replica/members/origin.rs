@@ -1,6 +1,6 @@
 //! The first voters of a group, which are not in its log and must be the same on all members and at every start.
 //!
-//! - A group of a [`GroupSet`](crate::GroupSet) has the voters that its catalog has recorded.
+//! - A group of a [`GroupSet`](crate::replica::GroupSet) has the voters that its catalog has recorded.
 //! - Any other group has the cluster's founders. A member cannot choose the present voters instead: members that start the
 //!   group before and after a change would count different majorities. So a group that is new after a membership change is
 //!   *late*. It refuses requests until it has changed from the founders to the present voters.

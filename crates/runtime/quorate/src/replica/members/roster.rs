@@ -1,7 +1,8 @@
 //! Applies the membership in a replica's log to the node's roster, which decides who may connect.
 
+use crate::replica::Status;
 use crate::replica::members::Known;
-use crate::{GroupId, Node, Status};
+use crate::{GroupId, Node};
 use parking_lot::Mutex;
 use quorate_transport::Transport;
 use std::collections::BTreeMap;

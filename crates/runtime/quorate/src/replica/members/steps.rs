@@ -1,13 +1,14 @@
 //! The steps in which a membership change is made if other groups follow it.
 //!
-//! A group passes its data from one [view](crate::views) to the next through the members that are in both, and a member that
+//! A group passes its data from one [view](crate::protocol::views) to the next through the members that are in both, and a member that
 //! leaves forgets it at once. So each step keeps enough old members that every majority of the new ones can
 //! [stop](View::is_stopped_by) the old view. The group then survives the same failures as the log that decides the members.
 //! A running member of three is therefore replaced in two steps: the new member is added, and then the old one is removed.
 
-use crate::replica::Replica;
+use crate::protocol::{View, majority};
 use crate::replica::members::Known;
-use crate::{Bytes, MembersChange, NodeId, RoleName, StateMachine, View, Wire, majority};
+use crate::replica::{MembersChange, Replica, RoleName};
+use crate::{Bytes, NodeId, StateMachine, Wire};
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;

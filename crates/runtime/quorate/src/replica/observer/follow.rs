@@ -2,8 +2,10 @@
 
 use super::format::{self, Reply, Request};
 use super::{KeptStore, ObserverStatus, Shared, WRITES_BYTES_MAX, WRITES_MAX};
+use crate::protocol::{Effects, Event, Machine, Pending};
+use crate::replica::Outcome;
 use crate::replica::outputs::{CHANGES_BEHIND, Change, News};
-use crate::{Effects, Event, Index, Machine, NodeId, Outcome, Pending, StateMachine, Wire};
+use crate::{Index, NodeId, StateMachine, Wire};
 use quorate_machine::Promise;
 use quorate_observer::{Config, Message, Observer, Pull, SetSources, Silence};
 use quorate_replicated::Output;

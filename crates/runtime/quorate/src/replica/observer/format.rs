@@ -1,8 +1,9 @@
 //! The protobuf messages between an observer and a member. A tag never changes its meaning.
 
 use super::{Shared, StoreFacts};
-use crate::node::ShortageReport;
-use crate::{Bytes, Index, Malformed, NoRoom, StateMachine, Term, Wire};
+use crate::node::{NoRoom, ShortageReport};
+use crate::replica::Term;
+use crate::{Bytes, Index, Malformed, StateMachine, Wire};
 use quorate_observer::Message;
 use quorate_replicated::Entry;
 use quorate_replicated::wire::{self, format};

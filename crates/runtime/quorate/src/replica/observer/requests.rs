@@ -4,9 +4,10 @@
 
 use super::format::{Empty, Reply, Request, Write};
 use super::{Observer, ObserverError};
-use crate::replica::MESSAGE_OVERHEAD_BYTES;
+use crate::protocol::Rejected;
 use crate::replica::requests::sessions::Lent;
-use crate::{Bytes, Index, Outcome, Rejected, RequestError, SessionId, StateMachine, Wire};
+use crate::replica::{MESSAGE_OVERHEAD_BYTES, Outcome, SessionId};
+use crate::{Bytes, Index, RequestError, StateMachine, Wire};
 use quorate_replicated::versions::{FIRST, check_command};
 use quorate_transport::{Limits, ObserveError};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -5,8 +5,8 @@ use super::requests::{OnDrop, command_bytes_max};
 use super::{HOLD, ObservedStore};
 use crate::replica::outputs::Answer;
 use crate::replica::stored::Ordered;
-use crate::replica::{Replica, SubmitError, length};
-use crate::{Bytes, Index, Malformed, Outcome, SessionId, StateMachine, Wire};
+use crate::replica::{Outcome, Replica, SessionId, SubmitError, length};
+use crate::{Bytes, Index, Malformed, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_observer::{Message, Pull, Source};
 use quorate_raft::Command;
@@ -26,7 +26,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The interval at which a member checks whether it has reached a read index.
 const CHECK_EVERY: Duration = Duration::from_millis(1);
 
-/// What [observers](crate::Observer) may do at a member.
+/// What [observers](crate::replica::Observer) may do at a member.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ObserverAccess {
@@ -77,7 +77,7 @@ impl<S> Replica<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// Lets [observers](crate::Observer) follow this replica through the node's peer port. Call it on every member. A later
+    /// Lets [observers](crate::replica::Observer) follow this replica through the node's peer port. Call it on every member. A later
     /// call replaces `access`.
     ///
     /// # Errors

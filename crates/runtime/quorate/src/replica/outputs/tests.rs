@@ -165,7 +165,7 @@ fn what_waits_when_the_driver_stops_is_unknown_and_nothing_waits_after_it() {
     drop(outputs);
     assert_eq!(error(&mut pending), Some(SubmitError::Unknown));
     let rejected = shared.waiting.enter(write(2), 0).err();
-    assert_eq!(rejected, Some(crate::Rejected::Stopped));
+    assert_eq!(rejected, Some(crate::protocol::Rejected::Stopped));
 }
 
 #[tokio::test]

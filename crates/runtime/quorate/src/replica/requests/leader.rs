@@ -4,8 +4,8 @@ use crate::RequestError;
 use crate::replica::observer::OnDrop;
 use crate::replica::outputs::Answer;
 use crate::replica::spans::{ReadSpan, error_type};
-use crate::replica::{Replica, SubmitError, WriteError, checked_length};
-use crate::{Index, Outcome, SessionId, StateMachine, Wire};
+use crate::replica::{Outcome, Replica, SessionId, SubmitError, WriteError, checked_length};
+use crate::{Index, StateMachine, Wire};
 use quorate_raft::Command;
 
 /// The calls that only the leader accepts, from [`Replica::as_leader`]. Any other member refuses them, and names the leader.

@@ -28,16 +28,14 @@ mod format;
 mod reservations;
 
 use super::reminders::{Timer, timeout};
+use crate::node::MembershipStatus;
 use crate::pending::Full;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::replica::spans::{WriteSpan, error_type};
-use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
+use crate::replica::{MESSAGE_OVERHEAD_BYTES, SessionId, SubmitError};
 use crate::spans::{Fallible, TraceContext, end_as};
-use crate::{
-    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, SessionId, StateMachine,
-    Wire,
-};
+use crate::{Bytes, BytesMut, GroupId, Index, Malformed, NodeId, StateMachine, Wire};
 use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_replicated::CommandView;

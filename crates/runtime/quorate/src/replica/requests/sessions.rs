@@ -1,7 +1,6 @@
 //! The sessions of a member's own callers, each used by one of them at a time.
 
-use crate::SessionId;
-use crate::replica::SubmitError;
+use crate::replica::{SessionId, SubmitError};
 use parking_lot::Mutex;
 
 /// Sessions that [`Replica::apply`](crate::Replica::apply) uses.

@@ -3,7 +3,8 @@
 //! That happens on the thread that saves the snapshot. A snapshot is taken at most once for its own length of log, so
 //! loading it adds a constant share to the cost of each command.
 
-use crate::{Bytes, Finding, Index, NodeId, Severity, StateMachine, Unreadable};
+use crate::node::{Finding, Severity};
+use crate::{Bytes, Index, NodeId, StateMachine, Unreadable};
 use quorate_raft::Replicated;
 use quorate_wire::read_back::{explain, find_loss, guard};
 use std::any::type_name;

@@ -12,7 +12,8 @@
 
 use super::{Damaged, Store, StoredReplica};
 use crate::checksums::{Checksums, Compared, Sums};
-use crate::{Bytes, Index, NodeId, RoleName};
+use crate::replica::RoleName;
+use crate::{Bytes, Index, NodeId};
 use parking_lot::Mutex;
 use quorate_process::disk;
 use std::convert::Infallible;

@@ -18,7 +18,8 @@
 use super::ahead::Witness;
 use super::store::transact;
 use super::{NoteChange, Store, StoreError};
-use crate::{Bytes, GroupId, Index, SessionId};
+use crate::replica::SessionId;
+use crate::{Bytes, GroupId, Index};
 use quorate_replicated::versions::FIRST;
 use quorate_stored::{Answer, Notes, Update};
 use std::fmt;

@@ -2,8 +2,9 @@
 
 use super::messages::{Envelope, Reply};
 use super::{Store, StoredReplica};
+use crate::replica::ObserverAccess;
 use crate::replica::observer::{ObservedStore, StoreFacts};
-use crate::{Bytes, Index, Malformed, ObserverAccess};
+use crate::{Bytes, Index, Malformed};
 use prost::Message;
 use quorate_stored::origin::Origin;
 use std::pin::Pin;

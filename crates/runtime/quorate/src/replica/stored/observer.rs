@@ -12,12 +12,12 @@ use super::requests::with_response;
 use super::start::StopOnDrop;
 use super::worker::Worker;
 use super::{Damaged, Encoded, Ordered, Store, StoreOptions, StoreStartError, StoreStatus};
-use crate::node::FINISH_TIMEOUT;
+use crate::node::{DiskFull, FINISH_TIMEOUT, NoRoom};
 use crate::replica::observer::{KeptStore, StoreFacts, Transfers};
-use crate::{
-    DiskFull, Index, NoRoom, NodeId, NotReady, Observer, ObserverError, ObserverOptions,
-    ObserverStatus, Outcome, RequestError, SessionId,
+use crate::replica::{
+    NotReady, Observer, ObserverError, ObserverOptions, ObserverStatus, Outcome, SessionId,
 };
+use crate::{Index, NodeId, RequestError};
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_process::task::Tasks;

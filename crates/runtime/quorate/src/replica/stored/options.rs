@@ -1,6 +1,7 @@
 //! Options of a stored replica.
 
-use crate::{Index, Reads, Tuning};
+use crate::replica::Reads;
+use crate::{Index, Tuning};
 use quorate_stored::Limits;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -47,16 +48,9 @@ pub struct StoreOptions {
     /// Members compare [checksums](super::Store::checksum) only if this number is equal. Raise it when you change how they are
     /// computed, or a rolling upgrade would replace intact stores. Default: 0.
     pub checksum_version: u32,
-    #[doc(hidden)]
-    #[deprecated(
-        since = "0.9.0",
-        note = "this has no effect, because waiting commands now keep their order"
-    )]
-    pub limits_backlog_time: bool,
 }
 
 impl Default for StoreOptions {
-    #[expect(deprecated, reason = "every field needs a value")]
     fn default() -> Self {
         let limits = Limits::default();
         StoreOptions {
@@ -72,7 +66,6 @@ impl Default for StoreOptions {
             backup: None,
             reject: None,
             checksum_version: 0,
-            limits_backlog_time: true,
         }
     }
 }

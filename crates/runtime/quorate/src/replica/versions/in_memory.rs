@@ -2,8 +2,8 @@
 
 use super::{VersionStatus, Versioned, Versions};
 use crate::replica::stored::panic_text;
-use crate::replica::{Replica, RequestError, SubmitError};
-use crate::{Consensus, Malformed, StateMachine, Wire};
+use crate::replica::{Consensus, Replica, RequestError, SubmitError};
+use crate::{Malformed, StateMachine, Wire};
 use quorate_driver::Filter;
 use quorate_process::task::{self, Boxed};
 use quorate_raft::Command;

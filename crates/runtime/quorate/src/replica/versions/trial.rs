@@ -8,7 +8,8 @@
 //! committed between the leader's trial and the entry is therefore not covered.
 
 use super::{Known, PAUSE, Versioned, Versions};
-use crate::{Finding, NodeId, Severity};
+use crate::NodeId;
+use crate::node::{Finding, Severity};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;

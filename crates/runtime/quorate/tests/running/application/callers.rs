@@ -2,10 +2,10 @@
 
 use super::{Call, Count, Protocol, on_each_protocol};
 use parking_lot::Mutex;
-use quorate::replica::Changes;
+use quorate::replica::{Changes, Outcome, SessionId, SubmitError, WriteError};
 use quorate::task::SpawnBoxed;
 use quorate::testing::Cluster;
-use quorate::{NodeId, Outcome, Replica, RequestError, SessionId, SubmitError, WriteError};
+use quorate::{NodeId, Replica, RequestError};
 use quorate_test_macros::simulated;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -201,7 +201,7 @@ async fn each_caller_gets_its_own_answer_despite_cancellations_timeouts_election
 #[simulated(flavor = "current_thread")]
 async fn a_write_without_a_majority_ends_after_five_election_timeouts() {
     quorate_test_dir::reserve_descriptors();
-    let start = Protocol::of::<quorate::raft::Raft<Count>>().start;
+    let start = Protocol::of::<quorate::protocol::raft::Raft<Count>>().start;
     let cluster = Cluster::start(3, move |node, _| Ok(start(node, crate::tuning())));
     let cluster = cluster.await.unwrap();
     let leader = cluster.leader().await.unwrap();
@@ -233,7 +233,7 @@ async fn a_write_without_a_majority_ends_after_five_election_timeouts() {
 #[simulated]
 async fn commands_that_were_sent_to_a_dead_leader_wait_while_the_next_one_is_full() {
     quorate_test_dir::reserve_descriptors();
-    let start = Protocol::of::<quorate::raft::Raft<Count>>().start;
+    let start = Protocol::of::<quorate::protocol::raft::Raft<Count>>().start;
     let tuning = quorate::Tuning {
         max_waiting: 10,
         ..crate::tuning()
@@ -260,7 +260,7 @@ async fn commands_that_were_sent_to_a_dead_leader_wait_while_the_next_one_is_ful
 #[simulated]
 async fn two_callers_with_the_same_request_do_not_flood_the_log() {
     quorate_test_dir::reserve_descriptors();
-    let start = Protocol::of::<quorate::raft::Raft<Count>>().start;
+    let start = Protocol::of::<quorate::protocol::raft::Raft<Count>>().start;
     let cluster = Cluster::start(3, move |node, _| Ok(start(node, crate::tuning())));
     let cluster = cluster.await.unwrap();
     let leader = &cluster[cluster.leader().await.unwrap()];

@@ -2,8 +2,9 @@
 
 use super::{Call, Cluster, GROUP, QUICK, on_each_protocol};
 use crate::failure_detection::pose_as_released;
+use quorate::replica::{RoleName, SubmitError};
 use quorate::task;
-use quorate::{Bytes, GroupId, Malformed, NodeId, RequestError, RoleName, SubmitError};
+use quorate::{Bytes, GroupId, Malformed, NodeId, RequestError};
 use quorate_test_macros::simulated;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
@@ -81,7 +82,7 @@ async fn a_panic_in_a_query_fails_only_that_request() {
 /// Collects what a member receives from other replicas.
 struct Collector(mpsc::UnboundedSender<Bytes>);
 
-impl quorate::transport::Inbound for Collector {
+impl quorate::protocol::transport::Inbound for Collector {
     fn receive(&self, _: NodeId, payload: Bytes) -> Result<(), Malformed> {
         self.0
             .send(payload)

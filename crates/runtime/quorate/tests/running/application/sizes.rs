@@ -1,11 +1,13 @@
 //! Records and messages stay within their limits although the state machine does not state its sizes.
 
 use super::{Call, Cluster, Count, DEADLINE, Opaque, QUICK, apply_at_once, on_each_protocol};
-use quorate::driver::{DrivenMachine, encode_record};
-use quorate::raft::{self, Raft};
-use quorate::replicated::batch::is_small_log;
-use quorate::replicated::{Command, Config, Payload};
-use quorate::{Bytes, Consensus, Effects, Event, Machine, NodeId, RoleName, SessionId, Wire};
+use quorate::protocol::driver::{DrivenMachine, encode_record};
+use quorate::protocol::raft::{self, Raft};
+use quorate::protocol::replicated::batch::is_small_log;
+use quorate::protocol::replicated::{Command, Config, Payload};
+use quorate::protocol::{Effects, Event, Machine};
+use quorate::replica::{Consensus, RoleName, SessionId};
+use quorate::{Bytes, NodeId, Wire};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_macros::simulated;
 use quorate_zab::Zab;
@@ -56,7 +58,7 @@ impl<M: Consensus<Count> + DrivenMachine> Alone<M> {
 
     /// Steps `events`, and then the messages and timers of zero ticks that follow. Returns all records.
     fn step(&mut self, events: impl IntoIterator<Item = Event<M>>) -> Vec<M::Record> {
-        use quorate::machine::{Promise, TimerEffect};
+        use quorate::protocol::machine::{Promise, TimerEffect};
         let (mut events, mut records) = (VecDeque::from_iter(events), Vec::new());
         while let Some(event) = events.pop_front() {
             let mut fx = Effects::new();

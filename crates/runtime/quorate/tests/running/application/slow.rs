@@ -4,9 +4,10 @@ use super::{
     Call, Cluster, Count, DEADLINE, Member, Protocol, QUICK, apply_at_once, on_any_protocol,
     on_each_protocol,
 };
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
+use quorate::replica::{RoleName, Term};
 use quorate::task::SpawnBoxed;
-use quorate::{GroupId, Replica, RoleName, Term, Tuning};
+use quorate::{GroupId, Replica, Tuning};
 use quorate_test_macros::simulated;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -92,7 +93,7 @@ async fn steps_that_postponed_commands_replay() {
         apply_at_once(&[leader], 30, &Call::Sleep { ms: 11 }).await;
         cluster.stop().await;
         let folder = options.event_log.as_ref().unwrap();
-        let logs = quorate::driver::event_logs(folder, options.id, crate::GROUP).unwrap();
+        let logs = quorate::protocol::driver::event_logs(folder, options.id, crate::GROUP).unwrap();
         let text = std::fs::read_to_string(&logs[0]).unwrap();
         assert!(text.contains("denied"));
         cluster.options.iter().for_each(protocol.replay);

@@ -2,7 +2,7 @@
 
 use crate::sum::Sum;
 use quorate::internals::{open_on_disk, report_identity_failure};
-use quorate::storage::{Disk, DiskError, Faults, StorageError};
+use quorate::protocol::storage::{Disk, DiskError, Faults, StorageError};
 use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use std::io;
 use std::path::Path;

@@ -1,10 +1,10 @@
 //! When a member takes a snapshot, and when it does not.
 
 use quorate::internals::{LOG_BYTES_MIN, positions};
-use quorate::storage::OpenError;
+use quorate::node::NodeError;
+use quorate::protocol::storage::OpenError;
 use quorate::{
-    Bytes, GroupId, Index, Node, NodeError, NodeId, NodeOptions, Replica, SnapshotFormat,
-    StateMachine, Tuning,
+    Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, SnapshotFormat, StateMachine, Tuning,
 };
 use std::collections::BTreeMap;
 use std::path::Path;

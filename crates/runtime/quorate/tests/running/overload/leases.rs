@@ -3,10 +3,11 @@
 use super::worker::{
     Caller, Command, GROUP, SECOND, Tables, at_once, in_memory, in_stores, observe, roles,
 };
+use quorate::Tuning;
+use quorate::replica::ObserverAccess;
 use quorate::stored::{StoreOptions, StoredObserver};
 use quorate::task::SpawnBoxed;
 use quorate::testing::simulate;
-use quorate::{ObserverAccess, Tuning};
 use quorate_test_macros::uses_simulation;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};

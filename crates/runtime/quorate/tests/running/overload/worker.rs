@@ -1,11 +1,12 @@
 //! A state with slow commands and leases, in memory or in a store, and its callers.
 
+use quorate::replica::{Observer, ObserverAccess};
 use quorate::stored::{Batch, Store, StoreError, StoreOptions, StoredReplica};
 use quorate::task::{Boxed, SpawnBoxed};
 use quorate::testing::Cluster;
 use quorate::{
-    BytesMut, GroupId, Index, NodeId, Observer, ObserverAccess, Replica, RequestError,
-    StateMachine, Tick, Timers, Tuning, Wire,
+    BytesMut, GroupId, Index, NodeId, Replica, RequestError, StateMachine, Tick, Timers, Tuning,
+    Wire,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

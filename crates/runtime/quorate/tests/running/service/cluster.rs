@@ -2,9 +2,10 @@
 
 use crate::service::inventory::Inventory;
 use crate::service::{Protocol, RAFT, Shop, ZAB, apples, cluster, others, receive};
+use quorate::replica::{ChangeError, RoleName};
 use quorate::task;
 use quorate::testing::{Cluster, ClusterError, ClusterOptions};
-use quorate::{ChangeError, GroupId, NodeId, Replica, RequestError, RoleName, Tuning};
+use quorate::{GroupId, NodeId, Replica, RequestError, Tuning};
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::time::Duration;

@@ -1,9 +1,8 @@
 //! How often three members encode a command.
 
+use quorate::replica::Reads;
 use quorate::testing::Cluster;
-use quorate::{
-    Bytes, BytesMut, GroupId, Index, Malformed, Reads, Replica, StateMachine, Tuning, Wire,
-};
+use quorate::{Bytes, BytesMut, GroupId, Index, Malformed, Replica, StateMachine, Tuning, Wire};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_macros::simulated;
 use quorate_zab::Zab;

@@ -3,9 +3,10 @@
 use crate::service::inventory::Inventory;
 use crate::service::{Protocol, RAFT, cluster, receive};
 use parking_lot::Mutex;
+use quorate::NodeId;
+use quorate::replica::{LeadershipEvent, Term};
 use quorate::task;
 use quorate::testing::Cluster;
-use quorate::{LeadershipEvent, NodeId, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

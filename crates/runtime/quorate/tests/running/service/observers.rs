@@ -2,13 +2,13 @@
 
 use crate::service::inventory::{Command, Goods, Inventory, Response};
 use crate::service::{GROUP, Protocol, RAFT, Shop, apples, cluster, receive};
-use quorate::node::{KeyPair, PeerTls, Tls};
+use quorate::node::{KeyPair, Network, NoRoom, PeerTls, Tls};
+use quorate::replica::{
+    Observer, ObserverAccess, ObserverError, ObserverOptions, ObserverStartError,
+};
 use quorate::task::{self, SpawnBoxed};
 use quorate::testing::Cluster;
-use quorate::{
-    Network, NoRoom, Node, NodeId, NodeOptions, Observer, ObserverAccess, ObserverError,
-    ObserverOptions, ObserverStartError,
-};
+use quorate::{Node, NodeId, NodeOptions};
 use quorate_certificates::Authority;
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
@@ -219,7 +219,11 @@ async fn refusals_name_their_reason() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let members = [(NodeId(1), listener.local_addr().unwrap().to_string())];
     let forever = std::future::pending();
-    task::spawn_in_test(quorate::serve_clients(Routes::default(), listener, forever));
+    task::spawn_in_test(quorate::node::serve_clients(
+        Routes::default(),
+        listener,
+        forever,
+    ));
     let observer = observe(ObserverOptions::new("test", GROUP, members));
     assert_fails(&observer, "its release has no observers").await;
 }

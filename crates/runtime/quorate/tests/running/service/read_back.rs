@@ -6,11 +6,13 @@ mod scenario;
 mod stored;
 
 use quorate::internals::positions;
-use quorate::replica::{NotReady, WriteError};
+use quorate::node::Finding;
+use quorate::protocol::{Effects, Event, Machine};
+use quorate::replica::{NotReady, Observer, ObserverAccess, WriteError};
 use quorate::testing::Cluster;
 use quorate::{
-    Effects, Event, Finding, GroupId, Index, Machine, NodeId, Observer, ObserverAccess, Replica,
-    RequestError, SnapshotFormat, StateMachine, Tuning, wire_by_cbor, wire_by_serde,
+    GroupId, Index, NodeId, Replica, RequestError, SnapshotFormat, StateMachine, Tuning,
+    wire_by_cbor, wire_by_serde,
 };
 use quorate_test_macros::simulated;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -301,7 +303,7 @@ async fn an_unreadable_record_of_a_protocol_is_not_written() {
         )?))
     };
     let mut cluster = Cluster::start(1, start).await.unwrap();
-    let write = async |journal: &tokio::sync::Mutex<quorate::Running<Journal>>, owner| {
+    let write = async |journal: &tokio::sync::Mutex<quorate::node::Running<Journal>>, owner| {
         let mut journal = journal.lock().await;
         journal.submit(Job { owner }).await.unwrap();
         journal.next().await
@@ -317,7 +319,7 @@ async fn an_unreadable_record_of_a_protocol_is_not_written() {
 
 #[test]
 fn a_repair_skips_lost_entries_only_by_a_readable_snapshot() {
-    use quorate::replicated::{Position, Term, repair};
+    use quorate::protocol::replicated::{Position, Term, repair};
     let (term, index) = (Term(1), Index(70_000));
     for owner in [Some(1), None] {
         let jobs = Jobs {

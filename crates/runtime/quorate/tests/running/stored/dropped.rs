@@ -3,9 +3,10 @@
 use crate::service::inventory::Inventory;
 use crate::stored::list::List;
 use crate::stored::{DEADLINE, GROUP, RAFT, append, cluster, sets, short_log};
+use quorate::replica::{Observer, ObserverAccess};
 use quorate::stored::StoredObserver;
 use quorate::testing::Cluster;
-use quorate::{NodeId, Observer, ObserverAccess, Replica, Tuning};
+use quorate::{NodeId, Replica, Tuning};
 use quorate_process::{descriptors, ports, processes};
 use std::env;
 use std::process::Command;

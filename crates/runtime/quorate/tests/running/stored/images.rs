@@ -1,7 +1,7 @@
 //! Members that are behind, restored or new fetch an image.
 
 use crate::stored::{DEADLINE, Protocol, RAFT, append, cluster, numbers, outrun, roles, short_log};
-use quorate::{NotReady, Outcome};
+use quorate::replica::{NotReady, Outcome};
 use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -2,9 +2,10 @@
 
 use crate::stored::list::{Controls, List};
 use crate::stored::{DEADLINE, GROUP, RAFT, Replica, append, cluster, numbers};
+use quorate::replica::RoleName;
 use quorate::stored::StoreOptions;
 use quorate::testing::Cluster;
-use quorate::{GroupId, NodeId, RoleName};
+use quorate::{GroupId, NodeId};
 use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
 use std::sync::Arc;

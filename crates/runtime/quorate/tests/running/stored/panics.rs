@@ -3,9 +3,10 @@
 use crate::stored::list::{Controls, POISON, Undo};
 use crate::stored::rejection::{poison, restart_with};
 use crate::stored::{DEADLINE, RAFT, Replica, append, cluster_with, numbers};
+use quorate::NodeId;
+use quorate::replica::NotReady;
 use quorate::stored::StoreOptions;
 use quorate::testing::Cluster;
-use quorate::{NodeId, NotReady};
 use quorate_process::task;
 use quorate_test_macros::simulated;
 use std::sync::{Arc, mpsc};

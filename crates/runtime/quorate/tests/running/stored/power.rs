@@ -3,9 +3,10 @@
 use crate::stored::list::Controls;
 use crate::stored::{Protocol, Replica, cluster_with, numbers, roles};
 use parking_lot::Mutex;
+use quorate::replica::RoleName;
 use quorate::stored::StoreOptions;
 use quorate::testing::Cluster;
-use quorate::{Index, NodeId, RoleName};
+use quorate::{Index, NodeId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::sleep;

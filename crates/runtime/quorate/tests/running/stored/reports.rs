@@ -5,10 +5,11 @@ use crate::stored::{
     DEADLINE, GROUP, Protocol, RAFT, Replica, append, cluster, cluster_of, numbers, outrun, roles,
     short_log,
 };
+use quorate::NodeId;
+use quorate::replica::{Reads, Term};
 use quorate::stored::StoreOptions;
 use quorate::task;
 use quorate::testing::Cluster;
-use quorate::{NodeId, Reads, Term};
 use quorate_test_macros::simulated;
 use std::ops::Range;
 use std::sync::Arc;

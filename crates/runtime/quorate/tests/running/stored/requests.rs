@@ -1,9 +1,10 @@
 //! Commands, retries and reads, with slow and failing stores.
 
 use crate::stored::{DEADLINE, Protocol, RAFT, append, cluster, numbers, outrun, roles, short_log};
+use quorate::RequestError;
+use quorate::replica::{NotReady, Outcome};
 use quorate::stored::StoreOptions;
 use quorate::task;
-use quorate::{NotReady, Outcome, RequestError};
 use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::stored::{
     outrun, short_log,
 };
 use parking_lot::Mutex;
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
 use quorate::replica::{Consensus, SalvageError};
 use quorate::stored::{Ordered, Salvage, StoreOptions};
 use quorate::testing::Cluster;

@@ -2,10 +2,11 @@
 
 use crate::stored::list::{Controls, List};
 use crate::stored::{DEADLINE, GROUP, Replica, short_log};
+use quorate::replica::{ChangeError, GroupSet, MembersChange, NewGroup};
 use quorate::stored::Ordered;
 use quorate::task;
 use quorate::testing::{Cluster, StartFailure};
-use quorate::{ChangeError, GroupSet, MembersChange, NewGroup, NodeId, Tuning};
+use quorate::{NodeId, Tuning};
 use quorate_test_macros::simulated;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -2,9 +2,10 @@
 
 use crate::stored::list::List;
 use crate::stored::{DEADLINE, GROUP, RAFT, Replica, append, cluster, numbers, outrun, short_log};
+use quorate::NodeId;
+use quorate::replica::NotReady;
 use quorate::stored::{Store, StoreOptions};
 use quorate::testing::{Cluster, ClusterError};
-use quorate::{NodeId, NotReady};
 use quorate_test_macros::simulated;
 use std::fs;
 use std::path::PathBuf;

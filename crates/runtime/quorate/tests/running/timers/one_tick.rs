@@ -1,7 +1,7 @@
 //! One tick can return several keys, and the model finds a state machine that overlooks this.
 
-use quorate::checking::{Checks, Settings};
-use quorate::{Index, Options, ReplicaScenario, StateMachine, Tick, Timers, check};
+use quorate::checking::{Checks, Options, ReplicaScenario, Settings, check};
+use quorate::{Index, StateMachine, Tick, Timers};
 use std::time::Duration;
 
 /// A loan that ends with the first of two timers.

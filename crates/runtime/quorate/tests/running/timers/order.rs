@@ -1,7 +1,7 @@
 //! The model finds an order of timers that needs an early tick from a leader that has not seen the latest timers.
 
-use quorate::checking::Search;
-use quorate::{Index, Options, ReplicaScenario, StateMachine, Tick, Timers, check};
+use quorate::checking::{Options, ReplicaScenario, Search, check};
+use quorate::{Index, StateMachine, Tick, Timers};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

@@ -2,7 +2,8 @@
 
 use super::model::is_consistent;
 use super::scheduler::{Command, Response, Scheduler};
-use quorate::{Index, Options, ReplicaScenario, StateMachine, check};
+use quorate::checking::{Options, ReplicaScenario, check};
+use quorate::{Index, StateMachine};
 use std::time::Duration;
 
 /// Accepts a completion although the lease has expired, and the job is ready again.

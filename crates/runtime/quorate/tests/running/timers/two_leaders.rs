@@ -2,8 +2,9 @@
 
 use super::{GROUP, pause};
 use parking_lot::Mutex;
+use quorate::replica::RoleName;
 use quorate::testing::Cluster;
-use quorate::{Index, NodeId, Replica, RoleName, StateMachine, Tick, Timers, Tuning};
+use quorate::{Index, NodeId, Replica, StateMachine, Tick, Timers, Tuning};
 use quorate_test_macros::simulated;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use super::faulty::{self, Faulty, MIGRATED_AT, REJECT};
 use super::{GROUP, IDS, KINDS, Kind, RAFT, Release, Service, old, urgent};
 use quorate::node::{Finding, StoppedMember};
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
 use quorate::replica::SalvageError;
 use quorate::stored::Ordered;
 use quorate::testing::{ClusterError, ClusterOptions, Program};

@@ -1,6 +1,7 @@
 //! The replicated list of a set's groups.
 
-use crate::{Bytes, BytesMut, Index, Malformed, SnapshotFormat, StateMachine, View, Wire};
+use crate::protocol::View;
+use crate::{Bytes, BytesMut, Index, Malformed, SnapshotFormat, StateMachine, Wire};
 use prost::Message;
 use std::collections::BTreeMap;
 

@@ -2,11 +2,11 @@
 
 use super::catalog::Voters;
 use super::{GroupStartError, NewGroup};
-use crate::node::RAFT;
+use crate::node::{RAFT, RemoveError};
 use crate::replica::members::Known;
 use crate::replica::members::origin::Plan;
 use crate::replica::members::roster::RosterUpdates;
-use crate::{GroupId, Node, NodeId, RemoveError};
+use crate::{GroupId, Node, NodeId};
 use quorate_process::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -3,8 +3,9 @@
 //! The messages are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
 
 use super::Message;
+use crate::replica::SessionId;
 use crate::spans::TraceContext;
-use crate::{Bytes, BytesMut, Index, Malformed, NodeId, SessionId};
+use crate::{Bytes, BytesMut, Index, Malformed, NodeId};
 use prost::Oneof;
 use quorate_raft::{Refusal, Request as Named};
 use quorate_wire::protobuf::{missing, read, write};
