@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -150,7 +149,7 @@ func requireRunning(t *testing.T, c *Cluster) {
 	}
 }
 
-func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *testing.T) {
+func TestARollingUpgradeLosesNothingAndKeepsUsers(t *testing.T) {
 	released := os.Getenv("QUORATE_ETCD_RELEASED")
 	if released == "" {
 		t.Fatal("QUORATE_ETCD_RELEASED must be the path of an earlier release; the part `upgrade` of tests/etcd/run sets it")
@@ -160,7 +159,6 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *test
 	if version == Run(t, Ours(), "--version") {
 		t.Fatal("QUORATE_ETCD_RELEASED is no earlier release")
 	}
-	knowsUsers := !strings.Contains(version, "quorate-etcd Version: 0.4.")
 	c := New(t, released, 3, nil).Start()
 	stop := func(m *Member) {
 		if status := m.Signal(syscall.SIGTERM); status != 0 {
@@ -177,9 +175,7 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *test
 		Run(t, c.Etcdctl([]*Member{m}, "user", "add", name+":"+name)...)
 		users = append(users, name)
 	}
-	if knowsUsers {
-		addUserAt(c.Leader())
-	}
+	addUserAt(c.Leader())
 
 	for i, m := range c.Members {
 		stop(m)
@@ -193,17 +189,10 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *test
 		// Each release leads the mixed cluster. The old leader is the next member to stop.
 		for _, leader := range []*Member{m, old[0]} {
 			makeLeader(t, c, leader)
-			if knowsUsers {
-				addUserAt(m)
-				addUserAt(old[0])
-			} else {
-				for _, asked := range upgraded {
-					requireFailure(t, "needs release 0.5", c.Etcdctl([]*Member{asked}, "user", "add", "app:app")...)
-				}
-				requireFailure(t, "Unimplemented", c.Etcdctl(old, "user", "add", "app:app")...)
-			}
+			addUserAt(m)
+			addUserAt(old[0])
 			load.awaitProgress(c)
-			// A linearizable read makes each member apply any command that these requests have left in the log.
+			// A linearizable read makes each member apply these requests.
 			c.AwaitReady(c.Members...)
 			requireRunning(t, c)
 		}
@@ -212,7 +201,6 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *test
 	load.requireNoLoss(c)
 	requireSameHashes(t, c)
 
-	// Adding the user would fail if one of the refused requests had created it.
 	c.AddUser("app", "load/")
 	c.EnableAuth()
 	requireAuthentication := func(m *Member) {
@@ -230,19 +218,6 @@ func TestARollingUpgradeLosesNothingAndAllowsUsersOnceAllMembersKnowThem(t *test
 	for _, m := range c.Members {
 		requireAuthentication(m)
 	}
-	requireSameHashes(t, c)
-	requireRunning(t, c)
-	if knowsUsers {
-		return
-	}
-
-	// Release 0.4 would ignore the users and serve all keys. Its refusal must leave the directory usable.
-	m := c.Members[0]
-	stop(m)
-	requireFailure(t, "only a newer version can read", append([]string{released}, m.Args[1:]...)...)
-	m.Start()
-	c.AwaitReady(m)
-	requireAuthentication(m)
 	requireSameHashes(t, c)
 	requireRunning(t, c)
 }

@@ -17,7 +17,7 @@ pub fn instead() -> [&'static str; 4] {
     ["sh", "-c", r#"shift; exec "$0" "$@""#, path().leak()]
 }
 
-/// The version that the released program prints, such as `0.5.0`. Release 0.3 prints `0.2.0`.
+/// The version that the released program prints, such as `0.9.0`.
 ///
 /// # Panics
 ///

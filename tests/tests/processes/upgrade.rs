@@ -1,10 +1,8 @@
 //! A cluster of an earlier release is upgraded member by member, under load, as the manual describes.
 //!
 //! ```text
-//! QUORATE_RELEASED=$(tests/released/build b7c4ae11) cargo test --test processes -- --ignored upgrade::members_on
+//! QUORATE_RELEASED=$(tests/released/build 5c9c51ac) cargo test --test processes -- --ignored upgrade::members_on
 //! ```
-//!
-//! Releases 0.1 and 0.2 have only Raft.
 //!
 //! The tests run in real time, because they read from `/proc` which release a process runs.
 
@@ -39,8 +37,7 @@ async fn wait_for_all_members(cluster: &Cluster) {
 }
 
 async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
-    // Release 0.1 has neither locks nor founded clusters.
-    let is_first_release = released::version().starts_with("0.1.");
+    println!("upgrading from version {}", released::version());
     let mut cluster = Cluster::create(Setup {
         consensus,
         ..Setup::default()
@@ -52,10 +49,7 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
     let load = Load::start(&client, "load", 4);
     let recording = Recording::start(vec![client.clone(); 3], 3);
     load.more(200).await;
-    let held = match is_first_release {
-        true => None,
-        false => Some(lock(&client).await),
-    };
+    let (_session, hold) = lock(&client).await;
 
     let (mut order, leader) = (cluster.ids(), cluster.leader().await.id);
     order.sort_by_key(|id| (*id == leader) != is_leader_first);
@@ -69,11 +63,6 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
         wait_for_all_members(&cluster).await;
         recording.more(100).await;
     }
-    if is_first_release {
-        for id in cluster.ids() {
-            cluster.says(id, "the cluster is founded").await;
-        }
-    }
 
     // Each member must recover from a log that both releases have written.
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
@@ -83,13 +72,11 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
     wait_for_all_members(&cluster).await;
     load.more(100).await;
 
-    if let Some((_session, hold)) = held {
-        let fenced = hold.store().put("fenced", "value").await;
-        fenced.expect("the lock is still held");
-        let token = hold.token();
-        hold.release().await.unwrap();
-        assert!(lock(&client).await.1.token() > token);
-    }
+    let fenced = hold.store().put("fenced", "value").await;
+    fenced.expect("the lock is still held");
+    let token = hold.token();
+    hold.release().await.unwrap();
+    assert!(lock(&client).await.1.token() > token);
     check(&recording.stop().await).unwrap_or_else(|wrong| panic!("{wrong}"));
     all_there(&client, &load.stop().await).await;
     cluster.finish().await;
@@ -107,13 +94,13 @@ async fn members_on_raft_are_upgraded_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the program of release 0.3 or later"]
+#[ignore = "needs the program of an earlier release"]
 async fn members_on_multi_paxos_are_upgraded_under_load() {
     upgrade_in_both_orders(Some("multi-paxos")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the program of release 0.3 or later"]
+#[ignore = "needs the program of an earlier release"]
 async fn members_on_zab_are_upgraded_under_load() {
     upgrade_in_both_orders(Some("zab")).await;
 }

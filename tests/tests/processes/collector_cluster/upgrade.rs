@@ -1,7 +1,7 @@
 //! A cluster of an earlier release is upgraded one node at a time, under load.
 //!
 //! ```text
-//! QUORATE_RELEASED=$(tests/released/build b7c4ae11) cargo test --test processes -- --ignored collector_cluster::upgrade
+//! QUORATE_RELEASED=$(tests/released/build 5c9c51ac) cargo test --test processes -- --ignored collector_cluster::upgrade
 //! ```
 //!
 //! The test runs in real time, because it reads from `/proc` which release a process runs.
@@ -102,7 +102,7 @@ async fn upgrade(is_leader_first: bool) {
 }
 
 #[tokio::test]
-#[ignore = "needs the program of release 0.3 or later"]
+#[ignore = "needs the program of an earlier release"]
 async fn collectors_are_upgraded_under_load() {
     upgrade(true).await;
     upgrade(false).await;
