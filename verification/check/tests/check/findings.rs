@@ -48,14 +48,14 @@ fn model(heard_max: u8) -> Scenario<Echo> {
         })
         .client([7])
         .always_because("nothing large is heard", move |state| {
-            let mut told = state.clients().told();
+            let mut told = state.clients().outputs();
             match told.find(|word| **word > heard_max) {
                 Some(word) => Err(format!("{word} > {heard_max}")),
                 None => Ok(()),
             }
         })
         .sometimes("something is heard", |state| {
-            state.clients().told().count() > 0
+            state.clients().outputs().count() > 0
         })
 }
 
@@ -206,7 +206,7 @@ fn described(word: u8) -> Scenario<Echo> {
         ..Bounds::default()
     };
     let told = |state: &State<Scenario<Echo>>, word: u8| {
-        let mut told = state.clients().told();
+        let mut told = state.clients().outputs();
         told.any(|one| *one == word)
     };
     Scenario::new("two nodes", 2, |_, _| ())

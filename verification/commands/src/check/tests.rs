@@ -14,12 +14,12 @@ use crate::echo::{Echo, echo};
 
 fn heard(scenario: Scenario<Echo>, word: u8) -> Scenario<Echo> {
     scenario.sometimes("heard", move |state| {
-        state.clients().told().any(|told| *told == word)
+        state.clients().outputs().any(|told| *told == word)
     })
 }
 
 fn silent(scenario: Scenario<Echo>) -> Scenario<Echo> {
-    scenario.always("silent", |state| state.clients().told().count() == 0)
+    scenario.always("silent", |state| state.clients().outputs().count() == 0)
 }
 
 #[derive(Parser)]
@@ -205,7 +205,8 @@ fn a_report_is_a_page_with_its_diagrams() {
 
 fn all_engines(_: Scope) -> Vec<Checks> {
     let answered = || {
-        let echo = echo("one").eventually("answered", |state| state.clients().told().count() > 0);
+        let echo =
+            echo("one").eventually("answered", |state| state.clients().outputs().count() > 0);
         heard(echo, 7)
     };
     let silent = || silent(echo("other"));
@@ -417,8 +418,9 @@ fn gaps_are_compared_with_a_file() {
 type EchoFeature = Feature<Scenario<Echo>>;
 
 const RUNNING: EchoFeature = Feature::new("running", |state, _| state.machines().count() > 0);
-const ANSWERED: EchoFeature =
-    Feature::new("an answer", |state, _| state.clients().told().count() > 0);
+const ANSWERED: EchoFeature = Feature::new("an answer", |state, _| {
+    state.clients().outputs().count() > 0
+});
 
 /// Checks a configuration with a crash for each list of features, and compares the gaps with `listed`.
 fn check_overlaps(configurations: &[&[EchoFeature]], listed: &str) -> Outcome {

@@ -97,7 +97,7 @@ fn courier() -> Scenario<Courier> {
         })
         .client([7])
         .always("a word is told once", |state| {
-            state.clients().told().count() <= 1
+            state.clients().outputs().count() <= 1
         })
         .leads_to(
             TOLD,
@@ -105,7 +105,7 @@ fn courier() -> Scenario<Courier> {
                 let mut seen = state.clients().seen().iter();
                 seen.any(|seen| matches!(seen, Seen::Asked { node: SENDER, .. }))
             },
-            |state| state.clients().told().count() > 0,
+            |state| state.clients().outputs().count() > 0,
         )
         .losses(1)
 }

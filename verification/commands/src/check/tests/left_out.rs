@@ -68,7 +68,7 @@ impl Written {
 
 fn answered(scenario: Scenario<Echo>) -> Scenario<Echo> {
     let scenario = scenario.fair(Pattern::requests(), Fairness::Weak);
-    scenario.eventually("answered", |state| state.clients().told().count() > 0)
+    scenario.eventually("answered", |state| state.clients().outputs().count() > 0)
 }
 
 fn two_configurations(_: Scope) -> Vec<Checks> {
