@@ -6,7 +6,6 @@ mod operations;
 mod refusals;
 mod sessions;
 
-use quorate_kv::client::is_not_upgraded;
 use quorate_kv::spaces::{Kind, Settings, Space};
 use quorate_kv::{Client, ClientOptions, Credentials};
 use quorate_tests::cluster::Cluster;
@@ -28,11 +27,8 @@ pub(super) fn client_at(cluster: &Cluster, id: u32, timeout: Duration) -> Client
 pub(super) async fn define(client: &Client, prefix: &'static str, kind: Kind, settings: Settings) {
     let space = Space::new(prefix, settings.mode(kind).unwrap()).unwrap();
     eventually("all members have the key space", || async {
-        match client.define_space(&space).await {
-            // The leader has not yet heard from every member.
-            Err(error) if is_not_upgraded(&error) => None,
-            changed => changed.unwrap().unconfirmed.is_empty().then_some(()),
-        }
+        let changed = client.define_space(&space).await.unwrap();
+        changed.unconfirmed.is_empty().then_some(())
     })
     .await;
 }

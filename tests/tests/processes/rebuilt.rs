@@ -22,10 +22,8 @@ async fn rebuild(cluster: &mut Cluster) {
     cluster.leader().await;
 }
 
-/// The token of a lock, as soon as the leader knows that all members can read the command that raises tokens.
 async fn lock(cluster: &Cluster) -> (Session, quorate_coordination::Hold) {
     let store = cluster.retrying_client();
-    crate::store::upgraded(&store).await;
     let session = Session::open(&store, TTL).await.unwrap();
     let hold = session.lock("scheduler").await.unwrap();
     (session, hold)
@@ -90,7 +88,6 @@ async fn a_rebuilt_cluster_refuses_the_numbers_of_its_predecessor() {
 async fn a_restored_cluster_continues_above_the_backup() {
     let mut cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();
-    crate::store::upgraded(&store).await;
     // Tokens that are far ahead of the clock, so that only the backup can tell the next cluster of them.
     store.continue_above(1000, 1 << 60).await.unwrap();
     let saved = store.put("key", "saved").await.unwrap().revision;
@@ -107,7 +104,6 @@ async fn a_restored_cluster_continues_above_the_backup() {
 
     rebuild(&mut cluster).await;
     let store = cluster.retrying_client();
-    crate::store::upgraded(&store).await;
     snapshot(&cluster, "restore");
     let (_session, successor) = lock(&cluster).await;
     assert!(successor.token() > hold.token());

@@ -1,7 +1,7 @@
 //! Deleting a prefix, times to live across changes of leader, and barriers whose parties are killed.
 
 use quorate_coordination::{Barrier, Passed, Session};
-use quorate_kv::client::{is_not_held, is_not_upgraded};
+use quorate_kv::client::is_not_held;
 use quorate_kv::{Client, Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
@@ -10,17 +10,10 @@ use std::time::{Duration, Instant};
 
 const TTL: Duration = Duration::from_secs(600);
 
-/// Waits until the leader has learnt the versions of all members.
-pub(crate) async fn upgraded(store: &Client) {
-    let delete = || async { store.delete_prefix("unused").await.ok() };
-    eventually("all members have connected", delete).await;
-}
-
 #[simulated]
 async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
     let cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();
-    upgraded(&store).await;
     for key in ["old", "old/1", "old0"] {
         store.put(key, "x").await.unwrap();
     }
@@ -57,35 +50,11 @@ async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
     cluster.finish().await;
 }
 
-#[simulated(or_real_time)]
-async fn new_commands_are_held_back_until_all_members_have_announced_their_versions() {
-    let mut cluster = Cluster::start(Setup::default());
-    for id in cluster.ids() {
-        cluster.says(id, "the cluster is founded").await;
-    }
-    for id in cluster.ids() {
-        cluster.kill(id);
-    }
-    cluster.start_member(1);
-    cluster.start_member(2);
-    cluster.leader().await;
-    let store = cluster.retrying_client();
-    let refused = store.delete_prefix("a").await.unwrap_err();
-    assert!(is_not_upgraded(&refused), "{refused}");
-    let session = Session::open(&store, TTL).await.unwrap();
-    let passed = Barrier::new(&session, "alone", 1).enter(None).await;
-    assert_eq!(passed.unwrap(), Passed::Open);
-    cluster.start_member(3);
-    upgraded(&store).await;
-    cluster.finish().await;
-}
-
 #[simulated]
 async fn a_time_to_live_runs_out_although_no_leader_lasts_that_long() {
     const BRIEF: Duration = Duration::from_secs(4);
     let cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();
-    upgraded(&store).await;
     let begun = Instant::now();
     let brief = store.ending_after(BRIEF).await.unwrap();
     brief.put("online", "yes").await.unwrap();
@@ -109,7 +78,6 @@ async fn a_time_to_live_runs_out_although_no_leader_lasts_that_long() {
 async fn a_party_that_was_killed_does_not_open_a_barrier() {
     let cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();
-    upgraded(&store).await;
     // A killed party has arrived, and never answers again.
     let (killed, _) = store.open_lease(TTL).await.unwrap().unwrap();
     store.attend(killed, "loaded".into(), 3, 0).await.unwrap();

@@ -314,11 +314,6 @@ pub(super) async fn restore(
     for conflict in &restored.skipped {
         note!("quorate: not restored: {conflict}");
     }
-    if let Some(why) = &restored.not_raised {
-        note!(
-            "quorate: revisions and fencing tokens may be lower than before the backup ({why}); restore again when all members are upgraded and connected, before clients start"
-        );
-    }
     Ok(Some(restored))
 }
 

@@ -3,7 +3,7 @@
 //! Sessions, leases, revisions and feed positions mean something only in the cluster that issued them, and a cluster that
 //! is rebuilt at the same addresses issues the same ones again. So a response that issues such a number has the cluster's
 //! id, the client sends that id with the number, and another cluster refuses the request. Requests without an id are
-//! accepted, and members of release 0.2 ignore the id.
+//! accepted.
 
 use crate::Failed;
 use crate::reason::OTHER_CLUSTER;

@@ -7,7 +7,7 @@ use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 
 const KEY: &str = "quorate-status-bin";
 
-/// A member's cluster, and the state of its replicas. All fields are empty for a member of an earlier release.
+/// A member's cluster, and the state of its replicas.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct StatusDetails {
@@ -38,10 +38,8 @@ pub struct StatusDetails {
     /// Work that this member cannot do until an operator acts, each with the reason.
     #[prost(string, repeated, tag = "40")]
     pub stalled: Vec<String>,
-    /// The nodes that ask to join but cannot be added, each with the reason.
-    #[prost(btree_map = "uint32, string", tag = "41")]
-    pub refused_joiners: std::collections::BTreeMap<u32, String>,
-    /// The member's findings, the most severe first. Members of release 0.4 and earlier report none.
+    // Tag 41 is reserved.
+    /// The member's findings, the most severe first.
     #[prost(message, repeated, tag = "50")]
     pub findings: Vec<FindingStatus>,
 }
@@ -86,7 +84,7 @@ pub struct DataStatus {
     /// How a backup saves this data, as a [`Backup`].
     #[prost(enumeration = "Backup", tag = "6")]
     pub backup: i32,
-    /// The version of a program's state machine or store that this member has; `None` for other data, and before release 0.7.
+    /// The version of a program's state machine or store that this member has; `None` for other data.
     #[prost(uint32, optional, tag = "7")]
     pub supported_version: Option<u32>,
     /// The version that is in effect, as far as this member knows.
@@ -103,7 +101,7 @@ pub enum Backup {
     LeftOut = 0,
     /// A backup has the records that a member exports.
     Records = 1,
-    /// A backup uses the calls of the built-in service, which earlier releases have too.
+    /// A backup uses the calls of the built-in service.
     #[doc(hidden)]
     BuiltIn = 2,
     /// A backup has the image of a store. The first members of a new cluster begin with it, and a restore only checks that.

@@ -358,7 +358,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Whether this member has applied all that its leader had at some time since the start. Unlike [`Replica::ready`],
-    /// this neither waits nor writes to the log. With a leader of release 0.3 or earlier, it is true at once.
+    /// this neither waits nor writes to the log.
     pub fn has_caught_up(&self) -> bool {
         self.0.position.has_caught_up()
     }

@@ -2,7 +2,7 @@
 //!
 //! The ids of sessions and leases are easy to guess. With another client's lease a caller could release its locks, and
 //! with its session it could make a write look like a repetition. So each belongs to the client that opened it,
-//! which the replicated map stores. While a member is too old for that, it belongs to the first client that uses it.
+//! which the replicated map stores.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use quorate::replica::RoleName;
 use quorate::{Index, Replica};
 use quorate_access::{Caller, Denied, Policy, Right, Rule};
 use quorate_claims::LeaseId;
-use quorate_kv::owners::{Identify, are_stored};
+use quorate_kv::owners::Identify;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::{self, claiming, command, compare_and_swap, pipeline_request, step};
 use quorate_kv::{Admission, Map, PipelineFilter, Query};
@@ -217,19 +217,10 @@ impl Store {
         let owner = Owner::of(caller);
         let (mut map, mut applied) = self.kv.state().await.map_err(unavailable)?;
         if !map.is_session_of(&owner.client, session) {
-            if !self.leads() && !are_stored(&self.kv, &map) {
-                return Ok(());
-            }
             (map, applied) = self.latest_map().await?;
         }
         if map.is_session_of(&owner.client, session) {
-            // If the table has another client, that one used the session first while owners were not stored.
             self.sessions.lock().claim(session, owner);
-            return Ok(());
-        }
-        // A session's id is the index at which it was opened, so a higher one would claim a future session.
-        let is_free = !are_stored(&self.kv, &map) && session <= applied.0;
-        if is_free && self.sessions.lock().claim(session, owner) {
             return Ok(());
         }
         // This code makes a client open a new session, also if its own has no owner or its name has changed.

@@ -58,9 +58,6 @@ pub enum ChangeError {
     /// Two nodes, with these peer addresses, have asked to join under the same id.
     #[error("two nodes ask to become member {0}, at {1} and at {2}: stop one of them")]
     TwoJoiners(u32, String, String),
-    /// A node that asks to join cannot be added, for this reason.
-    #[error("{0}")]
-    JoinerRefused(String),
     /// The new member with this id stopped answering before it had caught up.
     #[error("member {0} does not answer, and the change was given up. Start it again, with --join")]
     GivenUp(u32),
@@ -248,10 +245,6 @@ impl MembershipChange {
         let mut missing = None;
         let mut found = Vec::new();
         for id in &self.add {
-            // A node of an earlier release asks only the members in its configuration, so the leader may not know its release.
-            if let Some(why) = survey.joiner_refusal(*id) {
-                return Err(ChangeError::JoinerRefused(why.clone()));
-            }
             let mut joiners = survey.joiners(*id);
             match (joiners.pop(), joiners.pop()) {
                 (Some(one), Some(other)) => {

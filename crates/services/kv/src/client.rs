@@ -36,7 +36,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-pub use extensions::{Deleted, is_not_upgraded};
+pub use extensions::Deleted;
 pub use leases::is_not_held;
 pub use levels::{Entries, Entry};
 pub use quorate_client::{
@@ -129,8 +129,7 @@ pub struct Page {
     pub items: Vec<Item>,
     /// Whether there are more in the range: from [`key_after`] the last one on.
     pub more: bool,
-    /// The last change that they reflect, for [`Client::watch_after`]; `None` if the member is of an older release,
-    /// which does not say.
+    /// The last change that they reflect, for [`Client::watch_after`]; `None` if the member did not send it.
     pub revision: Option<u64>,
 }
 
@@ -648,7 +647,7 @@ impl Watch {
                 Ok(Some(change)) => change,
                 lost => {
                     self.changes = None;
-                    // A member of an older release did not say where it began.
+                    // Without the revision at which the watch began, another member could skip changes.
                     if self.request.after.is_none() {
                         let why = lost.err().map(|status| describe(&status));
                         let why = why.unwrap_or_else(|| STOPPED.to_owned());

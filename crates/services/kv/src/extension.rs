@@ -2,7 +2,7 @@
 //!
 //! [`Command`] and [`Response`] are exhaustive, so new kinds use combinations that no earlier release produces. A command
 //! is a proclamation of the nonexistent claim 0 inside [`Command::On`], with an encoded [`Extension`] as its value. A
-//! member of release 0.2 refuses to decode that, so it falls behind instead of diverging. A deletion is answered with a
+//! deletion is answered with a
 //! [`Response::Swapped`] that has both a revision and an item, whose value is the encoded [`proto::DeletedKeys`].
 
 use crate::item::Item;
@@ -15,9 +15,6 @@ use bytes::Bytes;
 use prost::Message;
 use quorate::Index;
 use quorate_claims::{ClaimId, Extension as Claiming, ExtensionPart, LeaseId, Numbering};
-
-/// The protocol version of the members that can read an [`Extension`].
-pub(crate) const VERSION: u32 = 2;
 
 /// A command of the log that was added after release 0.2.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +29,7 @@ pub(crate) enum Extension {
     DefineSpace(proto::Space),
     /// Removes a key space.
     RemoveSpace(proto::RemoveSpace),
-    /// Stores the owner of a session or of a new lease. Needs [`owners::VERSION`](crate::owners::VERSION).
+    /// Stores the owner of a session or of a new lease.
     OpenOwned(OpenOwned),
 }
 
@@ -242,7 +239,7 @@ impl Response {
 /// The part of a [`Map`] that only extensions change, apart from its claims.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Extended {
-    /// Whether the log has had an extension, which proves that all members can read them.
+    /// Whether the log has had an extension. Only then does a snapshot have this part.
     pub(crate) in_use: bool,
     pub(crate) revisions: Numbering,
     /// The numbering of leases, tokens and rounds.
@@ -260,15 +257,6 @@ impl Map {
     /// The highest fencing token that can have been granted up to the log entry at `index`.
     pub fn token_at(&self, Index(index): Index) -> u64 {
         self.extended.tokens.at(index)
-    }
-
-    /// The protocol version that a member needs in order to read this map's log.
-    pub(crate) fn version_needed(&self) -> u32 {
-        match (self.extended.owners.in_use(), self.extended.in_use) {
-            (true, _) => crate::owners::VERSION,
-            (false, true) => VERSION,
-            (false, false) => 1,
-        }
     }
 
     pub(crate) fn apply_extension(&mut self, index: Index, extension: &Extension) -> Response {

@@ -79,7 +79,7 @@ pub mod proto {
 pub(crate) const PIPELINE: &str = "/quorate.kv.v1.Kv/Pipeline";
 pub(crate) const PIPELINE_AVAILABLE: &str = "/quorate.kv.v1.Levels/PipelineAvailable";
 
-/// The header of a read that any member may answer. Members of release 0.1 overlook it, and name the leader.
+/// The header of a read that any member may answer.
 pub(crate) const ANY_MEMBER: &str = "quorate-any-member";
 
 /// The metadata of a snapshot with the highest token at its revision.

@@ -2,24 +2,18 @@
 //!
 //! Their ids are easy to guess, so the owners are a part of the replicated [`Map`]: every leader knows them.
 //!
-//! That costs one more log entry for each session. Three cases have no stored owner:
+//! That costs one more log entry for each session. Two cases have no stored owner:
 //!
 //! - A session is older than the rules or the upgrade, or is not among its client's latest 65 536. A member that has not
 //!   checked it before answers `NOT_FOUND`, as for an expired session, and the client opens a new one.
 //! - A lease is older than the rules or the upgrade. At each leader, it goes to the first client that uses it and may write
 //!   all its keys, locks and barriers.
-//! - No owner was stored yet, and a member cannot read owners or has not connected since the leader started. Owners are then
-//!   only in the leader's memory. After a change of leader, a client that may write can take over an idle session, and
-//!   obtain the response to its last write.
 
 use crate::state::{Map, Response};
 use imbl::{OrdMap, OrdSet};
-use quorate::{Index, Replica};
+use quorate::Index;
 use quorate_claims::{Answer, Command, LeaseId};
 use std::sync::Arc;
-
-/// The protocol version of the members that can read owners in the log.
-pub(crate) const VERSION: u32 = 3;
 
 /// The sessions that are remembered for each client, because the map is not notified when one expires. The limit is per
 /// client, so that no client can displace another's.
@@ -39,11 +33,6 @@ impl Identify {
     pub(crate) fn name(&self) -> String {
         (self.0)().to_string()
     }
-}
-
-/// Whether all members can read owners in the log of `map`. From then on, each session that a client opens gets one.
-pub fn are_stored(replica: &Replica<Map>, map: &Map) -> bool {
-    map.extended.owners.in_use() || replica.node().members_below(VERSION).is_empty()
 }
 
 /// The owners of all sessions and leases that have one. A clone shares its parts.
@@ -78,11 +67,6 @@ pub(crate) struct Owned {
 }
 
 impl Owners {
-    /// Whether the log has had an owner, which proves that all members can read them.
-    pub(crate) fn in_use(&self) -> bool {
-        !self.sessions.is_empty()
-    }
-
     fn add_session(&mut self, client: &str, session: u64) {
         let sessions = self.sessions.entry(client.into()).or_default();
         sessions.insert(session);
@@ -124,7 +108,7 @@ impl Map {
         sessions.is_some_and(|sessions| sessions.contains(&session))
     }
 
-    /// Whether an owner is stored for `session`. A session that was opened during an upgrade has none.
+    /// Whether an owner is stored for `session`. A session that is older than the access rules has none.
     #[doc(hidden)]
     pub fn session_has_owner(&self, session: u64) -> bool {
         let mut clients = self.extended.owners.sessions.values();

@@ -205,22 +205,6 @@ impl KvService {
         room.map_err(|full| NO_ROOM.status(Code::FailedPrecondition, full))
     }
 
-    /// Members of release 0.1 cannot read transactions, nor what concerns leases.
-    fn check_known(&self, command: &Command) -> Result<(), Status> {
-        if command.is_old() {
-            return Ok(());
-        }
-        let membership = self.replica.node().membership_status();
-        let membership = membership.borrow();
-        match membership.all_upgraded() {
-            Some(false) => Err(Status::failed_precondition(format!(
-                "no transactions and no leases before all members are upgraded: {}",
-                *membership
-            ))),
-            _ => Ok(()),
-        }
-    }
-
     /// The client address of a member.
     fn address(&self, member: Option<NodeId>) -> String {
         let members = self.replica.node().members();
@@ -488,7 +472,7 @@ impl Kv for KvService {
                 applied: status.applied.0,
                 members: self.members(),
                 not_founded,
-                applicants: self.joiners(map.as_ref()),
+                applicants: self.joiners(),
                 founders: self.replica.node().founders().len() as u32,
                 refuses_writes: match room {
                     Ok(()) => String::new(),

@@ -300,14 +300,6 @@ impl Command {
             Command::On(_, command) => command.stores(),
         }
     }
-
-    /// Whether members of release 0.1 can read it.
-    pub(crate) fn is_old(&self) -> bool {
-        matches!(
-            self,
-            Command::Put { .. } | Command::Delete { .. } | Command::CompareAndSwap { .. }
-        )
-    }
 }
 
 impl StateMachine for Map {

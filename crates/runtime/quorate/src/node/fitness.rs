@@ -48,11 +48,6 @@ impl Finding {
     pub(crate) fn is_shortage(&self) -> bool {
         matches!(self.kind, "disk_short" | "memory_short")
     }
-
-    /// Whether a leader with this finding serves no client at all.
-    pub(crate) fn refuses_clients(&self) -> bool {
-        matches!(self.kind, "certificate_expired" | "disk_stalled")
-    }
 }
 
 /// The state from which a node derives its own [`Fitness`].
@@ -122,12 +117,6 @@ impl Node {
             .min_by_key(Finding::is_shortage);
         let fitness = history.lock().assess(finding.is_some(), Instant::now());
         (fitness, finding)
-    }
-
-    /// Whether this member has resigned within [`FORGET_AFTER`].
-    pub(crate) fn has_resigned(&self) -> bool {
-        let history = &self.0.assessment.history;
-        history.lock().probation(Instant::now()).is_some()
     }
 
     /// Records that this member has handed a group over because it is unfit.

@@ -28,7 +28,7 @@ pub(super) const LOG_TIME: Duration = Duration::from_secs(1);
 const COMMIT_TURNS: u128 = 4;
 
 /// A follower repeats a forwarded command while its caller waits. A command counts as abandoned after this many repetitions
-/// are missing, because a member of release 0.8 or earlier does not withdraw it.
+/// are missing, because its withdrawal may be lost.
 pub(super) const MISSED_REPETITIONS: u32 = 3;
 
 /// So many other commands must have entered the log too, because one long command can keep a member from sending or receiving.

@@ -198,8 +198,8 @@ pub enum RequestError {
     /// none.
     #[error(transparent)]
     NotReady(#[from] NotReady),
-    /// The leader may run release 0.1, which takes no requests of other members. The request had no effect and will have
-    /// none.
+    /// Only the leader takes the request until all members are upgraded. The request had no effect and will have none.
+    /// No upgrade to this release causes that.
     #[error("members are being upgraded: until all are, only the leader takes requests, which is member {}", leader.0)]
     Upgrading {
         /// The leader.

@@ -307,7 +307,7 @@ impl<S: StateMachine> Observer<S> {
     }
 
     /// The result of [`Replica::check_room`](crate::Replica::check_room) at the member that has last answered this observer.
-    /// Call it before you accept a command that stores data. It passes if that member runs a release before 0.9.
+    /// Call it before you accept a command that stores data.
     ///
     /// The result is normally at most a second old. It does not change while no member answers, or while the observer's
     /// store is too far behind to pull entries and no other request is made.

@@ -134,12 +134,8 @@ where
                     }
                     self.0.caught_up.store(true, Ordering::Relaxed);
                 }
-                // A leader of release 0.1 takes no requests of others. It is replaced while the members are upgraded.
-                Err(SubmitError::NotLeader { .. }) => {
-                    self.0.caught_up.store(true, Ordering::Relaxed);
-                }
                 Err(SubmitError::Stopped) => return Err(NotReady::Stopped),
-                Err(SubmitError::Busy | SubmitError::Unknown) => sleep(PAUSE).await,
+                Err(_) => sleep(PAUSE).await,
             }
         }
         Ok(())

@@ -14,7 +14,6 @@
 pub(crate) mod read_back;
 
 use super::engine::{EngineHandle, MachineView};
-use crate::node::MembershipStatus;
 use crate::{Bytes, GroupId, Node, StateMachine};
 use quorate_driver::Closed;
 use quorate_process::task;
@@ -254,15 +253,12 @@ impl<S: StateMachine> Snapshots<S> {
     pub(crate) async fn run(
         mut self,
         engine: EngineHandle<S>,
-        status: watch::Receiver<MembershipStatus>,
         pressure: watch::Receiver<()>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) {
         // An error means that the driver has stopped.
-        let _ = self
-            .take(&engine, status, pressure, held_back, is_short)
-            .await;
+        let _ = self.take(&engine, pressure, held_back, is_short).await;
     }
 
     /// The next event; `None` once the driver has stopped.
@@ -313,7 +309,6 @@ impl<S: StateMachine> Snapshots<S> {
     async fn take(
         &mut self,
         engine: &EngineHandle<S>,
-        mut status: watch::Receiver<MembershipStatus>,
         mut pressure: watch::Receiver<()>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
@@ -331,11 +326,6 @@ impl<S: StateMachine> Snapshots<S> {
         {
             match told {
                 Told::Due => {
-                    // Members of release 0.1 need the whole log: they cannot read a snapshot.
-                    let upgraded = |status: &MembershipStatus| status.all_upgraded() == Some(true);
-                    if status.wait_for(upgraded).await.is_err() {
-                        return Ok(()); // the node has gone
-                    }
                     // After a start all that came after the last snapshot is yet to be committed.
                     while engine.look(uncommitted).await? > UNCOMMITTED_MAX {
                         sleep(LOOK_AGAIN).await;

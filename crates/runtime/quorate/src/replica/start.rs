@@ -249,7 +249,6 @@ where
             "snapshots",
             snapshots.run(
                 engine.clone(),
-                node.membership_status(),
                 node.pressure(),
                 node.held_back_bytes(group),
                 node.is_short_of_memory(),

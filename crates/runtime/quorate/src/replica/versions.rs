@@ -2,8 +2,6 @@
 //!
 //! A member's promise is the number in its file `version-GROUP`. Questions have a group of their own, and only a program
 //! that declares a version asks any. So a group without versions has neither these messages nor that file.
-//!
-//! A member of release 0.5 or earlier does not answer, and so holds back every change.
 
 mod compared;
 mod in_memory;

@@ -10,8 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use quorate_feed::{BODY_BYTES_MAX, Message, REQUEST_BYTES_MAX};
-use quorate_kv::client::{ClientError, is_not_upgraded};
-use quorate_process::deadline::Deadline;
 use quorate_register::Held;
 
 use super::file::{self, Entry, unreadable};
@@ -23,9 +21,6 @@ use crate::Cluster;
 
 /// The number of requests that are in flight at the same time; they share syncs.
 pub(super) const REQUESTS_AHEAD: usize = 128;
-
-/// How long a restore waits for the members of a new cluster to announce their versions to the leader.
-const CONNECT_WAIT: Duration = Duration::from_secs(3);
 
 /// A restore of one file.
 pub struct Restore<'r> {
@@ -48,8 +43,6 @@ pub struct Restored {
     pub deleted: u64,
     /// Data of the file that [`Restore::replace`] could not restore.
     pub skipped: Vec<Conflict>,
-    /// The reason why revisions and fencing tokens could not be raised above those of the backup, if there is one.
-    pub not_raised: Option<ClientError>,
     /// The state machines whose version the file does not record, each with the version in effect, unless that is the first.
     /// They were restored without a migration.
     pub assumed_versions: Vec<(String, u16)>,
@@ -138,13 +131,14 @@ impl<'r> Restore<'r> {
         .await?;
         skipped.append(&mut records.skipped);
 
-        let not_raised = self.continue_above(&contents).await?;
+        let (revision, token) = (contents.store.revision, contents.token);
+        self.store.continue_above(revision, token).await?;
         mark.set().await?;
         let differing = differing.into_iter().map(|(space, _)| space);
         spaces.remove(differing.collect()).await?;
         let report = |done| report(done, contents.store.keys);
         let (written, deleted) = keys::restore(self.store, path, self.replace, report).await?;
-        if written < contents.store.keys && not_raised.is_none() {
+        if written < contents.store.keys {
             // A key that was kept for its value may end with a lease. Snapshots count only the others, and the mark.
             let lasting = self.store.snapshot().await;
             if lasting.map_err(BackupError::Incomplete)?.keys <= contents.store.keys {
@@ -167,30 +161,8 @@ impl<'r> Restore<'r> {
             written,
             deleted,
             skipped,
-            not_raised,
             assumed_versions: records.assumed_versions,
         })
-    }
-
-    /// Raises the cluster's numbers above those of the backup. Beside a member of release 0.2 that is impossible, and
-    /// the restore continues without it, as it did in that release; the refusal is returned.
-    async fn continue_above(
-        &self,
-        contents: &Contents,
-    ) -> Result<Option<ClientError>, BackupError> {
-        let raise = || {
-            self.store
-                .continue_above(contents.store.revision, contents.token)
-        };
-        let is_final = |raised: &Result<(), _>| !raised.as_ref().is_err_and(is_not_upgraded);
-        match Deadline::after(CONNECT_WAIT)
-            .retry(CONNECT_WAIT / 20, raise, is_final)
-            .await
-        {
-            // Defining a key space would be refused for the same reason, after the keys were written.
-            Err(error) if is_not_upgraded(&error) && contents.spaces == 0 => Ok(Some(error)),
-            raised => Ok(raised.map(|()| None)?),
-        }
     }
 }
 

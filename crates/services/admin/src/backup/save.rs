@@ -324,7 +324,7 @@ impl Store {
     /// The number of keys that are not saved, because they end with a lease.
     fn expiring(&self) -> Option<u64> {
         match self {
-            Store::Streamed(snapshot) => snapshot.expiring,
+            Store::Streamed(snapshot) => Some(snapshot.expiring),
             Store::Salvaged(map, _) => Some(map.claims().owned() as u64),
         }
     }

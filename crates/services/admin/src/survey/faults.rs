@@ -135,12 +135,6 @@ impl Survey {
         members.flat_map(|seen| &seen.details.stalled)
     }
 
-    /// The reason why the node that asks to become member `id` cannot be added.
-    pub(crate) fn joiner_refusal(&self, id: u32) -> Option<&String> {
-        let mut members = self.members.iter().filter(|seen| seen.answer.is_ok());
-        members.find_map(|seen| seen.details.refused_joiners.get(&id))
-    }
-
     /// Describes the first address at which a member of another cluster answers.
     pub(super) fn stranger(&self) -> Option<String> {
         let is_stranger = |seen: &&MemberStatus| {

@@ -1,28 +1,11 @@
-//! Client operations that members of release 0.2 do not have.
+//! Client operations of the service `Extensions`.
 
-use super::{Client, ClientError, ErrorKind, Stub};
+use super::{Client, ClientError, Stub};
 use crate::proto::arrive_request::Kind as Arrival;
 use crate::{proto, wire};
 use bytes::Bytes;
 use quorate_claims::{Answer, LeaseId};
 use quorate_client::cluster_id;
-use quorate_client::reason::NOT_UPGRADED;
-use tonic::{Code, Status};
-
-/// Whether a request was refused because a member is not known to run a release that supports it. Nothing was changed.
-pub fn is_not_upgraded(error: &ClientError) -> bool {
-    error.kind() == ErrorKind::NotUpgraded
-}
-
-/// The session was opened at a member, so a missing service means an older release and not a wrong address.
-pub(super) fn older_release(status: Status) -> Status {
-    match status.code() {
-        Code::Unimplemented => {
-            NOT_UPGRADED.status(Code::FailedPrecondition, "the member runs an older release")
-        }
-        _ => status,
-    }
-}
 
 /// The result of [`Client::delete_prefix`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +23,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Client::put`], and if a member [is not upgraded](is_not_upgraded).
+    /// As [`Client::put`].
     pub async fn delete_prefix(&self, prefix: impl Into<Bytes>) -> Result<Deleted, ClientError> {
         let prefix = wire::key(prefix.into())?;
         let guard = self.write_options.guard.clone();
@@ -57,12 +40,7 @@ impl Client {
                 guard,
             };
             let request = cluster_id::request(request, cluster);
-            async move {
-                stub.extensions()
-                    .delete_prefix(request)
-                    .await
-                    .map_err(older_release)
-            }
+            async move { stub.extensions().delete_prefix(request).await }
         };
         let (answer, cluster) = self.in_session(0, attempt).await?;
         self.note_outcome(answer.revision, cluster).await?;
@@ -78,7 +56,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Client::put`], and if a member [is not upgraded](is_not_upgraded).
+    /// As [`Client::put`].
     pub async fn continue_above(&self, revision: u64, token: u64) -> Result<(), ClientError> {
         let attempt = |stub: Stub, session, sequence, cluster| {
             let request = proto::ContinueAboveRequest {
@@ -88,18 +66,12 @@ impl Client {
                 token,
             };
             let request = cluster_id::request(request, cluster);
-            async move {
-                stub.extensions()
-                    .continue_above(request)
-                    .await
-                    .map_err(older_release)
-            }
+            async move { stub.extensions().continue_above(request).await }
         };
         self.in_session(0, attempt).await.map(drop)
     }
 
-    /// Arrives at a barrier as a party that must [confirm](Client::confirm) once no party is missing. While a member is
-    /// not upgraded, it arrives as a party that need not.
+    /// Arrives at a barrier as a party that must [confirm](Client::confirm) once no party is missing.
     ///
     /// # Errors
     ///
@@ -113,22 +85,11 @@ impl Client {
     ) -> Result<Answer, ClientError> {
         let party = proto::Arrive {
             lease: lease.0,
-            name: name.clone(),
+            name,
             parties,
             after,
         };
-        match self.arrive(Arrival::Attend(party)).await {
-            Err(error) if is_not_upgraded(&error) => {
-                self.claim(quorate_claims::Command::Arrive {
-                    lease,
-                    name,
-                    parties,
-                    after,
-                })
-                .await
-            }
-            answer => answer,
-        }
+        self.arrive(Arrival::Attend(party)).await
     }
 
     /// Confirms that a party is alive, after it has seen that no party of its round is missing.
@@ -161,12 +122,7 @@ impl Client {
                 },
                 cluster,
             );
-            async move {
-                stub.extensions()
-                    .arrive(request)
-                    .await
-                    .map_err(older_release)
-            }
+            async move { stub.extensions().arrive(request).await }
         };
         let (claimed, _) = self.in_session(0, attempt).await?;
         Ok(claimed.try_into()?)

@@ -4,9 +4,9 @@
 //! level. A write of an available space goes to one member and is never sent twice: a second copy would be a new version,
 //! which could replace a later write.
 
-use super::extensions::older_release;
+use super::spaces::{explain_missing_service, has_no_spaces};
 use super::timeouts::{Cutoff, GRACE};
-use super::{Client, ClientError, ErrorKind, Page, Stub, is_not_upgraded};
+use super::{Client, ClientError, ErrorKind, Page, Stub};
 use crate::item::Item;
 use crate::level::Level;
 use crate::spaces::{Catalog, Merge, Space};
@@ -224,7 +224,7 @@ impl Client {
         if level != Level::Linearizable || catalog.available_of(&key).is_some() {
             match client.read_locally(level, &key, &range).await {
                 // A linearizable read satisfies every level.
-                Err(error) if is_not_upgraded(&error) => {}
+                Err(error) if has_no_spaces(&error) => {}
                 read => return read,
             }
         }
@@ -269,7 +269,12 @@ impl Client {
         };
         let read = self.ask_any(|stub| {
             let request = request.clone();
-            async move { stub.levels().read(request).await.map_err(older_release) }
+            async move {
+                stub.levels()
+                    .read(request)
+                    .await
+                    .map_err(explain_missing_service)
+            }
         });
         let read = read.await?;
         self.consistency.absorb(read.token)?;

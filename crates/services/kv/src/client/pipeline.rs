@@ -5,7 +5,7 @@
 
 mod available;
 
-use super::{STOPPED, read_request};
+use super::STOPPED;
 use crate::proto::extensions_client::ExtensionsClient;
 use crate::proto::kv_client::KvClient;
 use crate::proto::levels_client::LevelsClient;
@@ -32,11 +32,11 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, interval_at, timeout};
+use tokio::time::{Instant, interval_at};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 /// A stream takes new requests for this long. Servers and proxies that shut down wait for open streams.
 const LIFETIME: Duration = Duration::from_secs(1);
@@ -89,15 +89,12 @@ struct Streams {
     /// For gets, and for writes in sessions of `cluster`.
     main: UnboundedSender<Call>,
     cluster: Option<u64>,
-    /// For writes in sessions that a member of release 0.2 has opened, which have no cluster id.
-    unchecked: UnboundedSender<Call>,
     /// For writes in available spaces.
     available: UnboundedSender<Call<PipelineAvailableRequest>>,
 }
 
 impl Stub {
     pub(super) fn new(channel: Channel) -> Self {
-        let (closed, _) = unbounded_channel();
         Stub {
             channel: Arc::new(channel.clone()),
             extensions: Arc::new(ExtensionsClient::new(channel.clone())),
@@ -108,9 +105,8 @@ impl Stub {
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
             streams: Arc::new(Mutex::new(Streams {
-                main: closed.clone(),
+                main: unbounded_channel().0,
                 cluster: None,
-                unchecked: closed,
                 available: unbounded_channel().0,
             })),
             runtime: Handle::current(),
@@ -130,42 +126,33 @@ impl Stub {
         request: WriteRequest,
         cluster: Option<u64>,
     ) -> Result<Response<WriteResponse>, Status> {
-        let pipelined = match request.encoded_len() {
-            0..=WRITE_BYTES_MAX => {
-                self.call(Asked::Write(request.clone()), false, cluster)
-                    .await?
-            }
-            _ => None,
-        };
-        match pipelined {
-            Some(Answered::Write(written)) => Ok(Response::new(written)),
-            Some(_) => Err(mismatch()),
-            None => Box::pin(self.unary.write(cluster_id::request(request, cluster))).await,
+        if request.encoded_len() > WRITE_BYTES_MAX {
+            return Box::pin(self.unary.write(cluster_id::request(request, cluster))).await;
+        }
+        match self.call(Asked::Write(request), false, cluster).await? {
+            Answered::Write(written) => Ok(Response::new(written)),
+            _ => Err(mismatch()),
         }
     }
 
     pub(super) async fn get(
-        mut self,
+        self,
         request: &GetRequest,
         any_member: bool,
     ) -> Result<Response<GetResponse>, Status> {
-        match self
-            .call(Asked::Get(request.clone()), any_member, None)
-            .await?
-        {
-            Some(Answered::Get(got)) => Ok(Response::new(got)),
-            Some(_) => Err(mismatch()),
-            None => Box::pin(self.unary.get(read_request(request.clone(), any_member))).await,
+        let get = Asked::Get(request.clone());
+        match self.call(get, any_member, None).await? {
+            Answered::Get(got) => Ok(Response::new(got)),
+            _ => Err(mismatch()),
         }
     }
 
-    /// The member's answer; `None` if it has no pipelines, as in release 0.1.
     async fn call(
         &self,
         kind: Asked,
         any_member: bool,
         cluster: Option<u64>,
-    ) -> Result<Option<Answered>, Status> {
+    ) -> Result<Answered, Status> {
         let request = PipelineRequest {
             id: 0,
             kind: Some(kind),
@@ -175,8 +162,7 @@ impl Stub {
         let path = path_of(&request);
         self.enqueue((Traced::of_caller(request, path), caller), cluster);
         match answer.await {
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
-            Ok(answer) => answer.map(Some),
+            Ok(answer) => answer,
             Err(_) => Err(Status::aborted("the client's runtime has shut down")),
         }
     }
@@ -187,10 +173,7 @@ impl Stub {
             // The previous stream ends after its responses.
             (streams.main, streams.cluster) = (unbounded_channel().0, cluster);
         }
-        let (stream, cluster) = match (&call.0.request.kind, cluster) {
-            (Some(Asked::Write(_)), None) => (&mut streams.unchecked, None),
-            _ => (&mut streams.main, streams.cluster),
-        };
+        let (stream, cluster) = (&mut streams.main, streams.cluster);
         if let Err(refused) = stream.send(call) {
             let (next, calls) = unbounded_channel();
             // The receiver is right here.
@@ -292,22 +275,12 @@ async fn exchange<R: Pipelined>(
             }
         }
     };
-    // A member without pipelines is not asked for one with every request.
-    if ended.code() != Code::Unimplemented {
-        calls.close();
-    }
+    calls.close();
     for caller in waiting.into_values() {
         let _ = caller.send(Err(ended.clone()));
     }
-    if timeout(LIFETIME, refuse(&mut calls, &ended)).await.is_err() {
-        calls.close();
-        refuse(&mut calls, &ended).await;
-    }
-}
-
-async fn refuse<R: Pipelined>(calls: &mut UnboundedReceiver<Call<R>>, reason: &Status) {
     while let Some((_, caller)) = calls.recv().await {
-        let _ = caller.send(Err(reason.clone()));
+        let _ = caller.send(Err(ended.clone()));
     }
 }
 

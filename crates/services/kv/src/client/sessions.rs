@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 struct Session {
     id: u64,
     sequence: u64,
-    /// The id of the cluster that opened it; `None` from a member of release 0.2.
+    /// The id of the cluster that opened it, if the member has sent it.
     cluster: Option<u64>,
 }
 

@@ -4,14 +4,14 @@ use super::{Client, ClientError, STOPPED, Stub, lost, read_request};
 use crate::{EXPIRING, TOKEN, proto};
 use bytes::Bytes;
 use quorate_process::task::Boxed;
-use tonic::{Code, Streaming};
+use tonic::Streaming;
 
 impl Client {
     /// All items as of one revision, which reflects every write that was answered before this call.
     ///
     /// # Errors
     ///
-    /// If no leader can be reached, or the leader is of a release without snapshots.
+    /// If no leader can be reached.
     pub async fn snapshot(&self) -> Result<Snapshot, ClientError> {
         self.open_snapshot().await
     }
@@ -40,26 +40,14 @@ impl Client {
                 .readers()
                 .call(self.deadline(), attempt_timeout, open)
                 .await;
-            let (mut parts, [token, expiring]) = match opened {
-                Ok(opened) => opened,
-                Err(failed) => {
-                    // An address of something else fails here as well, and with a better explanation.
-                    if failed.code == Some(Code::Unimplemented)
-                        && self.get(Bytes::new()).await.is_ok()
-                    {
-                        let why = "the leader is of a release without snapshots";
-                        return Err(ClientError::Unexpected(why.to_owned()));
-                    }
-                    return Err(failed.into());
-                }
-            };
+            let (mut parts, [token, expiring]) = opened?;
             let head = parts.message().await.map_err(|status| lost(&status))?;
             let head = head.ok_or_else(|| ClientError::Ended(STOPPED.to_owned()))?;
             Ok(Snapshot {
                 revision: head.revision,
                 token: token.unwrap_or(head.revision),
                 keys: head.keys,
-                expiring,
+                expiring: expiring.unwrap_or(0),
                 parts,
             })
         })
@@ -74,8 +62,8 @@ pub struct Snapshot {
     pub token: u64,
     /// The number of items.
     pub keys: u64,
-    /// The number of keys that are left out because they end with a lease; `None` from releases up to 0.3.
-    pub expiring: Option<u64>,
+    /// The number of keys that are left out because they end with a lease.
+    pub expiring: u64,
     parts: Streaming<proto::SnapshotResponse>,
 }
 

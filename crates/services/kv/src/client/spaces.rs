@@ -1,10 +1,7 @@
 //! Client operations on key spaces: their definitions, and backups of the available ones.
 
-use super::extensions::older_release;
 use super::sessions::Sessions;
-use super::{
-    Client, ClientError, ClientOptions, Credentials, Inner, STOPPED, Stub, is_not_upgraded, lost,
-};
+use super::{Client, ClientError, ClientOptions, Credentials, Inner, STOPPED, Stub, lost};
 use crate::proto::change_space_request::Change;
 use crate::spaces::{Catalog, Space};
 use crate::state::WriteOptions;
@@ -17,6 +14,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Streaming;
+
+const NO_SPACES: &str = "this server has no key spaces";
+
+/// A store that is served by [`routes`](crate::routes) lacks the service `Levels`. Its address is right, so no other is tried.
+pub(super) fn explain_missing_service(status: tonic::Status) -> tonic::Status {
+    match status.code() {
+        tonic::Code::Unimplemented => tonic::Status::failed_precondition(NO_SPACES),
+        _ => status,
+    }
+}
+
+/// Whether `error` comes from [`explain_missing_service`].
+pub(super) fn has_no_spaces(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unexpected(why) if why.contains(NO_SPACES))
+}
 
 /// The time for which a client routes by the definitions that it has read. A member refuses a wrong route, so this only
 /// delays changed timeouts.
@@ -144,7 +156,7 @@ impl Client {
     /// # Errors
     ///
     /// [`ClientError::Invalid`] with the reason if the space contradicts the number of members, another space or
-    /// existing keys. Also as [`Client::put`], and if a member [is not upgraded](is_not_upgraded).
+    /// existing keys. Also as [`Client::put`], and if the server has no key spaces.
     pub async fn define_space(&self, space: &Space) -> Result<SpaceChanged, ClientError> {
         self.change_space(Change::Define(space.into())).await
     }
@@ -182,7 +194,7 @@ impl Client {
                     stub.levels()
                         .change_space(request)
                         .await
-                        .map_err(older_release)
+                        .map_err(explain_missing_service)
                 }
             };
             let (changed, _) = self.in_session(0, attempt).await?;
@@ -233,12 +245,11 @@ impl Client {
                     stub.levels()
                         .list_spaces(request)
                         .await
-                        .map_err(older_release)
+                        .map_err(explain_missing_service)
                 }
             });
             let listed = match listed.await {
-                // No space can be defined beside such a member.
-                Err(error) if is_not_upgraded(&error) => proto::ListSpacesResponse::default(),
+                Err(error) if has_no_spaces(&error) => proto::ListSpacesResponse::default(),
                 listed => listed?,
             };
             let catalog = Catalog::of_spaces(listed.version, parse(listed.spaces)?);
@@ -259,10 +270,10 @@ impl Client {
             stub.levels()
                 .export(proto::ExportRequest {})
                 .await
-                .map_err(older_release)
+                .map_err(explain_missing_service)
         };
         let (head, parts) = match self.ask_any(open).await {
-            Err(error) if is_not_upgraded(&error) => (proto::ExportResponse::default(), None),
+            Err(error) if has_no_spaces(&error) => (proto::ExportResponse::default(), None),
             parts => {
                 let mut parts = parts?;
                 (next_part(&mut parts).await?, Some(parts))
@@ -289,7 +300,12 @@ impl Client {
         };
         let imported = self.ask_any(|stub| {
             let request = request.clone();
-            async move { stub.levels().import(request).await.map_err(older_release) }
+            async move {
+                stub.levels()
+                    .import(request)
+                    .await
+                    .map_err(explain_missing_service)
+            }
         });
         self.consistency.absorb(imported.await?.token)
     }

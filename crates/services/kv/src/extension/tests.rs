@@ -101,7 +101,6 @@ fn deleting_a_prefix_lists_only_as_many_keys_as_watchers_get() {
 #[test]
 fn owners_are_in_snapshots_until_their_leases_end() {
     let mut log = Log::default();
-    assert_eq!(log.map.version_needed(), 1);
     let open = |session, lease_ttl_ms| {
         Extension::OpenOwned(OpenOwned {
             client: "shop".to_owned(),
@@ -115,7 +114,6 @@ fn owners_are_in_snapshots_until_their_leases_end() {
     state_snapshot::save(&log.map, &mut saved);
     let loaded = state_snapshot::load(&mut saved.freeze()).unwrap();
     assert_eq!(loaded, log.map);
-    assert_eq!(loaded.version_needed(), 3);
     assert!(loaded.is_session_of("shop", 7) && !loaded.is_session_of("other", 7));
 
     let lease = LeaseId(2);

@@ -1,32 +1,17 @@
-//! The gRPC service for calls that release 0.2 does not have, and the rule that holds their commands back.
+//! The gRPC service `Extensions`: deleting a prefix, raising revisions and tokens, and barriers.
 
 use super::{KvService, invalid, mismatch, written};
-use crate::extension::{Extension, ResponseView, VERSION};
+use crate::extension::{Extension, ResponseView};
 use crate::proto::arrive_request::Kind as Arrival;
 use crate::proto::extensions_server::{Extensions, ExtensionsServer};
 use crate::proto::logged_extension::Kind as Logged;
-use crate::state::{Map, Response as Answer, WriteOptions};
+use crate::state::{Response as Answer, WriteOptions};
 use crate::wire::{self, Invalid};
 use crate::{MESSAGE_BYTES_MAX, proto};
-use quorate::replica::{RoleName, SubmitError};
-use quorate::spans::back_off;
-use quorate::{NodeId, Replica};
+use quorate::replica::RoleName;
 use quorate_claims::{NAME_BYTES_MAX, NUMBER_MAX, RESTORE_GAP, first_token};
-use quorate_client::reason::NOT_UPGRADED;
-use std::time::{Duration, SystemTime};
-use tokio::time::Instant;
-use tonic::{Code, Request, Response, Status};
-
-/// How long a cluster's first lease waits for members that have not connected yet.
-const CONNECT_WAIT: Duration = Duration::from_millis(500);
-
-/// The members because of which extensions must not be written to the log of `map`.
-pub(super) fn not_upgraded(replica: &Replica<Map>, map: &Map) -> Vec<NodeId> {
-    match map.extended.in_use {
-        true => Vec::new(),
-        false => replica.node().members_below(VERSION),
-    }
-}
+use std::time::SystemTime;
+use tonic::{Request, Response, Status};
 
 fn clock_us() -> u64 {
     let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -40,33 +25,21 @@ impl KvService {
     }
 
     /// Raises leases and tokens to the leader's clock once, so that they differ from those of every earlier cluster.
-    /// Beside a member of release 0.2 they remain log indexes.
     pub(super) async fn make_tokens_unique(&self) -> Result<(), Status> {
         if self.replica.status().role != RoleName::Leader {
             return Ok(());
         }
-        let deadline = Instant::now() + CONNECT_WAIT;
-        loop {
-            let map = self.map().await?;
-            if map.extended.tokens.jumps().next().is_some() {
-                return Ok(());
-            }
-            if not_upgraded(&self.replica, &map).is_empty() {
-                let token = first_token(clock_us(), None);
-                let raise = Extension::Raise { revision: 0, token };
-                let raised = self
-                    .replica
-                    .apply(raise.into_command(WriteOptions::default()));
-                // The lease itself has not been requested yet, so the client may try again.
-                let retry =
-                    |error: quorate::RequestError| quorate_client::elsewhere(error.to_string(), "");
-                return raised.await.map(drop).map_err(retry);
-            }
-            if !map.claims().is_empty() || Instant::now() >= deadline {
-                return Ok(());
-            }
-            back_off(CONNECT_WAIT / 20).await;
+        if self.map().await?.extended.tokens.jumps().next().is_some() {
+            return Ok(());
         }
+        let token = first_token(clock_us(), None);
+        let raise = Extension::Raise { revision: 0, token };
+        let raised = self
+            .replica
+            .apply(raise.into_command(WriteOptions::default()));
+        // The lease itself has not been requested yet, so the client may try again.
+        let retry = |error: quorate::RequestError| quorate_client::elsewhere(error.to_string(), "");
+        raised.await.map(drop).map_err(retry)
     }
 
     pub(super) async fn write_extension(
@@ -75,21 +48,6 @@ impl KvService {
         extension: Extension,
         options: WriteOptions,
     ) -> Result<Answer, Status> {
-        let status = self.replica.status();
-        let older = not_upgraded(&self.replica, &self.map().await?);
-        // The leader decides. A follower only keeps the client from being sent to a leader that lacks this service.
-        if status.role != RoleName::Leader && !older.iter().any(|id| Some(*id) == status.leader) {
-            let leader = status.leader;
-            return Err(self.refusal(SubmitError::NotLeader { leader }));
-        }
-        if !older.is_empty() {
-            let older: Vec<_> = older.iter().map(|id| id.0.to_string()).collect();
-            return Err(NOT_UPGRADED.status(Code::FailedPrecondition, format_args!(
-"these members run an older release, or have not connected since member {} started: {}",
-                status.id.0,
-                older.join(", ")
-            )));
-        }
         let command = extension.into_command(options);
         self.submit(session, sequence, command).await
     }

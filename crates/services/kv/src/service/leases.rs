@@ -1,6 +1,5 @@
 //! Leases on a member: the leader tracks their expiry, and every member notifies its waiting clients.
 
-use super::extensions::not_upgraded;
 use super::{KvService, invalid};
 use crate::extension::Extension;
 use crate::proto;
@@ -61,10 +60,10 @@ impl Leases {
         self.begun.elapsed().as_millis() as u64
     }
 
-    /// Begins to append a checkpoint, if one is due and may be written.
+    /// Begins to append a checkpoint, if one is due and there is room for it.
     fn checkpoint(&self, replica: &Replica<Map>, map: &Map, now_ms: u64) -> Option<JoinHandle<()>> {
         // On a full disk, a recorded deadline would make keep-alives wait for space.
-        if !not_upgraded(replica, map).is_empty() || replica.check_room().is_err() {
+        if replica.check_room().is_err() {
             return None;
         }
         let checkpoint = self.tracker.lock().checkpoint(now_ms, map.claims())?;

@@ -32,11 +32,6 @@ impl KvService {
             remove: request.remove.into_iter().map(NodeId).collect(),
         };
         self.check_spaces_allow(&change)?;
-        for joiner in &change.add {
-            if let Some(why) = self.too_old(joiner, &self.map().await?) {
-                return Err(Status::failed_precondition(why));
-            }
-        }
         let changed = async {
             match request.under_way {
                 true => {
@@ -69,22 +64,9 @@ impl KvService {
         }
     }
 
-    /// The reason why `joiner` could not read the log of `map`, if it is known to run too old a release.
-    fn too_old(&self, joiner: &Joiner, map: &Map) -> Option<String> {
-        let version = self.replica.node().transport().joiner_version(joiner)?;
-        (version < map.version_needed()).then(|| {
-            format!(
-                "the node that asks to become member {} runs an older release, which cannot read this cluster's log: \
-                 upgrade it first",
-                joiner.member.0
-            )
-        })
-    }
-
-    /// The map, if the status of this member depends on it.
+    /// The map, if this member leads: only the leader reports an unfinished restore.
     pub(super) async fn map_for_status(&self) -> Option<Map> {
-        let leads = self.replica.status().role == quorate::replica::RoleName::Leader;
-        if !leads && self.replica.node().joiners().is_empty() {
+        if self.replica.status().role != quorate::replica::RoleName::Leader {
             return None;
         }
         timeout(MAP_TIMEOUT, self.map()).await.ok()?.ok()
@@ -140,11 +122,6 @@ impl KvService {
             let why = unfinished_restore(map);
             details.stalled.extend(why.map(str::to_owned));
         }
-        if let Some(map) = map {
-            let joiners = self.replica.node().joiners().into_iter();
-            let refused = joiners.filter_map(|it| Some((it.member.0, self.too_old(&it, map)?)));
-            details.refused_joiners = refused.collect();
-        }
         details.clock_ms = Some(crate::spaces::now_ms());
         if let Some(describe) = &self.describe {
             describe(&mut details);
@@ -162,14 +139,9 @@ impl KvService {
         }
     }
 
-    /// The nodes that ask to become members. Without `map` the status cannot refuse those of earlier releases, so it
-    /// omits them.
-    pub(super) fn joiners(&self, map: Option<&Map>) -> Vec<proto::Applicant> {
-        let node = self.replica.node();
-        let is_current =
-            |it: &Joiner| node.transport().joiner_version(it) >= Some(crate::owners::VERSION);
-        let joiners = node.joiners().into_iter();
-        let joiners = joiners.filter(|it| map.is_some() || is_current(it));
+    /// The nodes that ask to become members.
+    pub(super) fn joiners(&self) -> Vec<proto::Applicant> {
+        let joiners = self.replica.node().joiners().into_iter();
         let joiners = joiners.map(|joiner| proto::Applicant {
             id: joiner.member.0,
             incarnation: joiner.incarnation.get(),

@@ -2,26 +2,18 @@
 
 use super::KvService;
 use crate::extension::Extension;
-use crate::owners::{Identify, OpenOwned, are_stored};
+use crate::owners::{Identify, OpenOwned};
 use crate::state::{Command, WriteOptions};
 use tonic::Status;
 
 impl KvService {
-    /// The name to store for `client`; `None` without access rules, and while a member could not read it.
-    async fn owner(&self, client: Option<&Identify>) -> Result<Option<String>, Status> {
-        let Some(client) = client else {
-            return Ok(None);
-        };
-        Ok(are_stored(&self.replica, &self.map().await?).then(|| client.name()))
-    }
-
     /// Stores the owner of a session whose id the client has not received yet.
     pub(super) async fn own_session(
         &self,
         client: Option<&Identify>,
         session: u64,
     ) -> Result<(), Status> {
-        let Some(client) = self.owner(client).await? else {
+        let Some(client) = client.map(Identify::name) else {
             return Ok(());
         };
         let own = Extension::OpenOwned(OpenOwned {
@@ -44,7 +36,7 @@ impl KvService {
         ttl_ms: u64,
     ) -> Result<Command, Status> {
         self.make_tokens_unique().await?;
-        let Some(client) = self.owner(client).await? else {
+        let Some(client) = client.map(Identify::name) else {
             return Ok(Command::Claim(quorate_claims::Command::Open { ttl_ms }));
         };
         let open = Extension::OpenOwned(OpenOwned {

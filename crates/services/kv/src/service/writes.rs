@@ -21,7 +21,6 @@ impl KvService {
     pub(super) fn check_write(&self, request: WriteRequest) -> Result<Checked, Status> {
         let command = request.command.ok_or(Invalid::Missing("a command"));
         let command = command.and_then(Command::try_from).map_err(invalid)?;
-        self.check_known(&command)?;
         self.check_room(&command)?;
         Ok(Checked {
             session: request.session,

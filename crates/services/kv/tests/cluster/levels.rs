@@ -1,12 +1,11 @@
-//! Levels at members that have only the service `Kv`, as those of release 0.2 do.
+//! Levels at an embedded store, which lacks the service `Levels`.
 
 use crate::support::Cluster;
 use quorate_kv::Level;
-use quorate_kv::client::is_not_upgraded;
 use quorate_kv::spaces::{Kind, Settings, Space};
 
 #[tokio::test]
-async fn older_members_serve_every_level_as_linearizable_and_have_no_spaces() {
+async fn a_server_without_spaces_serves_every_level_as_linearizable() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     for level in [Level::Sequential, Level::Causal, Level::Eventual] {
@@ -17,6 +16,6 @@ async fn older_members_serve_every_level_as_linearizable_and_have_no_spaces() {
     }
     let space = Space::new("cart/", Settings::default().mode(Kind::Ap).unwrap()).unwrap();
     let refused = client.define_space(&space).await.unwrap_err();
-    assert!(is_not_upgraded(&refused), "{refused}");
+    assert!(refused.to_string().contains("no key spaces"), "{refused}");
     assert!(client.export().await.unwrap().spaces.is_empty());
 }

@@ -11,8 +11,8 @@ use quorate_kv::{Client, KvService};
 use quorate_process::task;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
+use tonic::Code;
 use tonic::service::Routes;
-use tonic::{Code, Status};
 
 #[tokio::test]
 async fn a_request_that_fails_does_not_end_the_stream() {
@@ -48,16 +48,16 @@ async fn a_request_that_fails_does_not_end_the_stream() {
     cluster.stop().await;
 }
 
-/// Writes and reads at a server with these routes, and shuts it down while client and replica are still there.
-async fn is_served(change: fn(axum::Router) -> axum::Router) {
+#[tokio::test]
+async fn an_idle_client_does_not_keep_a_server_from_shutting_down() {
     let cluster = Cluster::start_alone().await;
     let service = KvService::new(cluster.leader().await.replica.clone());
-    let routes = change(Routes::new(service.into_server()).into_axum_router());
+    let routes = Routes::new(service.into_server());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = async { stopped.await.unwrap() };
-    let server = task::spawn(serve_clients(routes.into(), listener, stopped));
+    let server = task::spawn(serve_clients(routes, listener, stopped));
 
     let client = Client::connect([address]).await.unwrap();
     assert!(!client.put("a", "1").await.unwrap().existed);
@@ -65,20 +65,6 @@ async fn is_served(change: fn(axum::Router) -> axum::Router) {
     stop.send(()).unwrap();
     server.await.unwrap().unwrap();
     cluster.stop().await;
-}
-
-#[tokio::test]
-async fn an_idle_client_does_not_keep_a_server_from_shutting_down() {
-    is_served(|routes| routes).await;
-}
-
-#[tokio::test]
-async fn a_member_of_release_0_1_gets_a_call_for_each_request() {
-    is_served(|routes| {
-        let refuse = || async { Status::unimplemented("").into_http::<String>() };
-        routes.route("/quorate.kv.v1.Kv/Pipeline", axum::routing::post(refuse))
-    })
-    .await;
 }
 
 #[tokio::test]

@@ -51,8 +51,6 @@ struct Situation {
     is_unfit: bool,
     /// Whether this member's trouble justifies a successor that is on probation.
     may_try_doubtful: bool,
-    /// Whether this member's trouble justifies a successor whose fitness is unknown.
-    may_try_unknown: bool,
     is_balancing: bool,
     /// The peers that have been connected for [`STEADY_FOR`] and can acknowledge writes, with the fitness that they report.
     steady: BTreeMap<NodeId, Option<Fitness>>,
@@ -83,12 +81,12 @@ impl Situation {
             fit
         } else if self.may_try_doubtful && !doubtful.is_empty() {
             doubtful
-        } else if !unknown.is_empty() && !self.is_balancing && (self.may_try_unknown || differs) {
-            // A member of an earlier release may be fit. If it balanced leaders, it would hand the group back.
-            unknown
         } else if differs {
             // This leader gives wrong answers or none, and sends its state to members that need a snapshot.
-            [unknown, doubtful, with(Some(Fitness::Unfit))].concat()
+            match unknown.is_empty() {
+                true => [doubtful, with(Some(Fitness::Unfit))].concat(),
+                false => unknown,
+            }
         } else {
             Vec::new()
         };
@@ -257,15 +255,12 @@ impl Looks {
             // The peers answer before this member is unfit. They start their own probes, and so learn to avoid it.
             node.start_probes();
         }
-        let refuses_clients = finding.as_ref().is_some_and(Finding::refuses_clients);
         let lacks_room = finding.as_ref().is_some_and(Finding::is_shortage);
-        // A successor would refuse the writes too, or, if it runs an earlier release, fill the majority with them.
+        // A successor would refuse the writes too.
         let may_move = !lacks_room || node.check_majority_room().is_ok();
         let situation = Situation {
             is_unfit: may_move && fitness == Fitness::Unfit,
             may_try_doubtful: lacks_room,
-            // After a resignation, the group may have come back from just such a member.
-            may_try_unknown: refuses_clients && !node.has_resigned(),
             is_balancing: may_move && balance.is_balancing.load(Ordering::Relaxed),
             steady: self.steady_peers(node),
         };
@@ -383,7 +378,6 @@ mod tests {
         let situation = Situation {
             is_unfit: reasons.contains("unfit"),
             may_try_doubtful: reasons.contains("short"),
-            may_try_unknown: !reasons.contains("again"),
             is_balancing: reasons.contains("balancing"),
             steady: [(NodeId(2), second), (NodeId(3), third)].into(),
         };
@@ -400,13 +394,12 @@ mod tests {
             ("unfit", Some(Doubtful), Some(Fit), vec![3]),
             ("unfit", Some(Doubtful), Some(Unfit), vec![]),
             ("unfit", None, Some(Fit), vec![3]),
-            ("unfit", None, Some(Unfit), vec![2]),
-            ("unfit again", None, Some(Unfit), vec![]),
+            ("unfit", None, Some(Unfit), vec![]),
             ("unfit, short", Some(Fit), Some(Fit), vec![2, 3]),
             ("unfit, short", Some(Doubtful), Some(Fit), vec![3]),
             ("unfit, short", Some(Doubtful), Some(Unfit), vec![2]),
             ("unfit, short, differs", Some(Unfit), Some(Fit), vec![3]),
-            ("differs again", None, Some(Unfit), vec![2]),
+            ("differs", None, Some(Unfit), vec![2]),
             ("unfit, balancing", None, Some(Unfit), vec![]),
             ("differs", Some(Unfit), Some(Fit), vec![3]),
             ("differs", Some(Unfit), Some(Unfit), vec![2, 3]),

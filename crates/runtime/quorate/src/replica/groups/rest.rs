@@ -21,7 +21,6 @@ mod model;
 mod rule;
 mod table;
 
-use crate::checksums::VERSION;
 use crate::replica::groups::balance::preferred;
 use crate::{Bytes, GroupId, Malformed, Node, NodeId, StateMachine, Tuning};
 use parking_lot::Mutex;
@@ -164,7 +163,7 @@ async fn send_heartbeats(resting: Arc<Resting>, transport: Transport) {
         };
         let (before, silence) = (Instant::now(), interval * HEARTBEATS_MISSED);
         sleep(interval).await;
-        let (older, slow) = (transport.members_below(VERSION), transport.slow_links());
+        let slow = transport.slow_links();
         let peers = transport.stats().into_iter().filter(|(_, it)| it.connected);
         let connected: BTreeSet<NodeId> = peers.map(|(peer, _)| peer).collect();
         let now = Instant::now();
@@ -175,7 +174,7 @@ async fn send_heartbeats(resting: Arc<Resting>, transport: Transport) {
             if now - before < silence {
                 table.drop_silent(now, silence);
             }
-            for peer in connected.iter().filter(|peer| !older.contains(peer)) {
+            for peer in &connected {
                 let heartbeat = table.heartbeat(*peer).encode_to_vec();
                 transport.send(*peer, HEARTBEATS, heartbeat.into());
             }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-/// The bits that distinguish a leader's statements from the messages of its group. Release 0.2 drops them.
+/// The bits that distinguish a leader's statements from the messages of its group.
 const STATEMENTS: u64 = 0b11 << 62;
 
 /// Statements that may wait for the follower's check. More are dropped; the leader repeats them at each heartbeat.

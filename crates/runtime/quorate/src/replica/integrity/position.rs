@@ -7,7 +7,6 @@
 //! The answer also names the version of the state machine that is in effect. A program that is too old learns it in this way
 //! even if it cannot decode the message with the change.
 
-use crate::checksums::VERSION;
 use crate::node::{DataLoss, OVERDUE, ReplicaState, StateOf};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
@@ -238,7 +237,7 @@ impl<S: StateMachine> Watch<S> {
         // A machine that does not answer makes no progress either.
         self.distance.note_question(Instant::now());
         self.store_lag = self.shared.store_lags.own();
-        let (own, older) = (self.own().await?, self.transport.members_below(VERSION));
+        let own = self.own().await?;
         let leader = self.shared.status().leader;
         // A member whose log contradicts the leader's may never come to follow it.
         let asked = match leader {
@@ -247,15 +246,9 @@ impl<S: StateMachine> Watch<S> {
         };
         match own.last {
             Some(last) => self.approach(own.applied, last),
-            // A leader of an earlier release does not answer, so the goal is the end of this member's own log.
-            None if leader.is_some_and(|id| older.contains(&id)) => {
-                let last = self.engine.look(|machine| machine.last_index.0).await?;
-                self.approach(own.applied, last);
-                self.distance.0.lock().has_caught_up = true;
-            }
             None => {
                 let me = self.transport.me();
-                for to in asked.iter().filter(|id| **id != me && !older.contains(id)) {
+                for to in asked.iter().filter(|id| **id != me) {
                     self.send(*to, own);
                 }
             }

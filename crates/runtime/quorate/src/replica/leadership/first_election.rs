@@ -4,6 +4,7 @@
 //! and is repeated only after an election timeout. Pre-votes disturb no leader, so the group's [preferred] voter asks more
 //! often once its node takes part in the cluster. If all did, they would split the vote.
 
+use crate::node::MembershipStatus;
 use crate::replica::Consensus;
 use crate::replica::groups::balance::preferred;
 use crate::replica::members::Known;
@@ -31,7 +32,7 @@ pub(in crate::replica) fn hasten<S: StateMachine, M: Consensus<S>>(
         let term = handle.look(M::term).await.ok()?;
         let takes_part = async {
             connected.await.ok()?;
-            let founded = status.wait_for(|status| status.all_upgraded().is_some());
+            let founded = status.wait_for(|status| *status == MembershipStatus::Founded);
             founded.await.ok().map(drop)
         };
         tokio::select! {

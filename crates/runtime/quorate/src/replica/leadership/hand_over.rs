@@ -24,7 +24,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     /// # Errors
     ///
     /// If the protocol is not Raft. [`SubmitError::NotLeader`] if this member does not lead, and [`SubmitError::Busy`] if it
-    /// still does: no other member could take over in time, or some still run release 0.1.
+    /// still does: no other member could take over in time.
     pub async fn hand_over(self, to: Option<NodeId>) -> Result<(), HandOverError> {
         Unsupported::check(self.0.consensus(), Unsupported::HAND_OVER)?;
         Ok(self.0.transfer_leadership(to).await?)
@@ -96,10 +96,6 @@ where
         &self,
         to: Option<NodeId>,
     ) -> Result<(), SubmitError> {
-        // Members of release 0.1 cannot read what a leader says then.
-        if self.membership_status().borrow().all_upgraded() != Some(true) {
-            return Err(SubmitError::Busy);
-        }
         // A deposed leader abandons the requests that wait, this one included: a closed channel is success.
         match self.request(Command::HandOver { to }, 0)?.await {
             Ok(Err(refused)) => Err(refused),

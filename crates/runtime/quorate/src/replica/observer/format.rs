@@ -62,7 +62,7 @@ struct ReplyEnvelope {
     reply: Option<Reply>,
     #[prost(message, optional, tag = "10")]
     store: Option<StoreFacts>,
-    /// The reason why the group has no room for a write. Releases before 0.9 do not send this.
+    /// The reason why the group has no room for a write.
     #[prost(message, optional, tag = "11")]
     shortage: Option<ShortageReport>,
 }

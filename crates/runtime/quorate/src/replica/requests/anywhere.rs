@@ -198,10 +198,7 @@ where
     /// The error in words for callers of any member, who need not know of leaders.
     pub(in crate::replica) fn explain(&self, error: SubmitError) -> RequestError {
         match error {
-            SubmitError::NotLeader { leader: None } => self.what_is_missing().into(),
-            SubmitError::NotLeader {
-                leader: Some(leader),
-            } => RequestError::Upgrading { leader },
+            SubmitError::NotLeader { .. } => self.what_is_missing().into(),
             SubmitError::Busy => RequestError::Busy,
             SubmitError::Unknown => {
                 // The other members only seem to be silent if this one has closed its connections.
@@ -353,8 +350,7 @@ where
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`]. [`SubmitError::NotLeader`] names a leader if that leader runs release 0.1 and must be asked
-    /// directly. A query that panics is refused as [`SubmitError::Busy`].
+    /// See [`SubmitError`]. A query that panics is refused as [`SubmitError::Busy`].
     #[doc(hidden)]
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
         if self.node().transport().rival().is_some() {

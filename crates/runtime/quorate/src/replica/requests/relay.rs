@@ -15,10 +15,9 @@
 //! the read index for a query, or the reason why it refused a request.
 //!
 //! The query itself stays with the member that was asked. It is sent along only to a leader that cannot confirm a read
-//! without one: a leader of release 0.3 or earlier, or of a protocol of the user's own.
+//! without one, which is possible with a protocol of the user's own.
 //!
-//! These messages have a group of their own. Members of release 0.1 do not know it, so none are sent before all members have
-//! left that release.
+//! These messages have a group of their own.
 //!
 //! Forwarding is outside the machine, so Raft remains exactly the checked machine, and responses need no encoding. Sessions
 //! make a command that was sent twice take effect once. Clients of the built-in services find the leader themselves, which
@@ -28,7 +27,6 @@ mod format;
 mod reservations;
 
 use super::reminders::{Timer, timeout};
-use crate::node::MembershipStatus;
 use crate::pending::Full;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
@@ -46,7 +44,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 /// The bit that tells a group's relayed requests from its machine's messages.
@@ -54,9 +52,6 @@ const RELAYED: u64 = 1 << 63;
 
 /// The pause before a request is handed over again that was refused.
 const PAUSE: Duration = Duration::from_millis(10);
-
-/// The protocol version of the leaders that take a read without a query.
-const READ_INDEX_VERSION: u32 = 4;
 
 /// The forwarded commands that one task follows in their order. Further ones get a task each.
 const FOLLOWED_MAX: usize = 4096;
@@ -184,10 +179,6 @@ where
         self.0.shared.number()
     }
 
-    pub(in crate::replica) fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
-        self.0.transport.membership_status()
-    }
-
     /// Gives a request of `bytes` to this member's machine, and says where its answer will be.
     ///
     /// # Errors
@@ -277,13 +268,14 @@ where
             };
             let own = leader == self.0.transport.me();
             let context = span.attempt(&shared.spans, leader);
-            let handed = match own {
-                true => self.submit_in_turn(command.clone(), leader, true, &span),
+            match own {
+                true => self
+                    .submit_in_turn(command.clone(), leader, true, &span)
+                    .map_err(|error| span.refused(unless_taken(error)))?,
                 // A change of leader abandons the requests, but this one may have entered just after that.
                 false if shared.leader() != Some(leader) => continue,
                 false => self.forward(leader, command, context),
-            };
-            handed.map_err(|error| span.refused(unless_taken(error)))?;
+            }
             // A read has no effect, so its outcome is never unknown.
             *place.taken = !matches!(place.request, Request::Read { .. });
             let verdict = match own {
@@ -345,16 +337,14 @@ where
         fallback: impl FnOnce() -> Option<S::Query>,
     ) -> Result<Index, SubmitError> {
         let id = self.number();
-        let mut verdict = Err(SubmitError::NotLeader { leader: None });
-        if self.0.engine.has_read_index() {
-            verdict = self.settle(&Command::read_index(id), 0, &mut false).await;
-        }
-        if let Err(SubmitError::NotLeader { .. }) = verdict {
-            let read = fallback().map(|query| Command::Read { id, query });
-            let command = read.unwrap_or(Command::Open { nonce: id });
-            verdict = self.settle(&command, 0, &mut false).await;
-        }
-        match verdict? {
+        let command = match self.0.engine.has_read_index() {
+            true => Command::read_index(id),
+            false => fallback().map_or(Command::Open { nonce: id }, |query| Command::Read {
+                id,
+                query,
+            }),
+        };
+        match self.settle(&command, 0, &mut false).await? {
             Answer::Read(_, index) | Answer::Confirmed(index) => Ok(index),
             Answer::Opened(SessionId(index)) => Ok(Index(index)),
             Answer::Written(_) | Answer::Changed => Err(SubmitError::Unknown),
@@ -368,21 +358,8 @@ where
         content.len() + MESSAGE_OVERHEAD_BYTES <= self.0.transport.limits().message_bytes
     }
 
-    /// Sends a request to the member that leads. Fails with [`SubmitError::NotLeader`] if its release is too old.
-    fn forward(
-        &self,
-        leader: NodeId,
-        command: &Command<S>,
-        context: Option<TraceContext>,
-    ) -> Result<(), SubmitError> {
-        let is_read_index = matches!(command.view(), CommandView::ReadIndex { .. });
-        let older = || self.0.transport.members_below(READ_INDEX_VERSION);
-        if self.membership_status().borrow().all_upgraded() == Some(false)
-            || (is_read_index && older().contains(&leader))
-        {
-            let leader = Some(leader);
-            return Err(SubmitError::NotLeader { leader });
-        }
+    /// Sends a request to the member that leads.
+    fn forward(&self, leader: NodeId, command: &Command<S>, context: Option<TraceContext>) {
         let mut content = BytesMut::new();
         match command.view() {
             CommandView::Write { command, .. } => command.encode(&mut content),
@@ -394,7 +371,6 @@ where
         let context = context.filter(|it| content.len() + it.tracestate.len() <= room);
         let message = Message::Request(command.request(), content.freeze(), context);
         self.send(leader, &message);
-        Ok(())
     }
 
     /// Asks the leader, if one is known, to replace the membership entry at `after`. The request may be lost.
@@ -487,7 +463,7 @@ where
                     command,
                 }
             }
-            // Each member has its own numbers of reads. The query that an older follower sends is ignored.
+            // Each member has its own numbers of reads. A follower of release 0.9 may send its query too, which is ignored.
             Request::Read { .. } if self.0.engine.has_read_index() => {
                 Command::read_index(self.number())
             }

@@ -1,13 +1,11 @@
 //! Only the member that was asked evaluates a query, and a panic in it stops nothing.
 
 use super::{Call, Cluster, GROUP, QUICK, on_each_protocol};
-use crate::failure_detection::pose_as_released;
 use quorate::replica::{RoleName, SubmitError};
 use quorate::task;
 use quorate::{Bytes, GroupId, Malformed, NodeId, RequestError};
 use quorate_test_macros::simulated;
 use std::sync::{Arc, Mutex};
-use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 /// The id of each [`Call::Traced`] that was evaluated, with the member that did it.
@@ -93,7 +91,7 @@ impl quorate::protocol::transport::Inbound for Collector {
 const RELAY: GroupId = GroupId(GROUP.0 ^ (1 << 63));
 
 #[simulated(flavor = "current_thread")]
-async fn a_leader_confirms_the_read_of_an_older_follower_without_evaluating_it() {
+async fn a_leader_confirms_a_read_without_evaluating_its_query() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).start().await;
         let leader = cluster.with_role(RoleName::Leader).await;
@@ -102,7 +100,7 @@ async fn a_leader_confirms_the_read_of_an_older_follower_without_evaluating_it()
         let (transport, (sender, mut answers)) =
             (follower.node().transport(), mpsc::unbounded_channel());
         transport.register(RELAY, Arc::new(Collector(sender)));
-        // Read 7 with the query `Call::Panic`, as release 0.3 sends it.
+        // Read 7 with the query `Call::Panic`, as release 0.9 sends it to a leader whose version it does not know yet.
         transport.send(
             leader.id(),
             RELAY,
@@ -110,40 +108,6 @@ async fn a_leader_confirms_the_read_of_an_older_follower_without_evaluating_it()
         );
         let index = u8::try_from(leader.status().applied.0).unwrap();
         assert_eq!(answers.recv().await.unwrap()[..], [0x18, 7, 0x28, index]);
-        cluster.stop().await;
-    })
-    .await;
-}
-
-#[simulated(flavor = "current_thread")]
-async fn an_older_leader_is_sent_a_query_that_fits_into_a_message() {
-    on_each_protocol(async |protocol| {
-        // Member 1 dials the others through proxies, and takes both for members of release 0.2.
-        let mut cluster = Cluster::new(protocol, 0);
-        let mut options = cluster.options.clone();
-        for member in options[0].members.values_mut().skip(1) {
-            let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let address = proxy.local_addr().unwrap().to_string();
-            let peer = std::mem::replace(&mut member.peer, address);
-            task::spawn_in_test(pose_as_released(proxy, peer));
-        }
-        cluster.options = options;
-        let mut cluster = cluster.start().await;
-        let first = cluster.stop_member(NodeId(1)).await;
-        let leader = cluster.with_role(RoleName::Leader).await;
-        let written = leader.apply(QUICK).await.unwrap();
-        let follower = cluster.start_member(first, false).await;
-        follower.ready(super::DEADLINE).await.unwrap();
-        let longer_than_a_message = Call::Data(vec![0; 9 << 20].into());
-        assert_eq!(follower.query(longer_than_a_message).await, Ok(written));
-
-        let (sender, mut requests) = mpsc::unbounded_channel();
-        let transport = leader.node().transport();
-        transport.register(RELAY, Arc::new(Collector(sender)));
-        tokio::select! {
-            answer = follower.query(Call::Data("the query".into())) => panic!("{answer:?}"),
-            request = requests.recv() => assert!(request.unwrap().ends_with(b"the query")),
-        }
         cluster.stop().await;
     })
     .await;

@@ -5,6 +5,7 @@ use crate::proto::Failure;
 use quorate_process::task;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use tonic::Code;
 
 type Answer = oneshot::Receiver<Result<Answered, Status>>;
 
@@ -100,17 +101,5 @@ async fn the_outcome_is_unknown_if_the_stream_ends_without_a_response() {
     let (_, answer) = ends.call().await;
     drop(ends.responses);
     assert_eq!(code(answer).await, Code::Aborted);
-    assert!(ends.calls.is_closed());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_without_pipelines_is_asked_again_after_a_while() {
-    let mut ends = Ends::new();
-    let (_, answer) = ends.call().await;
-    ends.responses.send(Err(Status::unimplemented(""))).unwrap();
-    assert_eq!(code(answer).await, Code::Unimplemented);
-    assert_eq!(code(ends.enqueue()).await, Code::Unimplemented);
-    assert!(ends.requests.is_empty());
-    sleep(2 * LIFETIME).await;
     assert!(ends.calls.is_closed());
 }

@@ -98,7 +98,7 @@ impl Rule {
         let is_alive = |member| member == self.me || table.is_alive(member, self.group);
         let needs_nothing = |member, has_log| match is_alive(member) {
             true => has_log,
-            // A connected node that does not count runs an older release or too few groups, or its replica is down.
+            // A connected node that does not count runs too few groups, or its replica is down.
             false => !table.is_connected(member),
         };
         now >= self.awake_until

@@ -21,15 +21,15 @@ struct Relayed {
     /// Without an answer it is the request itself.
     #[prost(oneof = "Answer", tags = "5, 6")]
     answer: Option<Answer>,
-    /// The W3C Trace Context of a request. Members of release 0.6 and earlier ignore it.
+    /// The W3C Trace Context of a request.
     #[prost(bytes = "bytes", tag = "8")]
     traceparent: Bytes,
     #[prost(bytes = "bytes", tag = "9")]
     tracestate: Bytes,
-    /// The other fields then confirm a read that nobody has, so members of release 0.8 and earlier ignore the message.
+    /// The other fields then confirm a read that no caller has.
     #[prost(message, optional, tag = "10")]
     withdrawn: Option<Write>,
-    /// Older members ignore this message in the same way.
+    /// The other fields are then as for `withdrawn`.
     #[prost(message, optional, tag = "11")]
     reserved: Option<Reserved>,
 }

@@ -101,7 +101,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Reservation<'_, S> {
         let (relay, number) = (self.relay, self.number);
         if self.leader == relay.0.shared.id {
             relay.0.reservations.set(number, validity);
-        } else if relay.membership_status().borrow().all_upgraded() != Some(false) {
+        } else {
             relay.send(self.leader, &Message::Reserved { number, validity });
         }
     }
