@@ -30,6 +30,20 @@ pub enum OpenError {
         /// The problem, phrased to follow the directory's name in the message.
         problem: String,
     },
+    /// The directory is known to lack entries that its member has acknowledged.
+    #[error(
+        "{}; move the directory away and recover the member's data from the other members: quorate member restore",
+        self.without_advice()
+    )]
+    LacksEntries { dir: PathBuf },
+    /// The member has run with a later copy of the directory.
+    #[error(
+        "{}: start it with that. If that is lost and the other members work, set this one aside and recover the member's \
+         data from them: quorate member restore. If the directories of all members are refused or were put back, keep them, \
+         list all members in each configuration, and then create the file accept-older-copy in each directory",
+        self.without_advice()
+    )]
+    OlderCopy { dir: PathBuf, member: u32 },
     /// The data on disk differs from what was written: starting would lose acknowledged records.
     #[error("{}. Nothing was changed", describe_damage(file, *.offset, problem))]
     Damaged {
@@ -64,44 +78,7 @@ fn holder(pid: Option<u32>) -> String {
     }
 }
 
-// Released programs match the next two causes as `OpenError::Identity`, so they cannot get a variant or a field of their own.
-// Their constructors and predicates share these texts instead, and no other file looks into the message.
-const LACKS_ENTRIES: &str = "lacks entries that its member has acknowledged";
-const LACKS_ENTRIES_ADVICE: &str = "; move the directory away and recover the member's data from the other members: \
-                                    quorate member restore";
-const OLDER_COPY_ADVICE: &str = ": start it with that. If that is lost and the other members work, set this one aside and \
-                                 recover the member's data from them: quorate member restore. If the directories of all \
-                                 members are refused or were put back, keep them, list all members in each configuration, and \
-                                 then create the file accept-older-copy in each directory";
-
 impl OpenError {
-    /// Whether the directory was refused because it is known to lack entries that its member has acknowledged.
-    pub fn lacks_entries(&self) -> bool {
-        matches!(self, OpenError::Identity { problem, .. } if problem.strip_suffix(LACKS_ENTRIES_ADVICE) == Some(LACKS_ENTRIES))
-    }
-
-    /// The error for which [`OpenError::lacks_entries`] is true.
-    #[doc(hidden)]
-    pub fn lacking_entries(dir: PathBuf) -> Self {
-        let problem = format!("{LACKS_ENTRIES}{LACKS_ENTRIES_ADVICE}");
-        OpenError::Identity { dir, problem }
-    }
-
-    /// Whether the directory was refused because its member has run with a later copy.
-    #[doc(hidden)]
-    pub fn is_older_copy(&self) -> bool {
-        matches!(self, OpenError::Identity { problem, .. } if problem.ends_with(OLDER_COPY_ADVICE))
-    }
-
-    /// The error for which [`OpenError::is_older_copy`] is true.
-    #[doc(hidden)]
-    pub fn older_copy(dir: PathBuf, member: u32) -> Self {
-        let problem = format!(
-            "is an older copy, and member {member} has taken part with a later one{OLDER_COPY_ADVICE}"
-        );
-        OpenError::Identity { dir, problem }
-    }
-
     /// The message for a program that handles the error itself, or has its own advice. It omits the advice for lost entries
     /// and for an older copy, and the remark that a damaged log was left unchanged.
     #[doc(hidden)]
@@ -112,13 +89,14 @@ impl OpenError {
                 offset,
                 problem,
             } => describe_damage(file, *offset, problem),
-            OpenError::Identity { dir, problem } => {
-                let short = problem
-                    .strip_suffix(LACKS_ENTRIES_ADVICE)
-                    .or(problem.strip_suffix(OLDER_COPY_ADVICE));
-                let (dir, problem) = (dir.clone(), short.unwrap_or(problem).to_owned());
-                OpenError::Identity { dir, problem }.to_string()
-            }
+            OpenError::LacksEntries { dir } => format!(
+                "the data directory {} lacks entries that its member has acknowledged",
+                dir.display()
+            ),
+            OpenError::OlderCopy { dir, member } => format!(
+                "the data directory {} is an older copy, and member {member} has taken part with a later one",
+                dir.display()
+            ),
             other => other.to_string(),
         }
     }

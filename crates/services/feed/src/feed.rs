@@ -87,29 +87,12 @@ pub enum StartError {
         "invalid configuration: kept_messages and kept_bytes must be at most half of the window"
     )]
     Kept,
-    /// The node does not take part in the group, or the group's log does not fit the
-    /// [reader's saved clock](StartError::reader_ahead).
+    /// The node does not take part in the group.
     #[error(transparent)]
     Group(#[from] GroupError),
-}
-
-impl StartError {
-    /// The details, if [`Feed::start_with_reader`] has refused the saved clock.
-    pub fn reader_ahead(&self) -> Option<&ReaderAhead> {
-        match self {
-            StartError::Group(GroupError::Driver(driver::StartError::Replay(cause))) => {
-                cause.downcast_ref()
-            }
-            _ => None,
-        }
-    }
-}
-
-// `StartError` is exhaustive, and so cannot get a variant for this cause.
-impl std::convert::From<ReaderAhead> for StartError {
-    fn from(ahead: ReaderAhead) -> Self {
-        GroupError::Driver(driver::StartError::Replay(Box::new(ahead))).into()
-    }
+    /// [`Feed::start_with_reader`] has refused the saved clock.
+    #[error(transparent)]
+    ReaderAhead(#[from] ReaderAhead),
 }
 
 /// Why messages were not published, or may not have been.

@@ -41,8 +41,6 @@ pub struct Missed {
 /// Two other causes make the clocks of all members too high. The restore of a backup publishes the messages again under new
 /// numbers, so every reader must start without its earlier state and clock. A member whose data directory was replaced by an
 /// older copy must be restored.
-///
-/// [`StartError::reader_ahead`](crate::StartError::reader_ahead) returns this error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the reader's saved clock counts {saved} messages of this member, but the feed has only {published}. If the member was \

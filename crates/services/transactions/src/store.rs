@@ -87,6 +87,9 @@ pub enum StoreError {
     /// An operation on the store's files failed.
     #[error("{}", damage::describe(.0))]
     Files(#[from] fjall::Error),
+    /// The store's files in `dir` cannot be opened.
+    #[error("{}", damage::message(error, &dir.display().to_string()))]
+    Open { dir: PathBuf, error: fjall::Error },
     /// The store's records cannot be read.
     #[error("the store's records: {0}")]
     Log(#[from] ReadError),

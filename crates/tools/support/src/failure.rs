@@ -78,9 +78,13 @@ impl From<quorate_server::Error> for Failure {
             Error::Restore(RestoreError::NoAnswer { .. } | RestoreError::MembershipChanging) => {
                 Failure::Cluster(error.to_string())
             }
-            Error::Config(_) | Error::Restore(_) | Error::Data(OpenError::Identity { .. }) => {
-                Failure::usage(error.to_string())
-            }
+            Error::Config(_)
+            | Error::Restore(_)
+            | Error::Data(
+                OpenError::Identity { .. }
+                | OpenError::LacksEntries { .. }
+                | OpenError::OlderCopy { .. },
+            ) => Failure::usage(error.to_string()),
             _ => Failure::fault(error.to_string()),
         }
     }

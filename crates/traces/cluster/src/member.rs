@@ -10,6 +10,7 @@ use crate::peers::peer_tls;
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, announce, aside, inventory, seeds};
 use quorate::node::{FoundingError, Network, NodeError, RepairError, RestoreError};
+use quorate::protocol::storage::OpenError;
 use quorate::protocol::transport::FetchError;
 use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_ownership::Table;
@@ -151,11 +152,11 @@ async fn open(
     match &error {
         _ if aside::is_damage(&error) => {}
         // The disk has lost writes, which need not have been those of this folder alone.
-        _ if error.lacks_entries() => {
+        OpenError::LacksEntries { .. } => {
             let noted = inventory::distrust_store(dir).and_then(|()| inventory::distrust_log(dir));
             noted.map_err(StartError::io("recording that the disk has lost writes"))?;
         }
-        _ if error.is_older_copy() => {
+        OpenError::OlderCopy { .. } => {
             let problem = error.without_advice();
             return Err(StartError::directory(format!(
                 "{problem}; {REMEDY}. {KEEP_ALL}"

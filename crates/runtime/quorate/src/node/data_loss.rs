@@ -95,7 +95,7 @@ pub(super) fn check(dir: &Path) -> Result<(), OpenError> {
     if !dir.join(INCOMPLETE).exists() {
         return Ok(());
     }
-    Err(OpenError::lacking_entries(dir.to_owned()))
+    Err(OpenError::LacksEntries { dir: dir.into() })
 }
 
 impl Node {

@@ -332,7 +332,8 @@ fn foreign(identity: &Identity, options: &NodeOptions) -> Option<OpenError> {
         )));
     }
     if is_refused {
-        return Some(OpenError::older_copy(options.data.clone(), member.0));
+        let (dir, member) = (options.data.clone(), member.0);
+        return Some(OpenError::OlderCopy { dir, member });
     }
     // Later the configuration only says where the others are: members come and go by a command.
     let founds = !matches!(identity.stage, Stage::Founded(_));

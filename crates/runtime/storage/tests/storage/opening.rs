@@ -86,20 +86,14 @@ fn a_second_process_is_told_who_has_the_directory() {
 }
 
 #[test]
-fn only_its_own_refusal_lacks_entries() {
-    assert!(OpenError::lacking_entries("data".into()).lacks_entries());
-    let dir = "data".into();
-    let problem = "belongs to member 1 of cluster lacks entries".to_owned();
-    assert!(!OpenError::Identity { dir, problem }.lacks_entries());
-}
-
-#[test]
 fn a_message_without_advice_keeps_the_whole_problem() {
     // The path contains words with which advice begins.
     let dir = || "a; move b".into();
-    let older = OpenError::older_copy(dir(), 2);
-    let lacking = OpenError::lacking_entries(dir());
-    assert!(older.is_older_copy() && !lacking.is_older_copy());
+    let older = OpenError::OlderCopy {
+        dir: dir(),
+        member: 2,
+    };
+    let lacking = OpenError::LacksEntries { dir: dir() };
     let damaged = OpenError::Damaged {
         file: dir(),
         offset: 7,

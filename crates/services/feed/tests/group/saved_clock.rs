@@ -80,7 +80,9 @@ fn a_restored_member_refuses_a_clock_with_its_lost_messages() {
         for _ in 0..2 {
             members.restart(THREE, &own).await;
             let error = members.cluster[THREE].as_ref().err().expect("a refusal");
-            let ahead = error.reader_ahead().unwrap();
+            let quorate_feed::StartError::ReaderAhead(ahead) = error else {
+                panic!("{error}")
+            };
             assert_eq!((ahead.saved, ahead.published), (2, 1));
             assert!(error.to_string().contains("another member's state"));
         }

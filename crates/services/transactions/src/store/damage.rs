@@ -1,6 +1,6 @@
 //! Messages for failures of the store's files: the place, the cause and the remedy.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 
 use fjall::Error;
@@ -13,12 +13,7 @@ const REMEDY: &str = "No other member has this store's keys. To continue without
 
 /// The message for a failure of a store whose directory the caller does not know.
 pub(super) fn describe(error: &Error) -> String {
-    match error {
-        Error::Io(source) if source.get_ref().is_some_and(|it| it.is::<Located>()) => {
-            source.to_string()
-        }
-        error => message(error, "the member's data directory (store-*)"),
-    }
+    message(error, "the member's data directory (store-*)")
 }
 
 /// The message for a `file` of a running store that the scrub has found damaged.
@@ -37,7 +32,7 @@ pub(super) fn of_read(error: &Error, dir: &Path) -> Option<String> {
 impl Failure for StoreError {
     fn io(&self) -> Option<&io::Error> {
         match self {
-            StoreError::Files(error) => error.io(),
+            StoreError::Files(error) | StoreError::Open { error, .. } => error.io(),
             _ => None,
         }
     }
@@ -50,17 +45,11 @@ pub(super) fn locate(error: StoreError, dir: &Path) -> StoreError {
         StoreError::Checkpoint => Error::Unrecoverable,
         other => return other,
     };
-    let kind = error.io().map_or(ErrorKind::InvalidData, io::Error::kind);
-    let located = Located(message(&error, &dir.display().to_string()));
-    StoreError::Files(io::Error::new(kind, located).into())
+    let dir = dir.to_owned();
+    StoreError::Open { dir, error }
 }
 
-/// A complete message. It travels as an I/O error, because [`StoreError`] cannot get another variant.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Located(String);
-
-fn message(error: &Error, place: &str) -> String {
+pub(super) fn message(error: &Error, place: &str) -> String {
     let store = format!("the store for transactions in {place}");
     match (lsm::damage(error), error.io(), error) {
         (Some(cause), ..) => format!("{store} is damaged: {cause}. {REMEDY}"),
