@@ -131,9 +131,7 @@ pub(crate) fn specified<'a, M: RaftLike>(
                 return Specified::Stutter;
             }
             match command {
-                Command::Read { id, .. } => Specified::Read(*id),
-                // A request for a read index is a read too.
-                _ if let Request::Read { id } = command.request() => Specified::Read(id),
+                Command::Read { id, .. } | Command::ReadIndex { id } => Specified::Read(*id),
                 Command::HandOver { .. } => {
                     let successor = match after.map(Raft::role) {
                         Some(Role::Leader(leader)) => leader.successor(),

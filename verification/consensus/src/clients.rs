@@ -163,7 +163,9 @@ impl<E: Value, O> Clients<E, O> {
         command: &Command<Digits>,
     ) {
         match command {
-            Command::HandOver { .. } | Command::ChangeMembers { .. } => {}
+            Command::ReadIndex { .. }
+            | Command::HandOver { .. }
+            | Command::ChangeMembers { .. } => {}
             Command::Snapshot => self.snapshots += 1,
             Command::Save(part) => self.saving.retain_mut(|saving| {
                 let is_this = saving.node == node && saving.snapshot.at == part.at;
@@ -228,6 +230,7 @@ impl<E: Value, O> Clients<E, O> {
                 }
             }
             Output::Refused { .. }
+            | Output::Confirmed { .. }
             | Output::Became { .. }
             | Output::Saved { .. }
             | Output::Members { .. }

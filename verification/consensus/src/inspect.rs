@@ -66,9 +66,7 @@ pub(crate) fn is_ordered<S: StateMachine>(output: &Output<S>) -> bool {
 pub(crate) fn applied_index<S: StateMachine>(output: &Output<S>) -> Option<Index> {
     match *output {
         Output::Applied { index, .. } => Some(index),
-        Output::Opened { session, .. } if output.confirmed_read().is_none() => {
-            Some(Index(session.0))
-        }
+        Output::Opened { session, .. } => Some(Index(session.0)),
         _ => None,
     }
 }

@@ -44,8 +44,8 @@ pub const KNOWN_LEADER: &str = "a known leader has led the term";
 pub const NO_EFFECT: &str = "a refused request has no effect";
 /// Simulation, *strict:* a node refuses or answers only the requests that it has received, each at most once.
 pub const REQUESTED: &str = "an answer belongs to a request";
-/// Simulation, *strict:* a node refuses as `NotLeader` if it does not lead, and as `Busy` if a limit is reached or a query
-/// has panicked. It accepts no request beyond the limits.
+/// Simulation, *strict:* a node refuses as `NotLeader` if it does not lead, and as `Busy` if a limit is reached.
+/// It accepts no request beyond the limits.
 pub const REFUSAL_REASON: &str = "a refusal has its documented reason";
 /// Simulation, *strict:* `NotLeader` names the leader that the node knows. A leader that steps down may name its successor.
 pub const LEADER_HINT: &str = "a refusal names the known leader";

@@ -86,8 +86,6 @@
 //! `quorate-views` gives a member that returns a new id. If you change the members yourself, stop all of them, and start
 //! them with the new configuration. A former member may return under its old id, with an empty disk that is restored. Add
 //! it only once all members have delivered the same messages. Otherwise a message that waits for a lost one may wait forever.
-//! **All members must run release 0.9 or later before an old id returns.** Earlier releases misread the record of a return:
-//! their restore does not copy it, and their repair takes it for the start of a compaction.
 //!
 //! **A lost disk** ([`Machine::restore`], in `restore.rs`). The member copies the messages that its peers keep, and
 //! delivers them at new positions. So its application may receive a message twice. The member's own messages that had

@@ -2,7 +2,7 @@
 //!
 //! A party that was killed keeps its place until its lease expires, and may have been restarted as another party. So a
 //! round that is full opens only after the waiting parties have confirmed that they are alive. Parties that arrive with
-//! the command of release 0.2 do not confirm.
+//! [`Command::Arrive`](crate::Command::Arrive) do not confirm.
 
 use crate::{Answer, CLAIMS_MAX, Claims, LeaseId, Notice};
 use bytes::Bytes;

@@ -1,10 +1,10 @@
-//! Commands and parts of the state that release 0.2 does not know. [`Command`](crate::Command) and
-//! [`Part`](crate::Part) are exhaustive, so they cannot take them.
+//! Recorded deadlines of leases, and confirmations at barriers. The log and snapshots have these commands and parts in
+//! encodings of their own, apart from [`Command`](crate::Command) and [`Part`](crate::Part).
 
 use crate::{Answer, Applied, Claims, LeaseId};
 use bytes::Bytes;
 
-/// A command of the log that was added after release 0.2.
+/// A command of the log that changes recorded deadlines or confirmations.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Extension {

@@ -261,7 +261,11 @@ impl<W: Work> Commit<W> {
     /// [`Machine::start`] for the replay of an event log of a release before 0.9. The node passes aborts to its resource
     /// before they are durable, which is unsafe, so never run it.
     #[doc(hidden)]
-    pub fn start_before_0_9(config: &Config, durable: &Durable, fx: &mut Effects<Self>) -> Self {
+    pub fn start_aborting_at_once(
+        config: &Config,
+        durable: &Durable,
+        fx: &mut Effects<Self>,
+    ) -> Self {
         Self::recover(config, durable, true, fx)
     }
 

@@ -47,7 +47,7 @@ pub enum Command {
     Copies(u8),
     /// A member reports to the barrier of the archive.
     Archive(crate::ArchiveReport),
-    /// Sets the zone of a member. Release 0.3 cannot decode this command, nor a snapshot with zones.
+    /// Sets the zone of a member.
     Zone(NodeId, Option<String>),
 }
 

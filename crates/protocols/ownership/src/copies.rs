@@ -92,7 +92,7 @@ pub struct Shortfall {
 }
 
 impl Shortfall {
-    /// Compares the reports. A member without one, which runs release 0.3, is taken to have what the table says.
+    /// Compares the reports. A member without one is taken to have what the table says.
     pub fn new(table: &Table, stocks: &BTreeMap<NodeId, Stock>) -> Shortfall {
         let mut shortfall = Shortfall::default();
         for (node, own) in stocks {

@@ -80,7 +80,7 @@ impl Table {
     }
 }
 
-/// The zones follow the rest of a snapshot, and only if there are any. Other snapshots stay those of release 0.3.
+/// The zones follow the rest of a snapshot, and only if there are any.
 #[cfg(feature = "wire")]
 impl quorate_wire::Wire for Table {
     fn encode(&self, out: &mut quorate_wire::BytesMut) {

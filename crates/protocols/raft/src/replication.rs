@@ -56,7 +56,10 @@ impl<S: StateMachine> Raft<S> {
                 return self.on_change_members(config, after, target, fx);
             }
             // These commands are handled above, or in `step`.
-            Command::Read { .. } | Command::Snapshot | Command::Save(_) => return,
+            Command::Read { .. }
+            | Command::ReadIndex { .. }
+            | Command::Snapshot
+            | Command::Save(_) => return,
             Command::Open { nonce } => Payload::Open {
                 nonce,
                 limit: config.max_sessions,

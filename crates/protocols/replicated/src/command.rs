@@ -6,6 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_machine::NodeId;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// A request from a local client.
@@ -33,6 +34,12 @@ pub enum Command<S: StateMachine> {
         id: u64,
         /// The application's query.
         query: S::Query,
+    },
+    /// A read without a query, which ends in [`Output::Confirmed`]. Only for protocols that
+    /// [support it](crate::Consensus::HAS_READ_INDEX).
+    ReadIndex {
+        /// Chosen by the caller to recognise the answer.
+        id: u64,
     },
     /// Begin a snapshot of the node's own state, whatever its role. Ends in [`Output::Copied`], or as refused.
     ///
@@ -74,25 +81,8 @@ pub enum Command<S: StateMachine> {
     },
 }
 
-/// The context of [`Command::read_index`].
-const READ_INDEX: &[u8] = b"read index";
-
 impl<S: StateMachine> Command<S> {
-    /// A read without a query. It ends in [`Output::confirmed`] where a read would end in [`Output::Answered`]. Only for
-    /// protocols that [support it](crate::Consensus::HAS_READ_INDEX).
-    ///
-    /// This enum is exhaustive and cannot gain a variant, so the request is a change to no voters, which is never valid
-    /// otherwise. [`Command::view`] identifies it.
-    #[doc(hidden)]
-    pub fn read_index(id: u64) -> Self {
-        Command::ChangeMembers {
-            after: Index(id),
-            voters: Vec::new(),
-            context: Bytes::from_static(READ_INDEX),
-        }
-    }
-
-    /// The query of a read; `None` for [`Command::read_index`] and all other commands.
+    /// The query of a read; `None` for [`Command::ReadIndex`] and all other commands.
     #[doc(hidden)]
     pub fn into_query(self) -> Option<S::Query> {
         match self {
@@ -101,44 +91,17 @@ impl<S: StateMachine> Command<S> {
         }
     }
 
-    /// This command with the variants that the enum cannot gain.
-    #[doc(hidden)]
-    #[inline]
-    pub fn view(&self) -> CommandView<'_, S> {
-        match *self {
-            Command::Open { nonce } => CommandView::Open { nonce },
-            Command::Write {
-                session,
-                sequence,
-                ref command,
-            } => CommandView::Write {
-                session,
-                sequence,
-                command,
-            },
-            Command::Read { id, ref query } => CommandView::Read { id, query },
-            Command::Snapshot | Command::Save(_) => CommandView::Snapshot,
-            Command::HandOver { .. } => CommandView::HandOver,
-            Command::ChangeMembers {
-                after: Index(id),
-                ref voters,
-                ref context,
-            } if voters.is_empty() && context == READ_INDEX => CommandView::ReadIndex { id },
-            Command::ChangeMembers { .. } => CommandView::ChangeMembers,
-        }
-    }
-
     /// The identifier that matches the answer to this command.
     pub fn request(&self) -> Request {
-        match self.view() {
-            CommandView::Open { nonce } => Request::Open { nonce },
-            CommandView::Write {
+        match *self {
+            Command::Open { nonce } => Request::Open { nonce },
+            Command::Write {
                 session, sequence, ..
             } => Request::Write { session, sequence },
-            CommandView::Read { id, .. } | CommandView::ReadIndex { id } => Request::Read { id },
-            CommandView::Snapshot => Request::Snapshot,
-            CommandView::HandOver => Request::HandOver,
-            CommandView::ChangeMembers => Request::ChangeMembers,
+            Command::Read { id, .. } | Command::ReadIndex { id } => Request::Read { id },
+            Command::Snapshot | Command::Save(_) => Request::Snapshot,
+            Command::HandOver { .. } => Request::HandOver,
+            Command::ChangeMembers { .. } => Request::ChangeMembers,
         }
     }
 
@@ -163,33 +126,6 @@ impl<S: StateMachine> Command<S> {
     }
 }
 
-/// The meaning of a [`Command`]; see [`Command::view`].
-#[doc(hidden)]
-#[non_exhaustive]
-pub enum CommandView<'a, S: StateMachine> {
-    /// Opens a session. Protocols treat a change of version alike; see [`Payload::view`].
-    Open {
-        nonce: u64,
-    },
-    Write {
-        session: SessionId,
-        sequence: u64,
-        command: &'a S::Command,
-    },
-    Read {
-        id: u64,
-        query: &'a S::Query,
-    },
-    /// See [`Command::read_index`].
-    ReadIndex {
-        id: u64,
-    },
-    /// Begins or continues a snapshot.
-    Snapshot,
-    HandOver,
-    ChangeMembers,
-}
-
 /// Names a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Request {
@@ -205,7 +141,7 @@ pub enum Request {
         /// The sequence number in the session.
         sequence: u64,
     },
-    /// [`Command::Read`].
+    /// [`Command::Read`] or [`Command::ReadIndex`].
     Read {
         /// The caller's id.
         id: u64,
@@ -230,13 +166,14 @@ pub enum Refusal {
         /// Where to try next. Property: *a refusal names the known leader*.
         leader: Option<NodeId>,
     },
-    /// Too many requests are waiting, the query has panicked, or the snapshot, hand-over or membership change is not
-    /// possible now.
+    /// Too many requests are waiting, or the snapshot, hand-over or membership change is not possible now.
     Busy,
+    /// The read was confirmed, but its query has panicked.
+    QueryPanicked,
 }
 
 /// An output to the application.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output<S: StateMachine> {
     /// A session was opened; output by every node that applies the entry.
     ///
@@ -329,31 +266,53 @@ pub enum Output<S: StateMachine> {
         /// The snapshot's position, or the index of the entry with term 0.
         at: Position,
     },
+    /// The answer to [`Command::ReadIndex`]: the outputs before it include every write that was answered before the
+    /// read arrived.
+    ///
+    /// Property: *a read follows the outputs that it reflects*.
+    Confirmed {
+        /// The caller's id.
+        id: u64,
+    },
+}
+
+/// Event logs store this hash, which includes the position of the variant. Their form of a confirmation is the opening of
+/// session 0, and that of a panic is [`Refusal::Busy`].
+impl<S: StateMachine> Hash for Output<S> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let kind = std::mem::discriminant(self);
+        match self {
+            Output::Confirmed { id } => {
+                let (nonce, session) = (*id, SessionId(0));
+                Self::Opened { nonce, session }.hash(hasher);
+            }
+            Output::Refused { request, refusal } => match refusal {
+                Refusal::QueryPanicked => Self::busy(*request).hash(hasher),
+                _ => (kind, request, refusal).hash(hasher),
+            },
+            Output::Opened { nonce, session } => (kind, nonce, session).hash(hasher),
+            Output::Applied {
+                index,
+                session,
+                sequence,
+                command,
+                outcome,
+            } => (kind, index, session, sequence, command, outcome).hash(hasher),
+            Output::Answered { id, response } => (kind, id, response).hash(hasher),
+            Output::Became { term, role, leader } => (kind, term, role, leader).hash(hasher),
+            Output::Copied { at, .. } | Output::Unreadable { at } => (kind, at).hash(hasher),
+            Output::Saved { at, number } => (kind, at, number).hash(hasher),
+            Output::Installed { at, applied } => (kind, at, applied).hash(hasher),
+            Output::Members {
+                index,
+                members,
+                is_committed,
+            } => (kind, index, members, is_committed).hash(hasher),
+        }
+    }
 }
 
 impl<S: StateMachine> Output<S> {
-    /// The answer to [`Command::read_index`]: the outputs before it include every write that was answered before the
-    /// read arrived. Its form is the opening of session 0, which never exists.
-    ///
-    /// Property: *a read follows the outputs that it reflects*.
-    #[doc(hidden)]
-    pub fn confirmed(id: u64) -> Self {
-        let session = SessionId(0);
-        Output::Opened { nonce: id, session }
-    }
-
-    /// The id of the read, if this is [`Output::confirmed`].
-    #[doc(hidden)]
-    pub fn confirmed_read(&self) -> Option<u64> {
-        match *self {
-            Output::Opened {
-                nonce,
-                session: SessionId(0),
-            } => Some(nonce),
-            _ => None,
-        }
-    }
-
     /// Refuses `request` with [`Refusal::Busy`].
     pub fn busy(request: Request) -> Self {
         let refusal = Refusal::Busy;

@@ -38,7 +38,7 @@ pub trait Consensus<S: StateMachine>:
     /// Whether the protocol implements [`Consensus::contents`].
     const HAS_CONTENTS: bool = false;
 
-    /// Whether the protocol takes [`Command::read_index`]. If not, a follower's read sends a query to the leader.
+    /// Whether the protocol takes [`Command::ReadIndex`]. If not, a follower's read sends a query to the leader.
     #[doc(hidden)]
     const HAS_READ_INDEX: bool = false;
 

@@ -50,6 +50,6 @@ pub use log::Log;
 pub use members::Members;
 pub use session::{Outcome, Replicated, StateMachine};
 pub use snapshot::{Part, Saved, Snapshot, SnapshotFormat, StateCopy};
-pub use types::{Entry, Index, Payload, Position, SessionId, Term};
 #[doc(hidden)]
-pub use {command::CommandView, types::PayloadView};
+pub use types::PayloadView;
+pub use types::{Entry, Index, Payload, Position, SessionId, Term};

@@ -3,7 +3,7 @@
 //! A leader numbers *rounds* of messages to its followers. It answers a read once a majority has acknowledged a round
 //! that began after the read arrived, which proves that no later leader existed then.
 
-use crate::{Config, Index, Output, Request, StateMachine};
+use crate::{Config, Index, Output, Refusal, Request, StateMachine};
 use quorate_machine::{Effects, Machine, Work};
 use std::collections::VecDeque;
 
@@ -118,7 +118,7 @@ impl<S: StateMachine> Reads<S> {
                 let (id, response) = (read.id, state.query(&read.query));
                 Output::Answered { id, response }
             }
-            Read::Index(read) => Output::confirmed(read.id),
+            Read::Index(read) => Output::Confirmed { id: read.id },
         })
     }
 
@@ -139,14 +139,11 @@ impl<S: StateMachine> Reads<S> {
                 return fx.arm(resume, 0..=0);
             }
             let id = read.without_query().id;
+            let (request, refusal) = (Request::Read { id }, Refusal::QueryPanicked);
             let answer = fx.catch_panic(|| self.answer_next(confirmed, applied, state));
+            let answer = (answer.flatten()).unwrap_or(Output::Refused { request, refusal });
             // The answer follows the outputs of the commands that it reflects, which may still wait for this disk.
-            fx.output_up_to(
-                applied.0,
-                answer
-                    .flatten()
-                    .unwrap_or(Output::busy(Request::Read { id })),
-            );
+            fx.output_up_to(applied.0, answer);
         }
     }
 

@@ -107,8 +107,7 @@ pub fn migrations(in_effect: u16, target: u16) -> impl Iterator<Item = u16> {
 
 /// The nonce of the [`Command::Open`](crate::Command::Open) that changes to `version`.
 ///
-/// Commands and payloads are exhaustive enums, which cannot gain a variant. An opening passes through every protocol, also
-/// one of the user's own.
+/// A change of version has this form because an opening passes through every protocol, also one of the user's own.
 pub fn nonce(version: u16) -> u64 {
     NONCE_PREFIX << u16::BITS | u64::from(version)
 }
@@ -141,7 +140,7 @@ pub fn in_part(part: &Part) -> u16 {
     header.flatten().unwrap_or(FIRST)
 }
 
-/// Begins a snapshot. The first version has no header, so that its bytes stay those of earlier releases.
+/// Begins a snapshot. The first version has no header.
 pub(crate) fn write_header(version: u16, out: &mut BytesMut) {
     if version > FIRST {
         out.put_u8(SNAPSHOT_WITH_VERSION);

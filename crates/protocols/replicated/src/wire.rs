@@ -155,6 +155,9 @@ pub fn decode_entries<C: Wire>(entries: Vec<format::Entry>) -> Result<Vec<Entry<
     Ok(decoded)
 }
 
+/// An event log has a read index as a change to no voters with this context. No valid change lacks voters.
+const READ_INDEX: &[u8] = b"read index";
+
 /// For event logs only: commands travel inside entries.
 impl<S> Wire for crate::Command<S>
 where
@@ -170,6 +173,14 @@ where
                 command,
             } => (1, [session.0, *sequence], encode(command)),
             Command::Read { id, query } => (2, [*id, 0], encode(query)),
+            Command::ReadIndex { id } => {
+                let change = Self::ChangeMembers {
+                    after: Index(*id),
+                    voters: Vec::new(),
+                    context: READ_INDEX.into(),
+                };
+                return change.encode(out);
+            }
             Command::Snapshot => (3, [0, 0], Bytes::new()),
             Command::Save(part) => {
                 let mut bytes = BytesMut::new();
@@ -235,6 +246,9 @@ where
             },
             6 => {
                 let members: format::Members = read(tail)?;
+                if members.voters.is_empty() && members.context == READ_INDEX {
+                    return Ok(Command::ReadIndex { id: first });
+                }
                 Command::ChangeMembers {
                     after: Index(first),
                     voters: members.voters.into_iter().map(NodeId).collect(),
@@ -243,5 +257,45 @@ where
             }
             _ => return Err(Malformed::new("unknown command")),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Command, Output, Refusal, Request};
+    use std::hash::{BuildHasher, RandomState};
+
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    struct Nothing;
+
+    impl StateMachine for Nothing {
+        type Command = Bytes;
+        type Query = Bytes;
+        type Response = ();
+
+        fn apply(&mut self, _: Index, _: &Bytes) {}
+        fn query(&self, _: &Bytes) {}
+    }
+
+    #[test]
+    fn reads_keep_their_bytes_and_digests_in_event_logs() {
+        let read = Command::<Nothing>::ReadIndex { id: 7 };
+        let logged = encode(&read);
+        assert_eq!(
+            (&logged[..2], &logged[19..]),
+            (&[6, 7][..], &b"read index"[..])
+        );
+        assert_eq!(Command::decode(logged), Ok(read));
+
+        let (hasher, request) = (RandomState::new(), Request::Read { id: 7 });
+        let digest = |output: Output<Nothing>| hasher.hash_one(output);
+        let opened = (0_isize, 7_u64, SessionId(0));
+        assert_eq!(digest(Output::Confirmed { id: 7 }), hasher.hash_one(opened));
+        let (refusal, busy) = (Refusal::QueryPanicked, (3_isize, request, 1_isize));
+        assert_eq!(
+            digest(Output::Refused { request, refusal }),
+            hasher.hash_one(busy)
+        );
     }
 }

@@ -4,7 +4,7 @@
 //! The last round is therefore recorded outside them, after its sync. The file is written at most every [`INTERVAL`], and another
 //! thread syncs it within [`SYNC_DELAY`]. After a crash it may name an earlier round, which is still a lower bound.
 //!
-//! The [`Table`] follows the round. Releases up to 0.4 neither read nor write it, and 0.5 only up to its first checksum.
+//! The [`Table`] follows the round. A file of release 0.4 or earlier has no table, and that of 0.5 ends after its first checksum.
 //!
 //! ```text
 //! offset  bytes  all numbers little-endian

@@ -23,8 +23,7 @@
 //!      8     24  for each mark: group, last batch released, last batch written
 //! ```
 //!
-//! Each record before it has 8 bytes: a marked group that [awaits](crate::unrepaired) its repair, or [`UNKNOWN_GROUPS`]. Releases up
-//! to 0.5 take such a record for a floor without marks, which the last record replaces.
+//! Each record before it has 8 bytes: a marked group that [awaits](crate::unrepaired) its repair, or [`UNKNOWN_GROUPS`].
 
 use crate::GroupId;
 use crate::end::{Entry, Table};

@@ -161,7 +161,7 @@ impl<W: Work> Machine for Replayed<W> {
     ) -> Self {
         let mut inner = Effects::new();
         let machine = match is_earlier {
-            true => Commit::start_before_0_9(config, durable, &mut inner),
+            true => Commit::start_aborting_at_once(config, durable, &mut inner),
             false => Commit::start(config, durable, &mut inner),
         };
         fx.enclose(&mut inner, identity, identity, identity, identity);

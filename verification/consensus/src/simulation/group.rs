@@ -337,7 +337,7 @@ impl<P: Simulate> Subject for Group<P> {
                     Refusal::NotLeader { leader } => {
                         self.ids.iter().position(|id| Some(*id) == *leader)
                     }
-                    Refusal::Busy => None,
+                    Refusal::Busy | Refusal::QueryPanicked => None,
                 };
                 for client in &mut self.clients {
                     client.refused(node, *request, hint);

@@ -279,9 +279,7 @@ impl Outputs {
                     continue;
                 }
                 Output::Applied { index, .. } => index,
-                Output::Opened { session, .. } if output.confirmed_read().is_none() => {
-                    Index(session.0)
-                }
+                Output::Opened { session, .. } => Index(session.0),
                 _ => continue,
             };
             let is_next = next_to_report(step.machine, reported) == Some(index);

@@ -59,10 +59,8 @@ impl ReadOrder {
             Output::Answered { response, .. } if response.version > 0 => {
                 self.writes.get(&response.version)
             }
-            _ => match output.confirmed_read() {
-                Some(id) => self.floors.get(&id),
-                None => return Ok(()),
-            },
+            Output::Confirmed { id } => self.floors.get(id),
+            _ => return Ok(()),
         };
         let seen = self.seen[node];
         Violation::unless(needed.is_some_and(|it| *it <= seen), READ_ORDER, || {

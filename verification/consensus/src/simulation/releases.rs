@@ -27,8 +27,7 @@ impl Releases {
     fn reflected(&self, output: &Output<Ledger>) -> Index {
         match output {
             Output::Installed { at, .. } => at.index,
-            Output::Answered { .. } => self.commit,
-            _ if output.confirmed_read().is_some() => self.commit,
+            Output::Answered { .. } | Output::Confirmed { .. } => self.commit,
             _ => applied_index(output).unwrap_or_default(),
         }
     }

@@ -20,11 +20,10 @@ fn is_from_client(request: Request) -> bool {
 
 /// The request that `output` answers, with the index of its entry unless it is a read.
 fn answered(output: &Output<Ledger>) -> Option<(Request, Option<Index>)> {
-    if let Some(id) = output.confirmed_read() {
-        return Some((Request::Read { id }, None));
-    }
     match *output {
-        Output::Answered { id, .. } => Some((Request::Read { id }, None)),
+        Output::Answered { id, .. } | Output::Confirmed { id } => {
+            Some((Request::Read { id }, None))
+        }
         Output::Opened { nonce, session } => {
             Some((Request::Open { nonce }, Some(Index(session.0))))
         }
@@ -125,7 +124,14 @@ impl Accepted {
                     let is_immediate = received == Some(request);
                     match refusal {
                         Refusal::NotLeader { leader } => check_hint(step, leader, is_immediate)?,
-                        Refusal::Busy => self.check_busy(step, request, is_immediate, is_calm)?,
+                        Refusal::Busy => self.check_busy(step, request, is_immediate)?,
+                        // The simulator lets queries panic only while there are faults.
+                        Refusal::QueryPanicked => {
+                            let may_panic = matches!(request, Request::Read { .. }) && !is_calm;
+                            step.ensure(may_panic, REFUSAL_REASON, || {
+                                format!("reports a panic for {request:?}")
+                            })?;
+                        }
                     }
                 }
                 (_, Some((request, None))) => self.remove_read(step, request)?,
@@ -191,13 +197,10 @@ impl Accepted {
         step: &Step<'_, impl Consensus<Ledger>>,
         request: Request,
         is_immediate: bool,
-        is_calm: bool,
     ) -> Result<(), Violation> {
         let (config, reads, writes) = (step.config, self.reads.len(), self.writes.len());
         let has_reason = match (request, is_immediate) {
             (Request::Read { .. }, true) => reads >= config.max_waiting,
-            // The simulator lets queries panic only while there are faults.
-            (Request::Read { .. }, false) => !is_calm,
             (_, true) => {
                 let bytes = (writes + 1) * size_of::<u64>();
                 writes >= config.max_waiting || (writes > 0 && bytes > config.max_waiting_bytes)

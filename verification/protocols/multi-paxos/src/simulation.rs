@@ -143,7 +143,8 @@ impl Simulate for MultiPaxosRun {
     fn operate(&mut self, _: usize, random: &mut Random) -> Option<Command<Ledger>> {
         random.percent(5).then(|| {
             self.read_indices += 1;
-            Command::read_index(FIRST_READ_ID + self.read_indices)
+            let id = FIRST_READ_ID + self.read_indices;
+            Command::ReadIndex { id }
         })
     }
 

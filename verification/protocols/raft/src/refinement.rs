@@ -274,7 +274,7 @@ impl RaftSubject {
                 Command::ChangeMembers { .. } => {
                     within("ChangesMembers", spent.changes, bounds.max_changes)
                 }
-                Command::Open { .. } => None,
+                Command::Open { .. } | Command::ReadIndex { .. } => None,
             },
         }
     }

@@ -129,7 +129,8 @@ impl Simulate for ZabRun {
         }
         random.percent(5).then(|| {
             self.read_indices += 1;
-            Command::read_index(FIRST_READ_ID + self.read_indices)
+            let id = FIRST_READ_ID + self.read_indices;
+            Command::ReadIndex { id }
         })
     }
 

@@ -32,6 +32,7 @@ pub(super) fn output(output: &Output<Register>) -> String {
             format!("{index} {session}#{sequence} {command:?}: {outcome}")
         }
         Output::Answered { id, response } => format!("read {id}: {response}"),
+        Output::Confirmed { id } => format!("read {id}: confirmed"),
         Output::Refused { request, refusal } => {
             let request = match request {
                 Request::Open { nonce } => format!("open {nonce}"),
@@ -49,6 +50,7 @@ pub(super) fn output(output: &Output<Register>) -> String {
                     leader: Some(leader),
                 } => format!("{request}: refused, ask {leader}"),
                 Refusal::Busy => format!("{request}: refused, busy"),
+                Refusal::QueryPanicked => format!("{request}: refused, the query panicked"),
             }
         }
         Output::Became { term, role, leader } => became(*term, *role, *leader),

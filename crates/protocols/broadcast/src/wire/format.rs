@@ -76,9 +76,8 @@ pub(crate) struct Record {
     pub(crate) floor: Option<Clock>,
     #[prost(uint64, tag = "3")]
     pub(crate) consumed: u64,
-    /// For each sender, the vector timestamp that summarises the batches that compaction has removed. Older releases
-    /// ignore this field, so they report incomplete timestamps after reading a compacted log. Some causally related
-    /// messages then appear concurrent. Since 0.9, an entry whose clock counts its own sender is a return (`lost.rs`).
+    /// For each sender, the vector timestamp that summarises the batches that compaction has removed. An entry whose clock
+    /// counts its own sender is a return (`lost.rs`).
     #[prost(message, repeated, tag = "4")]
     pub(crate) causes: Vec<Causes>,
     #[prost(message, optional, tag = "5")]

@@ -34,7 +34,7 @@ pub mod entry {
         Write(super::Write),
         #[prost(message, tag = "5")]
         Members(super::Members),
-        /// A change of [version](crate::versions). Releases up to 0.5 refuse this tag; they would ignore the nonce.
+        /// A change of [version](crate::versions).
         #[prost(message, tag = "6")]
         Version(super::Open),
     }

@@ -140,7 +140,7 @@ impl From<Refusal> for SubmitError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::NotLeader { leader } => SubmitError::NotLeader { leader },
-            Refusal::Busy => SubmitError::Busy,
+            Refusal::Busy | Refusal::QueryPanicked => SubmitError::Busy,
         }
     }
 }

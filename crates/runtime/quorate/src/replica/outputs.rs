@@ -19,7 +19,7 @@ use crate::{GroupId, Index, NodeId, StateMachine};
 use pacing::Pacing;
 use parking_lot::Mutex;
 use quorate_driver::TrySubmitError;
-use quorate_raft::{Command, Output, Request};
+use quorate_raft::{Command, Output, Refusal, Request};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -324,10 +324,6 @@ impl<S: StateMachine> Outputs<S> {
 
     pub(crate) fn take(&mut self, output: Output<S>) {
         let shared = &self.shared;
-        if let Some(id) = output.confirmed_read() {
-            let answer = Answer::Confirmed(shared.applied());
-            return shared.waiting.answer(&Request::Read { id }, Ok(answer));
-        }
         match output {
             Output::Applied {
                 index,
@@ -364,6 +360,15 @@ impl<S: StateMachine> Outputs<S> {
                 let applied = shared.applied();
                 let answer = Answer::Read(response, applied);
                 shared.waiting.answer(&request, Ok(answer));
+            }
+            // A query is evaluated only after its read is confirmed.
+            Output::Confirmed { id }
+            | Output::Refused {
+                request: Request::Read { id },
+                refusal: Refusal::QueryPanicked,
+            } => {
+                let answer = Answer::Confirmed(shared.applied());
+                shared.waiting.answer(&Request::Read { id }, Ok(answer));
             }
             Output::Copied { at, state } => self.growth.tell(Told::Copied(at, state)),
             Output::Saved { .. } => self.growth.tell(Told::Saved),

@@ -486,7 +486,6 @@ fn append(log: &RecordLog, (group, records): &Batch) {
     durable.recv().unwrap();
 }
 
-/// Release 0.8 refuses an older file with zeros, so none may be left by a power failure while the log changes files.
 #[uses_simulation]
 #[test]
 fn a_power_failure_during_any_sync_keeps_the_batches_and_no_zeros_in_older_files() {

@@ -345,7 +345,7 @@ fn with_aborts(is_earlier: [bool; 2]) -> Group {
         let mut node = Node::new(group.folder.path(), 2, &mut group.left);
         if is_earlier {
             let (disk, fx) = (Default::default(), &mut Effects::new());
-            node.host.machine = Member::start_before_0_9(&node.config, &disk, fx);
+            node.host.machine = Member::start_aborting_at_once(&node.config, &disk, fx);
         }
         group.nodes[1] = node;
         group.begin(request);

@@ -91,7 +91,7 @@ pub(crate) fn election_timer<S: StateMachine>(
     })
 }
 
-/// Checks that `Command::read_index` has the same effects as a read until the end of the turn, apart from the form of
+/// Checks that `Command::ReadIndex` has the same effects as a read until the end of the turn, apart from the form of
 /// the answer.
 pub(crate) fn read_index<S: StateMachine<Query = ()>>(
     config: &Config<S>,
@@ -106,7 +106,7 @@ pub(crate) fn read_index<S: StateMachine<Query = ()>>(
         let sent = Vec::from_iter(probe.sent().map(|(to, message)| (to, message.clone())));
         (at_once, timers, sent, probe.outputs().count())
     };
-    let index = effects(Command::read_index(id));
+    let index = effects(Command::ReadIndex { id });
     let read = effects(Command::Read { id, query: () });
     ensure(index == read, || {
         format!(

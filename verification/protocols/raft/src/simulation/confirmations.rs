@@ -43,8 +43,8 @@ impl Confirmations {
 
     pub(super) fn output(&mut self, output: &Output<Ledger>) {
         match output {
-            Output::Answered { id, .. } => self.answered.push(*id),
-            _ => self.answered.extend(output.confirmed_read()),
+            Output::Answered { id, .. } | Output::Confirmed { id } => self.answered.push(*id),
+            _ => {}
         }
     }
 

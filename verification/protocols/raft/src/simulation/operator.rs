@@ -1,5 +1,5 @@
 //! The operator's requests in a simulated run, and the promises of their answers: `Output::Members` and
-//! `ChangeMembers::after`. The shared simulation checks the answers to `Command::read_index`.
+//! `ChangeMembers::after`. The shared simulation checks the answers to `Command::ReadIndex`.
 
 use super::Ledger;
 use crate::members::{REPORTED, Report, check_report};
@@ -76,7 +76,8 @@ impl Operator {
 
     pub(super) fn read_index(&mut self) -> Command<Ledger> {
         self.reads += 1;
-        Command::read_index(FIRST_READ_ID + self.reads)
+        let id = FIRST_READ_ID + self.reads;
+        Command::ReadIndex { id }
     }
 
     /// Forgets the outputs of a node that has crashed.
@@ -88,7 +89,7 @@ impl Operator {
         if let Some(report) = Report::of(output) {
             self.reports[node] = Some(report);
         }
-        self.confirmed += u64::from(output.confirmed_read().is_some());
+        self.confirmed += u64::from(matches!(output, Output::Confirmed { .. }));
     }
 
     /// Checks that the outputs of `node` report its members. `founders` are the members in its `Config`.

@@ -164,6 +164,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         span.end(verdict.as_ref().err().map(error_type));
         match verdict? {
             Answer::Read(response, applied) => Ok((response, applied)),
+            Answer::Confirmed(_) => Err(SubmitError::Busy),
             _ => Err(SubmitError::Unknown),
         }
     }
@@ -180,7 +181,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         }
         let id = self.0.0.shared.number();
         let span = ReadSpan::linearizable(self.0.id());
-        if let Err(error) = self.submit(Command::read_index(id), 0).await {
+        if let Err(error) = self.submit(Command::ReadIndex { id }, 0).await {
             span.end(Some(error_type(&error)));
             return Err(error.into());
         }

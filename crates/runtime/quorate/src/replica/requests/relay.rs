@@ -36,7 +36,6 @@ use crate::spans::{Fallible, TraceContext, end_as};
 use crate::{Bytes, BytesMut, GroupId, Index, Malformed, NodeId, StateMachine, Wire};
 use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
-use quorate_replicated::CommandView;
 use quorate_transport::{Inbound, Transport};
 use reservations::Reservations;
 use std::future::poll_fn;
@@ -338,7 +337,7 @@ where
     ) -> Result<Index, SubmitError> {
         let id = self.number();
         let command = match self.0.engine.has_read_index() {
-            true => Command::read_index(id),
+            true => Command::ReadIndex { id },
             false => fallback().map_or(Command::Open { nonce: id }, |query| Command::Read {
                 id,
                 query,
@@ -361,9 +360,9 @@ where
     /// Sends a request to the member that leads.
     fn forward(&self, leader: NodeId, command: &Command<S>, context: Option<TraceContext>) {
         let mut content = BytesMut::new();
-        match command.view() {
-            CommandView::Write { command, .. } => command.encode(&mut content),
-            CommandView::Read { query, .. } => query.encode(&mut content),
+        match command {
+            Command::Write { command, .. } => command.encode(&mut content),
+            Command::Read { query, .. } => query.encode(&mut content),
             _ => {}
         }
         // The context is left out if the message could become too long with it.
@@ -465,7 +464,7 @@ where
             }
             // Each member has its own numbers of reads. A follower of release 0.9 may send its query too, which is ignored.
             Request::Read { .. } if self.0.engine.has_read_index() => {
-                Command::read_index(self.number())
+                Command::ReadIndex { id: self.number() }
             }
             Request::Read { .. } => Command::Read {
                 id: self.number(),
