@@ -83,7 +83,7 @@
 //!
 //! # What is bounded
 //!
-//! The requests that wait, in number and in bytes of their commands (beyond it: [`SubmitError::Busy`]); the changes
+//! The requests that wait, in number and in bytes of their commands (beyond it: [`RequestError::Busy`]); the changes
 //! that a subscriber may be behind (beyond it: [`Lagged`]); and what the driver, the transport and the record log bound
 //! themselves. Bytes are as [`StateMachine::size_bytes`] reports them. That function is optional: without it, a command
 //! that owns memory is measured by encoding it.
@@ -146,9 +146,8 @@ pub(crate) mod versions;
 mod wait_for;
 
 pub use error::{
-    ConsensusError, HandOverError, Lagged, RequestError, StartError, SubmitError, Unsupported,
-    WriteError,
-};
+    ConsensusError, HandOverError, Lagged, RequestError, StartError, Unsupported};
+pub(crate) use error::SubmitError;
 pub use groups::group_set::{GroupSet, GroupSetError, GroupStartError, NewGroup};
 pub(crate) use groups::rest::Idle;
 pub use integrity::salvage::SalvageError;
@@ -284,12 +283,12 @@ where
     /// # Errors
     ///
     /// If the replica has stopped.
-    pub async fn state(&self) -> Result<(S, Index), SubmitError> {
+    pub async fn state(&self) -> Result<(S, Index), RequestError> {
         let copied = self
             .0
             .engine
             .look(|machine| (machine.replicated.state.clone(), machine.commit));
-        copied.await.map_err(|_| SubmitError::Stopped)
+        copied.await.map_err(|_| RequestError::Stopped)
     }
 
     /// Calls `look` with the result of [`Replica::state`], without a clone. `None` if the replica has stopped.
@@ -305,9 +304,9 @@ where
     /// # Errors
     ///
     /// If the replica has stopped.
-    pub async fn last_entry(&self) -> Result<Index, SubmitError> {
+    pub async fn last_entry(&self) -> Result<Index, RequestError> {
         let last = self.0.engine.look(|machine| machine.last_index).await;
-        last.map_err(|_| SubmitError::Stopped)
+        last.map_err(|_| RequestError::Stopped)
     }
 
     /// The last entry that this member has applied, whether it has a command or not.
@@ -315,9 +314,9 @@ where
     /// # Errors
     ///
     /// If the replica has stopped.
-    pub async fn last_applied(&self) -> Result<Index, SubmitError> {
+    pub async fn last_applied(&self) -> Result<Index, RequestError> {
         let last = self.0.engine.look(|machine| machine.commit).await;
-        last.map_err(|_| SubmitError::Stopped)
+        last.map_err(|_| RequestError::Stopped)
     }
 
     /// How many sessions are open, of [`Tuning::max_sessions`]; beyond it the least recently used expire.
@@ -325,13 +324,13 @@ where
     /// # Errors
     ///
     /// If the replica has stopped.
-    pub async fn sessions(&self) -> Result<usize, SubmitError> {
+    pub async fn sessions(&self) -> Result<usize, RequestError> {
         let open = self
             .0
             .engine
             .look(|machine| machine.replicated.sessions())
             .await;
-        open.map_err(|_| SubmitError::Stopped)
+        open.map_err(|_| RequestError::Stopped)
     }
 
     /// The longest command that members can tell each other of.
@@ -407,7 +406,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Returns once the replica has stopped: with its node, or because of a fault, such as a state
-    /// machine that panicked. Requests that wait then end as [`SubmitError::Unknown`], and subscriptions
+    /// machine that panicked. Requests that wait then end as [`RequestError::Unknown`], and subscriptions
     /// end.
     pub async fn stopped(&self) {
         self.0.engine.stopped().await;

@@ -275,8 +275,8 @@ impl Store {
     }
 }
 
-fn unavailable(error: quorate::replica::SubmitError) -> Status {
-    quorate_client::elsewhere(error.to_string(), "")
+fn unavailable(error: quorate::RequestError) -> Status {
+    quorate_client::elsewhere(quorate_kv::error_text(&error), "")
 }
 
 fn read(caller: &Caller, key: &Bytes) -> Result<(), Denied> {

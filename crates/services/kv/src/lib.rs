@@ -5,7 +5,8 @@
 //! - [`Map`] (`state.rs`) is the replicated state: what a command does to it and what a query answers.
 //! - `pages.rs` holds its items in memory.
 //! - `transaction.rs` changes several keys atomically, depending on comparisons.
-//! - `extension.rs` has the commands that were added after release 0.2, and `revisions.rs` the revision of each log entry.
+//! - `extension.rs` has prefix deletions, key spaces and the other commands that clients cannot send in `Kv.Write`, and
+//!   `revisions.rs` the revision of each log entry.
 //! - `state_snapshot.rs` is the map in a snapshot of a member, which takes the place of old commands. Raft writes these snapshots,
 //!   as records of the node's log.
 //! - [`backup`] is the map in a file of its own, for `quorate kv snapshot`.
@@ -47,15 +48,12 @@ mod transaction;
 mod waiters;
 mod wire;
 
-/// An alias of [`backup`].
-#[doc(no_inline)]
-pub use backup as snapshot;
 pub use client::{Client, ClientError, ClientOptions, Credentials, ErrorKind, KeyPair, Tls, Token};
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use level::{Guarantees, Level, UnknownLevel};
 pub use member::{routes, start};
 pub use protocol::{Protocol, UnknownProtocol};
-pub use service::{Admission, AvailableFilter, KvService, PipelineFilter};
+pub use service::{Admission, AvailableFilter, KvService, PipelineFilter, error_text};
 pub use session_file::{SessionFile, SessionFileError};
 pub use state::{
     Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, WriteOptions,

@@ -2,7 +2,7 @@
 
 use crate::state::Map;
 use parking_lot::Mutex;
-use quorate::replica::SubmitError;
+use quorate::RequestError;
 use quorate::{Index, Replica};
 use quorate_claims::Numbering;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl Revisions {
     }
 
     /// The revision of the entry at `index`. For an entry that is not applied yet, it is a lower bound.
-    pub(crate) async fn at(&self, index: Index) -> Result<u64, SubmitError> {
+    pub(crate) async fn at(&self, index: Index) -> Result<u64, RequestError> {
         if self.cached.lock().1 < index {
             let (map, applied) = self.replica.state().await?;
             let mut cached = self.cached.lock();

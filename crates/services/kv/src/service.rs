@@ -22,7 +22,8 @@ use crate::{ANY_MEMBER, EXPIRING, MESSAGE_BYTES_MAX, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
-use quorate::replica::{Change, HandOverError, RoleName, SessionId, SubmitError};
+use quorate::RequestError;
+use quorate::replica::{Change, HandOverError, RoleName, SessionId};
 use quorate::spans::{until, wait_span};
 use quorate::{Index, NodeId, Replica};
 use quorate_claims::LeaseId;
@@ -212,22 +213,35 @@ impl KvService {
         member.map_or_else(String::new, |member| member.client.clone())
     }
 
-    fn refusal(&self, error: SubmitError) -> Status {
+    fn refusal(&self, error: RequestError) -> Status {
         let leader = match error {
-            SubmitError::NotLeader { leader: None } => {
+            RequestError::NotLeader { leader: None } => {
                 let why = self.replica.why_no_leader().to_string();
                 return elsewhere(why, &self.remaining_member());
             }
-            SubmitError::NotLeader { leader } => self.address(leader),
-            SubmitError::Stopped => String::new(),
-            SubmitError::Busy => {
+            RequestError::NotLeader { leader } => self.address(leader),
+            RequestError::Stopped => String::new(),
+            RequestError::Busy => {
                 let why = self.replica.why_busy();
                 let text = why.map(|why| format!("too many pending requests: {why}"));
-                return Status::resource_exhausted(text.unwrap_or_else(|| error.to_string()));
+                return Status::resource_exhausted(text.unwrap_or_else(|| error_text(&error)));
             }
-            SubmitError::Unknown => return Status::aborted(error.to_string()),
+            RequestError::Unknown(_) => return Status::aborted(error_text(&error)),
+            RequestError::QueryPanicked { .. } => return Status::internal(error.to_string()),
+            _ => return Status::invalid_argument(error.to_string()),
         };
         elsewhere(error.to_string(), &leader)
+    }
+}
+
+/// The message of `error` in a status. Clients may compare it, so it does not follow the library's wording.
+#[doc(hidden)]
+pub fn error_text(error: &RequestError) -> String {
+    match error {
+        RequestError::Busy => "too many pending requests (see max_waiting and max_waiting_bytes), a command that is too long, \
+                               a query that panicked, or a failed leadership transfer".to_owned(),
+        RequestError::Unknown(_) => "leadership was lost meanwhile; the request may or may not take effect".to_owned(),
+        _ => error.to_string(),
     }
 }
 
@@ -334,7 +348,7 @@ impl Kv for KvService {
         let after = match request.after {
             // A watch that continues from another member is sent on to one that knows a leader.
             Some(_) if self.replica.status().leader.is_none() => {
-                return Err(self.refusal(SubmitError::NotLeader { leader: None }));
+                return Err(self.refusal(RequestError::NotLeader { leader: None }));
             }
             Some(after) => {
                 self.check_reached(after).await?;
@@ -398,8 +412,8 @@ impl Kv for KvService {
         if from == self.replica.id().0 && to != from {
             let to = (to > 0).then_some(NodeId(to));
             match self.replica.as_leader().hand_over(to).await {
-                Ok(()) | Err(HandOverError::Submit(SubmitError::NotLeader { .. })) => {}
-                Err(HandOverError::Submit(error)) if error != SubmitError::Busy => {
+                Ok(()) | Err(HandOverError::Submit(RequestError::NotLeader { .. })) => {}
+                Err(HandOverError::Submit(error)) => {
                     return Err(self.refusal(error));
                 }
                 // Clients would repeat the call after `RESOURCE_EXHAUSTED`.

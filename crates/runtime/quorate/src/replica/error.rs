@@ -4,7 +4,7 @@ use super::NotInEffect;
 use crate::node::{GroupError, RAFT};
 use crate::protocol::Rejected;
 use crate::replica::NotReady;
-use crate::{Malformed, NodeId, Unreadable};
+use crate::{NodeId, Unreadable};
 use quorate_raft::{ConfigError, Refusal};
 use std::path::PathBuf;
 
@@ -96,34 +96,23 @@ pub enum HandOverError {
     /// The protocol cannot transfer leadership.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
-    /// This member does not lead, or no other member could take over in time. A slow successor may still be elected later.
+    /// No other member could take over in time. A slow successor may still be elected later.
+    #[error("no other member could take over in time")]
+    NoSuccessor,
+    /// This member does not lead, or has stopped. A transfer that has begun may still take effect, whatever
+    /// [`RequestError::may_take_effect`] returns.
     #[error(transparent)]
-    Submit(#[from] SubmitError),
+    Submit(#[from] RequestError),
 }
 
-/// Why a request [to the leader](crate::replica::AsLeader) was not answered. The operator `?` converts it to a [`RequestError`].
-///
-/// Within a [`ChangeError`](crate::replica::ChangeError::Submit) or a [`HandOverError`], no variant proves that the request has no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SubmitError {
-    /// This member does not lead. The request had no effect and will have none.
-    #[error("this member does not lead{}", names(*.leader))]
-    NotLeader {
-        /// The leader to try next, if known.
-        leader: Option<NodeId>,
-    },
-    /// Too many requests or bytes are pending, a command is too long, a query panicked, or a
-    /// leadership transfer failed. The request had no effect and will have none.
-    #[error(
-        "too many pending requests (see max_waiting and max_waiting_bytes), a command that is too long, a query that panicked, or a failed leadership transfer"
-    )]
+/// The cases of [`RequestError`] that the queues and tables of a replica pass on. It is small and `Copy`, because the
+/// result of every write has room for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SubmitError {
+    NotLeader { leader: Option<NodeId> },
     Busy,
-    /// Leadership was lost, or the replica stopped, while the request waited: it may or may not happen.
-    /// Try again with the same session and sequence to learn which.
-    #[error("leadership was lost meanwhile; the request may or may not take effect")]
+    /// Leadership was lost, or the replica stopped, while the request waited. It may or may not take effect.
     Unknown,
-    /// The replica has stopped. The request had no effect and will have none.
-    #[error("the replica has stopped")]
     Stopped,
 }
 
@@ -142,46 +131,6 @@ impl From<Refusal> for SubmitError {
             Refusal::NotLeader { leader } => SubmitError::NotLeader { leader },
             Refusal::Busy | Refusal::QueryPanicked => SubmitError::Busy,
         }
-    }
-}
-
-/// The error of [`AsLeader::write`](crate::replica::AsLeader::write).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum WriteError {
-    /// The command is too long to be replicated. It had no effect, and a retry fails in the same way.
-    #[error("a command of {bytes} bytes is too long: it may have {most}")]
-    TooLong {
-        /// The length of the command in bytes.
-        bytes: usize,
-        /// The maximum length in bytes.
-        most: usize,
-    },
-    /// The command cannot be read back from its encoding. It had no effect, and a retry fails in the same way.
-    #[error("`{type_name}` cannot be read back from its encoding: {hint}")]
-    #[non_exhaustive]
-    Unreadable {
-        /// The type of the command.
-        type_name: &'static str,
-        /// The likely mistake in that type.
-        hint: &'static str,
-    },
-    /// The command needs a [version](crate::StateMachine::required_version) that is not in effect yet. It had no effect.
-    #[error(transparent)]
-    NotInEffect(#[from] NotInEffect),
-    /// The write was not answered. It may be retried, at this member or at another one.
-    #[error(transparent)]
-    Submit(#[from] SubmitError),
-}
-
-impl From<Unreadable> for WriteError {
-    fn from(error: Unreadable) -> Self {
-        let hint = match error.hint() {
-            "" => "`Replica::apply` returns the reason",
-            hint => hint,
-        };
-        let type_name = error.type_name();
-        WriteError::Unreadable { type_name, hint }
     }
 }
 
@@ -301,19 +250,6 @@ impl From<SubmitError> for RequestError {
             SubmitError::Busy => RequestError::Busy,
             SubmitError::Unknown => RequestError::Unknown(None),
             SubmitError::Stopped => RequestError::Stopped,
-        }
-    }
-}
-
-impl From<WriteError> for RequestError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::TooLong { bytes, most } => RequestError::TooLong { bytes, most },
-            WriteError::Unreadable { type_name, hint } => {
-                Unreadable::new(type_name, Malformed::new(hint)).into()
-            }
-            WriteError::NotInEffect(error) => error.into(),
-            WriteError::Submit(error) => error.into(),
         }
     }
 }

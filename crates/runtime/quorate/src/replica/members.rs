@@ -6,7 +6,7 @@ pub(super) mod origin;
 pub(super) mod roster;
 mod steps;
 
-use super::{Relay, Replica, SubmitError, Unsupported};
+use super::{Relay, Replica, RequestError, SubmitError, Unsupported};
 use crate::node::MembershipStatus;
 use crate::protocol::{View, majority};
 use crate::replica::RoleName;
@@ -36,11 +36,11 @@ pub struct MembersChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// This member does not lead, or has stopped. Unlike other requests, the change may take effect after any
-    /// [`SubmitError`], because another leader continues a change that has begun. Repeat the call at the leader to learn
-    /// the result.
+    /// This member does not lead, or has stopped. Unlike other requests, the change may take effect whatever
+    /// [`RequestError::may_take_effect`] returns, because another leader continues a change that has begun. Repeat the call at
+    /// the leader to learn the result.
     #[error(transparent)]
-    Submit(#[from] SubmitError),
+    Submit(#[from] RequestError),
     /// Members can be changed once the cluster is founded, and all members run a release that can do it.
     #[error("members cannot be changed now: {0}")]
     NotFounded(MembershipStatus),
@@ -237,7 +237,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
             let status = self.status();
             if status.role != RoleName::Leader {
                 let leader = status.leader;
-                return Err(SubmitError::NotLeader { leader }.into());
+                return Err(RequestError::NotLeader { leader }.into());
             }
             self.check_known(change)?;
             let known = members.borrow_and_update().clone();
@@ -295,7 +295,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                         continue;
                     }
                     Err(SubmitError::Unknown) | Ok(()) => continue,
-                    Err(error) => return Err(error.into()),
+                    Err(error) => return Err(ChangeError::Submit(error.into())),
                 }
             }
             has_begun |= is_target || is_step;
@@ -303,7 +303,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                 changed = members.changed() => changed,
                 changed = leadership.changed() => changed,
             };
-            changed.map_err(|_| SubmitError::Stopped)?;
+            changed.map_err(|_| RequestError::Stopped)?;
         }
     }
 

@@ -8,13 +8,12 @@
 //! reads, forwarded writes and retries are answered in another order.
 //!
 //! Only the member that was asked evaluates a query, so a slow query does not delay the leader. A follower asks the leader for
-//! a read index, once for all queries that wait, and evaluates them when it has applied that index. A leader without version 4
-//! of the members' protocol, or with a user's own `Consensus`, needs a query to confirm a read. The follower then sends it one
+//! a read index, once for all queries that wait, and evaluates them when it has applied that index. A leader with a
+//! user's own `Consensus` needs a query to confirm a read. The follower then sends it one
 //! of the waiting queries, or writes an entry to the log if none fits into a message.
 //!
-//! A panic in a query is caught, because a query cannot change the state. Both kinds of `query` return `QueryPanicked`. The
-//! leader's `read` and `read_at` return `SubmitError::Busy`, because that enum cannot gain a variant. The model checker does not catch
-//! the panic, and reports it.
+//! A panic in a query is caught, because a query cannot change the state. The caller gets `QueryPanicked`. The model checker
+//! does not catch the panic, and reports it.
 
 pub(super) mod announce;
 pub(super) mod anywhere;

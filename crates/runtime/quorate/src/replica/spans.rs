@@ -21,7 +21,7 @@ mod read;
 
 pub(crate) use read::{ReadProgress, ReadSpan};
 
-use super::SubmitError;
+use super::{RequestError, SubmitError};
 use super::members::Known;
 use crate::protocol::Event;
 use crate::replica::{Consensus, RoleName, Term};
@@ -425,11 +425,12 @@ impl Election {
 }
 
 /// The `error.type` of a request's spans.
-pub(crate) fn error_type(error: &SubmitError) -> &'static str {
-    match error {
-        SubmitError::NotLeader { .. } => "not leader",
-        SubmitError::Busy => "busy",
-        SubmitError::Unknown => "outcome unknown",
-        SubmitError::Stopped => "stopped",
+pub(crate) fn error_type(error: &(impl Clone + Into<RequestError>)) -> &'static str {
+    match error.clone().into() {
+        RequestError::NotLeader { .. } => "not leader",
+        RequestError::Busy => "busy",
+        RequestError::Stopped => "stopped",
+        RequestError::QueryPanicked { .. } => "panicked",
+        _ => "outcome unknown",
     }
 }

@@ -1,6 +1,6 @@
 //! A state machine that does not say how long its commands are: a member that was away is brought up all the same.
 
-use quorate::replica::{SessionId, WriteError};
+use quorate::replica::SessionId;
 use quorate::{
     Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, StateMachine, Tuning,
 };
@@ -69,7 +69,7 @@ async fn a_member_that_was_away_gets_more_than_fits_a_message() {
     let too_long = first
         .as_leader()
         .write(SessionId(1), 1, Bytes::from(vec![0; 9 << 20]));
-    assert!(matches!(too_long.await, Err(WriteError::TooLong { .. })));
+    assert!(matches!(too_long.await, Err(RequestError::TooLong { .. })));
     for member in [first, second, third] {
         member.node().clone().shutdown().await.unwrap();
     }

@@ -38,7 +38,7 @@ mod versions;
 mod register;
 
 use quorate::node::{GroupError, NodeError, Running};
-use quorate::replica::{Outcome, RoleName, SubmitError};
+use quorate::replica::{HandOverError, Outcome, RoleName};
 use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
@@ -334,9 +334,7 @@ async fn a_leader_that_is_asked_to_or_stops_hands_over() {
         match asked.as_leader().hand_over(None).await {
             Ok(()) => handed_over += 1,
             // Another one was elected, or nobody was in step.
-            Err(quorate::replica::HandOverError::Submit(
-                SubmitError::NotLeader { .. } | SubmitError::Busy,
-            )) => continue,
+            Err(HandOverError::Submit(quorate::RequestError::NotLeader { .. }) | HandOverError::NoSuccessor) => continue,
             Err(error) => panic!("{error}"),
         }
         assert!(asked.status().term > before.term);

@@ -11,7 +11,8 @@ use crate::wire::claim_id;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::Replica;
-use quorate::replica::{RoleName, SubmitError, Term};
+use quorate::RequestError;
+use quorate::replica::{RoleName, Term};
 use quorate::spans::{back_off, during, wait_span};
 use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
@@ -253,7 +254,7 @@ impl KvService {
             }
             // The expiry of the lease is in flight, or the tracker does not follow it yet.
             if Instant::now() > deadline {
-                return Err(self.refusal(SubmitError::NotLeader { leader: None }));
+                return Err(self.refusal(RequestError::NotLeader { leader: None }));
             }
             back_off(LOOK / 10).await;
         }

@@ -6,7 +6,8 @@ use crate::proto::{WriteRequest, WriteResponse};
 use crate::state::{Command, Response as Answer};
 use crate::wire::{Invalid, detach};
 use futures_util::future::Either;
-use quorate::replica::{Outcome, SessionId, SubmitError, WriteError};
+use quorate::RequestError;
+use quorate::replica::{Outcome, SessionId};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -74,7 +75,7 @@ impl KvService {
             self.replica
                 .as_leader()
                 .begin_write(SessionId(session), sequence, write.command);
-        let outcome = outcome.map_err(|error| self.not_taken(error))?;
+        let outcome = outcome.map_err(|error| self.refusal(error))?;
         Ok(Either::Right(async move {
             written(unless_refused(self.answer_of(
                 session,
@@ -111,22 +112,15 @@ impl KvService {
             .replica
             .as_leader()
             .begin_write(SessionId(session), sequence, command);
-        let outcome = outcome.map_err(|error| self.not_taken(error))?.await;
+        let outcome = outcome.map_err(|error| self.refusal(error))?.await;
         self.answer_of(session, sequence, outcome)
-    }
-
-    fn not_taken(&self, error: WriteError) -> Status {
-        match error {
-            WriteError::Submit(error) => self.refusal(error),
-            error => Status::invalid_argument(error.to_string()),
-        }
     }
 
     fn answer_of(
         &self,
         session: u64,
         sequence: u64,
-        outcome: Result<Outcome<Answer>, SubmitError>,
+        outcome: Result<Outcome<Answer>, RequestError>,
     ) -> Result<Answer, Status> {
         match outcome.map_err(|error| self.refusal(error))? {
             Outcome::Applied(answer) | Outcome::Repeated(answer) => Ok(answer),

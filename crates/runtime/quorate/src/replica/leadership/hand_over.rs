@@ -23,11 +23,14 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// # Errors
     ///
-    /// If the protocol is not Raft. [`SubmitError::NotLeader`] if this member does not lead, and [`SubmitError::Busy`] if it
-    /// still does: no other member could take over in time.
+    /// See [`HandOverError`].
     pub async fn hand_over(self, to: Option<NodeId>) -> Result<(), HandOverError> {
         Unsupported::check(self.0.consensus(), Unsupported::HAND_OVER)?;
-        Ok(self.0.transfer_leadership(to).await?)
+        let transferred = self.0.transfer_leadership(to).await;
+        transferred.map_err(|error| match error {
+            SubmitError::Busy => HandOverError::NoSuccessor,
+            error => HandOverError::Submit(error.into()),
+        })
     }
 }
 

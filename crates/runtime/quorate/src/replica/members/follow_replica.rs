@@ -7,7 +7,7 @@
 
 use crate::replica::members::Known;
 use crate::replica::requests::relay::Relay;
-use crate::replica::{ChangeError, MembersChange, Replica, Status, SubmitError};
+use crate::replica::{ChangeError, MembersChange, Replica, Status, RequestError};
 use crate::{Bytes, GroupId, NodeId, StateMachine, Wire};
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,7 +104,7 @@ where
     /// The error of a change whose following replica of `group` has stopped.
     fn stopped_follower(&self, group: GroupId) -> ChangeError {
         match self.node().is_shutting_down() {
-            true => SubmitError::Stopped.into(),
+            true => RequestError::Stopped.into(),
             false => ChangeError::GroupFailed(group),
         }
     }

@@ -5,7 +5,7 @@ use super::requests::{OnDrop, command_bytes_max};
 use super::{HOLD, ObservedStore};
 use crate::replica::outputs::Answer;
 use crate::replica::stored::Ordered;
-use crate::replica::{Outcome, Replica, SessionId, SubmitError, length};
+use crate::replica::{Outcome, Replica, RequestError, SessionId, SubmitError, length};
 use crate::{Bytes, Index, Malformed, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_observer::{Message, Pull, Source};
@@ -174,7 +174,7 @@ where
             SubmitError::Busy => Reply::Busy(Empty {}),
             SubmitError::Unknown => Reply::Unknown(Empty {}),
             SubmitError::NotLeader { .. } | SubmitError::Stopped => {
-                Reply::Unavailable(error.to_string())
+                Reply::Unavailable(RequestError::from(error).to_string())
             }
         }))
     }

@@ -34,29 +34,8 @@ const EVALUATION_MAX: Duration = Duration::from_millis(10);
 /// A query that waits for an answer from this member's state.
 pub(crate) struct Query<S: StateMachine> {
     query: S::Query,
-    answer: oneshot::Sender<Result<(S::Response, Index), QueryError>>,
+    answer: oneshot::Sender<Result<(S::Response, Index), RequestError>>,
     progress: ReadProgress,
-}
-
-enum QueryError {
-    Submit(SubmitError),
-    /// The message of the panic.
-    Panicked(String),
-}
-
-impl QueryError {
-    fn error_type(&self) -> &'static str {
-        match self {
-            QueryError::Submit(error) => error_type(error),
-            QueryError::Panicked(_) => "panicked",
-        }
-    }
-}
-
-impl From<SubmitError> for QueryError {
-    fn from(error: SubmitError) -> Self {
-        QueryError::Submit(error)
-    }
 }
 
 /// The error of a request that has timed out without any effect.
@@ -152,7 +131,8 @@ where
     }
 
     /// The length of `command`, if it can be replicated.
-    fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
+    #[inline]
+    pub(super) fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
         let (bytes, most) = (checked_length::<S>(command)?, self.command_bytes_max());
         match bytes > most {
             true => Err(RequestError::TooLong { bytes, most }),
@@ -195,12 +175,11 @@ where
         }
     }
 
-    /// The error in words for callers of any member, who need not know of leaders.
-    pub(in crate::replica) fn explain(&self, error: SubmitError) -> RequestError {
-        match error {
-            SubmitError::NotLeader { .. } => self.what_is_missing().into(),
-            SubmitError::Busy => RequestError::Busy,
-            SubmitError::Unknown => {
+    /// Adds the cause to an error, for callers of any member, who need not know of leaders.
+    pub(in crate::replica) fn explain(&self, error: impl Into<RequestError>) -> RequestError {
+        match error.into() {
+            RequestError::NotLeader { .. } => self.what_is_missing().into(),
+            RequestError::Unknown(_) => {
                 // The other members only seem to be silent if this one has closed its connections.
                 let why = || match self.node().is_shutting_down() {
                     true => NotReady::Stopped,
@@ -208,7 +187,7 @@ where
                 };
                 RequestError::Unknown(self.status().leader.is_none().then(why))
             }
-            SubmitError::Stopped => RequestError::Stopped,
+            error => error,
         }
     }
 
@@ -295,7 +274,7 @@ where
                     .await
             }
             // The leader would evaluate its query twice, the first time to get a read index.
-            false => Some(self.read_here(query).await.map_err(QueryError::Submit)),
+            false => Some(self.read_here(query).await),
         };
         self.response(answered.unwrap_or(Err(NO_LEADER.into())))
     }
@@ -329,20 +308,17 @@ where
             span.end(Some(error_type(&SubmitError::Stopped)));
             return Err(RequestError::Stopped);
         }
-        let answered = answered.await.unwrap_or(Err(SubmitError::Stopped.into()));
-        span.end(answered.as_ref().err().map(QueryError::error_type));
+        let answered = answered.await.unwrap_or(Err(RequestError::Stopped));
+        span.end(answered.as_ref().err().map(error_type));
         self.response(answered)
     }
 
     fn response(
         &self,
-        answered: Result<(S::Response, Index), QueryError>,
+        answered: Result<(S::Response, Index), RequestError>,
     ) -> Result<S::Response, RequestError> {
-        match answered {
-            Ok((response, _)) => Ok(response),
-            Err(QueryError::Submit(error)) => Err(self.explain(error)),
-            Err(QueryError::Panicked(message)) => Err(RequestError::QueryPanicked { message }),
-        }
+        let (response, _) = answered.map_err(|error| self.explain(error))?;
+        Ok(response)
     }
 
     /// [`Replica::query`] with the index of the last entry that the answer reflects, as [`AsLeader::read_at`](crate::replica::AsLeader::read_at) has it, for a service
@@ -350,11 +326,11 @@ where
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`]. A query that panics is refused as [`SubmitError::Busy`].
+    /// Those of [`AsLeader::read`](crate::replica::AsLeader::read). [`RequestError::NotLeader`] means that no leader has answered.
     #[doc(hidden)]
-    pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
+    pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), RequestError> {
         if self.node().transport().rival().is_some() {
-            return Err(NO_LEADER);
+            return Err(NO_LEADER.into());
         }
         if self.status().role == RoleName::Leader {
             match timeout(
@@ -363,21 +339,17 @@ where
             )
             .await
             {
-                Ok(Err(SubmitError::NotLeader { .. } | SubmitError::Unknown)) => {}
+                Ok(Err(RequestError::NotLeader { .. } | RequestError::Unknown(_))) => {}
                 Ok(answered) => return answered,
-                Err(_) => return Err(NO_LEADER),
+                Err(_) => return Err(NO_LEADER.into()),
             }
         }
         let answered = timeout(self.request_timeout(), self.enqueue(query)).await;
-        let answered = answered.map_err(|_| NO_LEADER)?;
-        answered.map_err(|error| match error {
-            QueryError::Submit(error) => error,
-            QueryError::Panicked(_) => SubmitError::Busy,
-        })
+        answered.map_err(|_| NO_LEADER)?
     }
 
     /// Passes `query` to [`answer_queries`], and waits for its answer.
-    async fn enqueue(&self, query: S::Query) -> Result<(S::Response, Index), QueryError> {
+    async fn enqueue(&self, query: S::Query) -> Result<(S::Response, Index), RequestError> {
         let (answer, answered) = oneshot::channel();
         let span = ReadSpan::linearizable(self.id());
         let asked = self.0.queries.try_send(Query {
@@ -393,10 +365,10 @@ where
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
         });
         let answered = match asked {
-            Ok(()) => answered.await.unwrap_or(Err(SubmitError::Stopped.into())),
+            Ok(()) => answered.await.unwrap_or(Err(RequestError::Stopped)),
             Err(error) => Err(error.into()),
         };
-        span.end(answered.as_ref().err().map(QueryError::error_type));
+        span.end(answered.as_ref().err().map(error_type));
         answered
     }
 
@@ -419,11 +391,11 @@ where
             let index = self.read_index().await?;
             span.progress().leader_confirmed();
             let reached = self.0.engine.reach(index).await;
-            reached.map_err(|_| SubmitError::Stopped)?;
+            reached.map_err(|_| RequestError::Stopped)?;
             self.state().await
         };
         let latest = timeout(self.request_timeout(), latest).await;
-        let latest = latest.unwrap_or(Err(NO_LEADER));
+        let latest = latest.unwrap_or(Err(NO_LEADER.into()));
         span.end(latest.as_ref().err().map(error_type));
         latest.map_err(|error| self.explain(error))
     }
@@ -457,7 +429,7 @@ pub(crate) async fn answer_queries<S>(
         if let Err(error) = answered {
             for waits in batch.drain(..) {
                 // An error means that the caller has gone.
-                let _ = waits.answer.send(Err(QueryError::Submit(error)));
+                let _ = waits.answer.send(Err(error.into()));
             }
             if error == SubmitError::Stopped {
                 return;
@@ -506,7 +478,7 @@ impl<S: StateMachine> Query<S> {
         }
         // A query has only shared access to the state, so a panic leaves it intact.
         let response = catch_unwind(AssertUnwindSafe(|| state.query(&self.query)));
-        let response = response.map_err(|panic| QueryError::Panicked(panic_text(&*panic)));
+        let response = response.map_err(|panic| RequestError::QueryPanicked { message: panic_text(&*panic) });
         // An error means that the caller has gone.
         let _ = self
             .answer

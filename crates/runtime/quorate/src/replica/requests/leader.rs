@@ -4,14 +4,14 @@ use crate::RequestError;
 use crate::replica::observer::OnDrop;
 use crate::replica::outputs::Answer;
 use crate::replica::spans::{ReadSpan, error_type};
-use crate::replica::{Outcome, Replica, SessionId, SubmitError, WriteError, checked_length};
+use crate::replica::{Outcome, Replica, SessionId, SubmitError};
 use crate::{Index, StateMachine, Wire};
 use quorate_raft::Command;
 
 /// The calls that only the leader accepts, from [`Replica::as_leader`]. Any other member refuses them, and names the leader.
 ///
 /// Use its sessions and reads if your clients find the leader themselves, which saves the hop through another member. A
-/// write whose answer is lost ([`SubmitError::Unknown`]) is written again with the *same* session and sequence, to whichever
+/// write whose answer is lost ([`RequestError::Unknown`]) is written again with the *same* session and sequence, to whichever
 /// member leads, until it is answered.
 pub struct AsLeader<'a, S: StateMachine>(pub(in crate::replica) &'a Replica<S>);
 
@@ -35,8 +35,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`]. A session whose opening ended as unknown stays unused and expires in time.
-    pub async fn open_session(self) -> Result<SessionId, SubmitError> {
+    /// See [`RequestError`]. A session whose opening ended as unknown stays unused and expires in time.
+    pub async fn open_session(self) -> Result<SessionId, RequestError> {
         let nonce = self.0.0.shared.number();
         let (open, spans) = (Command::Open { nonce }, &self.0.0.shared.spans);
         let mut span = spans.of_caller(open.request());
@@ -48,7 +48,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
                 self.warn_of_many_sessions().await;
                 Ok(session)
             }
-            _ => Err(SubmitError::Unknown),
+            _ => Err(RequestError::Unknown(None)),
         }
     }
 
@@ -78,19 +78,19 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// # Errors
     ///
-    /// See [`WriteError`].
+    /// See [`RequestError`].
     pub async fn write(
         self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
-    ) -> Result<Outcome<S::Response>, WriteError> {
+    ) -> Result<Outcome<S::Response>, RequestError> {
         let needed = S::required_version(&command);
         if self.0.0.versions.check_command(needed).is_err() {
             // This member may only be behind. Otherwise `begin_write` refuses the command.
             let _ = self.0.require_version(needed, self.0).await;
         }
-        Ok(self.begin_write(session, sequence, command)?.await?)
+        self.begin_write(session, sequence, command)?.await
     }
 
     /// [`AsLeader::write`] in two steps: submits the command at once, and returns a small future for its outcome. After a
@@ -99,18 +99,15 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// # Errors
     ///
-    /// See [`WriteError`].
+    /// See [`RequestError`].
     pub fn begin_write(
         self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
-    ) -> Result<impl Future<Output = Result<Outcome<S::Response>, SubmitError>> + use<S>, WriteError>
+    ) -> Result<impl Future<Output = Result<Outcome<S::Response>, RequestError>> + use<S>, RequestError>
     {
-        let (bytes, most) = (checked_length::<S>(&command)?, self.0.command_bytes_max());
-        if bytes > most {
-            return Err(WriteError::TooLong { bytes, most });
-        }
+        let bytes = self.0.measure(&command)?;
         self.0
             .0
             .versions
@@ -137,7 +134,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             span.answered(verdict.as_ref().err());
             match verdict? {
                 Answer::Written(outcome) => Ok(outcome),
-                _ => Err(SubmitError::Unknown),
+                _ => Err(RequestError::Unknown(None)),
             }
         })
     }
@@ -146,8 +143,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`].
-    pub async fn read(self, query: S::Query) -> Result<S::Response, SubmitError> {
+    /// See [`RequestError`].
+    pub async fn read(self, query: S::Query) -> Result<S::Response, RequestError> {
         Ok(self.read_at(query).await?.0)
     }
 
@@ -156,28 +153,33 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`].
-    pub async fn read_at(self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
+    /// See [`RequestError`].
+    pub async fn read_at(self, query: S::Query) -> Result<(S::Response, Index), RequestError> {
         let id = self.0.0.shared.number();
         let span = ReadSpan::linearizable(self.0.id());
         let verdict = self.submit(Command::Read { id, query }, 0).await;
-        span.end(verdict.as_ref().err().map(error_type));
-        match verdict? {
-            Answer::Read(response, applied) => Ok((response, applied)),
-            Answer::Confirmed(_) => Err(SubmitError::Busy),
-            _ => Err(SubmitError::Unknown),
-        }
+        let answered = match verdict {
+            Ok(Answer::Read(response, applied)) => Ok((response, applied)),
+            // The protocol has caught the panic, and has confirmed the read without a response.
+            Ok(Answer::Confirmed(_)) => Err(RequestError::QueryPanicked {
+                message: "the member has printed the cause".to_owned(),
+            }),
+            Ok(_) => Err(RequestError::Unknown(None)),
+            Err(error) => Err(error.into()),
+        };
+        span.end(answered.as_ref().err().map(error_type));
+        answered
     }
 
-    /// Like [`AsLeader::read`], but a query that panics is not mistaken for [`SubmitError::Busy`], which invites a retry. Only
-    /// a protocol of your own without a read index still reports it as busy.
+    /// Like [`AsLeader::read`], but [`RequestError::QueryPanicked`] has the message of the panic. That takes a second turn of
+    /// the driver, and a protocol with a read index.
     ///
     /// # Errors
     ///
     /// See [`RequestError`].
     pub async fn query(self, query: S::Query) -> Result<S::Response, RequestError> {
         if !self.0.0.engine.has_read_index() {
-            return Ok(self.read(query).await?);
+            return self.read(query).await;
         }
         let id = self.0.0.shared.number();
         let span = ReadSpan::linearizable(self.0.id());

@@ -2,7 +2,7 @@
 
 use super::{Call, Count, Protocol, on_each_protocol};
 use parking_lot::Mutex;
-use quorate::replica::{Changes, Outcome, SessionId, SubmitError, WriteError};
+use quorate::replica::{Changes, Outcome, SessionId};
 use quorate::task::SpawnBoxed;
 use quorate::testing::Cluster;
 use quorate::{NodeId, Replica, RequestError};
@@ -78,7 +78,7 @@ async fn write(
         0 => return replica.apply(call).await.map_err(is_unknown),
         1 => (replica.apply_in(session, number, call).await).map_err(is_unknown)?,
         _ => (replica.as_leader().write(session, number, call).await)
-            .map_err(|error| matches!(error, WriteError::Submit(SubmitError::Unknown)))?,
+            .map_err(|error| matches!(error, quorate::RequestError::Unknown(_)))?,
     };
     match outcome {
         Outcome::Applied(response) | Outcome::Repeated(response) => Ok(response),

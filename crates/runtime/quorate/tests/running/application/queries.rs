@@ -1,7 +1,7 @@
 //! Only the member that was asked evaluates a query, and a panic in it stops nothing.
 
 use super::{Call, Cluster, GROUP, QUICK, on_each_protocol};
-use quorate::replica::{RoleName, SubmitError};
+use quorate::replica::RoleName;
 use quorate::task;
 use quorate::{Bytes, GroupId, Malformed, NodeId, RequestError};
 use quorate_test_macros::simulated;
@@ -48,15 +48,11 @@ async fn a_panic_in_a_query_fails_only_that_request() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).with_event_logs().start().await;
         let leader = cluster.with_role(RoleName::Leader).await;
-        assert_eq!(
-            leader.as_leader().read(Call::Panic).await,
-            Err(SubmitError::Busy)
-        );
-        let panicked = leader.as_leader().query(Call::Panic).await;
-        assert!(
-            matches!(panicked, Err(RequestError::QueryPanicked { .. })),
-            "{panicked:?}"
-        );
+        let has_panicked = |error| matches!(error, RequestError::QueryPanicked { .. });
+        let read = leader.as_leader().read(Call::Panic).await;
+        assert!(read.clone().is_err_and(has_panicked), "{read:?}");
+        let queried = leader.as_leader().query(Call::Panic).await;
+        assert!(queried.clone().is_err_and(has_panicked), "{queried:?}");
         for replica in cluster.replicas() {
             match replica.as_leader().query(QUICK).await {
                 Ok(count) => assert_eq!((replica.id(), count), (leader.id(), 0)),
@@ -66,7 +62,8 @@ async fn a_panic_in_a_query_fails_only_that_request() {
             let message = "division by zero".to_owned();
             let panicked = RequestError::QueryPanicked { message };
             assert_eq!(answers, (Err(panicked), Ok(0)));
-            assert_eq!(replica.read_here(Call::Panic).await, Err(SubmitError::Busy));
+            let read = replica.read_here(Call::Panic).await;
+assert!(read.clone().is_err_and(has_panicked), "{read:?}");
         }
         for (replica, count) in cluster.replicas().zip(1..) {
             assert_eq!(replica.apply(QUICK).await, Ok(count));

@@ -8,7 +8,7 @@ mod stored;
 use quorate::internals::positions;
 use quorate::node::Finding;
 use quorate::protocol::{Effects, Event, Machine};
-use quorate::replica::{NotReady, Observer, ObserverAccess, WriteError};
+use quorate::replica::{NotReady, Observer, ObserverAccess};
 use quorate::testing::Cluster;
 use quorate::{
     GroupId, Index, NodeId, Replica, RequestError, SnapshotFormat, StateMachine, Tuning,
@@ -187,7 +187,7 @@ async fn an_unreadable_command_is_refused_without_effect() {
     let session = leader.new_session().await.unwrap();
     let bad = || Command::Push(Job::default());
     let written = leader.as_leader().write(session, 1, bad()).await;
-    assert!(matches!(written, Err(WriteError::Unreadable { .. })));
+    assert!(matches!(written, Err(RequestError::Unreadable(_))));
     let mut errors: Vec<RequestError> = vec![
         written.unwrap_err().into(),
         observer.apply(bad()).await.unwrap_err().into(),
