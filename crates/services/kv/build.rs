@@ -11,7 +11,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         protox::compile(["kv.proto", "extensions.proto", "levels.proto"], ["proto"])?;
     let encoded = Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin");
     std::fs::write(encoded, descriptors.encode_to_vec())?;
-    // Programs build the released structs with all their fields, so those cannot get more. `src/traced.rs` has these two.
+    // `src/traced.rs` has these two fields, so that a request without a trace context stays small.
     for message in descriptors
         .file
         .iter_mut()

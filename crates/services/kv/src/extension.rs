@@ -1,13 +1,13 @@
-//! Commands and state of the store that release 0.2 does not know.
+//! The commands that clients cannot send in `Kv.Write`, and the state that only they change.
 //!
-//! [`Command`] and [`Response`] are exhaustive, so new kinds use combinations that no earlier release produces. A command
-//! is a proclamation of the nonexistent claim 0 inside [`Command::On`], with an encoded [`Extension`] as its value. A
-//! deletion is answered with a
-//! [`Response::Swapped`] that has both a revision and an item, whose value is the encoded [`proto::DeletedKeys`].
+//! Such a command is a proclamation of the nonexistent claim 0 inside [`Command::On`], with an encoded [`Extension`] as its
+//! value. A deletion is answered with a [`Response::Swapped`] that has both a revision and an item, whose value is the encoded
+//! [`proto::DeletedKeys`]. Logs and snapshots store these forms, and event logs store their hashes, so they are also the
+//! forms in memory.
 
 use crate::item::Item;
-use crate::owners::{OpenOwned, Owned, Owners};
-use crate::proto;
+use crate::owners::Owners;
+use crate::proto::{self, OpenOwned};
 use crate::recent::{BYTES_MAX, CHANGES_MAX};
 use crate::spaces::Catalog;
 use crate::state::{Command, Map, Response, WriteOptions};
@@ -16,7 +16,7 @@ use prost::Message;
 use quorate::Index;
 use quorate_claims::{ClaimId, Extension as Claiming, ExtensionPart, LeaseId, Numbering};
 
-/// A command of the log that was added after release 0.2.
+/// A command of the log that is stored as a [`proto::LoggedExtension`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Extension {
     /// Removes all keys with this prefix.
@@ -33,43 +33,16 @@ pub(crate) enum Extension {
     OpenOwned(OpenOwned),
 }
 
-/// Further fields of [`proto::LoggedExtension`]. Released programs construct that type, so it cannot get them. Release
-/// 0.3 finds no command in such an entry, and refuses to decode it.
-#[derive(Clone, PartialEq, Message)]
-struct LoggedAfter03 {
-    #[prost(message, optional, tag = "20")]
-    open_owned: Option<OpenOwned>,
-}
-
-/// Further fields of [`proto::ExtensionState`], for the same reason.
-#[derive(Clone, PartialEq, Message)]
-struct StateAfter03 {
-    #[prost(message, repeated, tag = "20")]
-    owners: Vec<Owned>,
-}
-
 impl Extension {
     /// The command for the log, fenced by the lock of `options`.
     pub(crate) fn into_command(self, options: WriteOptions) -> Command {
-        let value = match self {
-            Extension::OpenOwned(open) => {
-                let open_owned = Some(open);
-                LoggedAfter03 { open_owned }.encode_to_vec()
-            }
-            released => {
-                let kind = released.into_logged();
-                proto::LoggedExtension { kind }.encode_to_vec()
-            }
-        };
-        wrap(options, value.into())
+        let kind = self.into_logged();
+        wrap(options, proto::LoggedExtension { kind }.encode_to_vec().into())
     }
 
     fn decode(bytes: Bytes) -> Option<Self> {
-        let logged = proto::LoggedExtension::decode(bytes.clone()).ok()?;
-        logged.kind.map(Extension::from).or_else(|| {
-            let logged = LoggedAfter03::decode(bytes).ok()?;
-            logged.open_owned.map(Extension::OpenOwned)
-        })
+        let logged = proto::LoggedExtension::decode(bytes).ok()?;
+        logged.kind.map(Extension::from)
     }
 
     fn into_logged(self) -> Option<proto::logged_extension::Kind> {
@@ -112,7 +85,8 @@ impl Extension {
                     round,
                 })
             }
-            Extension::Claim(_) | Extension::OpenOwned(_) => return None,
+            Extension::Claim(_) => return None,
+Extension::OpenOwned(open) => Kind::OpenOwned(open),
             Extension::DefineSpace(space) => Kind::DefineSpace(space),
             Extension::RemoveSpace(remove) => Kind::RemoveSpace(remove),
         })
@@ -129,6 +103,7 @@ impl From<proto::logged_extension::Kind> for Extension {
             Kind::Raise(proto::Floors { revision, token }) => Extension::Raise { revision, token },
             Kind::DefineSpace(space) => Extension::DefineSpace(space),
             Kind::RemoveSpace(remove) => Extension::RemoveSpace(remove),
+Kind::OpenOwned(open) => Extension::OpenOwned(open),
             Kind::Checkpoint(checkpoint) => {
                 let deadlines = checkpoint.deadlines.iter();
                 Extension::Claim(Claiming::Checkpoint {
@@ -182,24 +157,16 @@ pub(crate) fn from_log(logged: &proto::Command) -> Option<Command> {
     Some(wrap(options, proclaim.value.clone()))
 }
 
-/// The meaning of the inner command of a [`Command::On`].
-pub(crate) enum CommandView<'a> {
-    Extension(Extension),
-    /// A command that means what its variant says.
-    Plain(&'a Command),
-}
-
 impl Command {
-    /// The meaning of this command inside a [`Command::On`].
-    pub(crate) fn view(&self) -> CommandView<'_> {
+    /// The extension, if this is one as the inner command of a [`Command::On`].
+    pub(crate) fn extension(&self) -> Option<Extension> {
         match self {
             Command::Claim(quorate_claims::Command::Proclaim { id, value })
                 if *id == ClaimId::default() =>
             {
                 Extension::decode(value.clone())
-                    .map_or(CommandView::Plain(self), CommandView::Extension)
             }
-            _ => CommandView::Plain(self),
+            _ => None,
         }
     }
 }
@@ -322,6 +289,7 @@ pub(crate) fn save(map: &Map) -> Vec<u8> {
         revisions: jumps(&map.extended.revisions),
         tokens: jumps(&map.extended.tokens),
         spaces: (map.extended.spaces.version > 0).then(|| map.extended.spaces.save()),
+        owners: map.extended.owners.save(),
         ..proto::ExtensionState::default()
     };
     for part in map.claims().extension_parts() {
@@ -341,15 +309,12 @@ pub(crate) fn save(map: &Map) -> Vec<u8> {
             _ => {}
         }
     }
-    let owners = map.extended.owners.save();
-    let mut bytes = state.encode_to_vec();
-    bytes.extend(StateAfter03 { owners }.encode_to_vec());
-    bytes
+    state.encode_to_vec()
 }
 
 /// Adds the state of [`save`] to a map that has its claims already.
 pub(crate) fn load(map: &mut Map, bytes: Bytes) -> Option<()> {
-    let state = proto::ExtensionState::decode(bytes.clone()).ok()?;
+    let state = proto::ExtensionState::decode(bytes).ok()?;
     let numbering = |jumps: &[proto::Jump]| {
         let mut numbering = Numbering::default();
         for jump in jumps {
@@ -362,7 +327,7 @@ pub(crate) fn load(map: &mut Map, bytes: Bytes) -> Option<()> {
         revisions: numbering(&state.revisions),
         tokens: numbering(&state.tokens),
         spaces: Catalog::load(state.spaces.unwrap_or_default())?,
-        owners: Owners::load(StateAfter03::decode(bytes).ok()?.owners),
+        owners: Owners::load(state.owners),
     };
     let deadline = |it: &proto::Deadline| ExtensionPart::Deadline(LeaseId(it.lease), it.at_ms);
     let renewed = |lease: &u64| ExtensionPart::Renewed(LeaseId(*lease));

@@ -9,6 +9,7 @@
 //! - A lease is older than the rules or the upgrade. At each leader, it goes to the first client that uses it and may write
 //!   all its keys, locks and barriers.
 
+use crate::proto::{OpenOwned, Owned};
 use crate::state::{Map, Response};
 use imbl::{OrdMap, OrdSet};
 use quorate::Index;
@@ -41,29 +42,6 @@ pub(crate) struct Owners {
     /// A client keeps its entry for ever, even if its set is empty.
     sessions: OrdMap<Arc<str>, OrdSet<u64>>,
     leases: OrdMap<u64, Arc<str>>,
-}
-
-/// A command of the log: stores the owner of a session that was just opened, or opens a lease with its owner.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct OpenOwned {
-    #[prost(string, tag = "1")]
-    pub(crate) client: String,
-    #[prost(uint64, tag = "2")]
-    pub(crate) session: u64,
-    /// Set for a lease; `session` is then ignored.
-    #[prost(uint64, optional, tag = "3")]
-    pub(crate) lease_ttl_ms: Option<u64>,
-}
-
-/// One client's ids in a snapshot.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct Owned {
-    #[prost(string, tag = "1")]
-    client: String,
-    #[prost(uint64, repeated, tag = "2")]
-    sessions: Vec<u64>,
-    #[prost(uint64, repeated, tag = "3")]
-    leases: Vec<u64>,
 }
 
 impl Owners {

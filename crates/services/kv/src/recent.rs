@@ -6,7 +6,7 @@
 mod cursor;
 mod history;
 
-use crate::extension::{CommandView, Extension, ResponseView};
+use crate::extension::{Extension, ResponseView};
 use crate::revisions::Revisions;
 use crate::service::events;
 use crate::state::{Command, Map, Response};
@@ -186,7 +186,7 @@ fn record(history: &mut History, change: &Change<Map>, revision: u64) {
 /// A prefix of all keys that `command` can delete.
 fn deleted_prefix(command: &Command) -> Bytes {
     if let Command::On(_, inner) = command
-        && let CommandView::Extension(Extension::DeletePrefix(prefix)) = inner.view()
+        && let Some(Extension::DeletePrefix(prefix)) = inner.extension()
     {
         return prefix;
     }

@@ -1,6 +1,6 @@
 //! The replicated map.
 
-use crate::extension::{CommandView, Extended};
+use crate::extension::Extended;
 use crate::item::Item;
 use crate::pages::Pages;
 use crate::spaces::refusal;
@@ -220,13 +220,11 @@ impl Map {
         if options.lease.is_some_and(|lease| !self.claims.has(lease)) {
             return Response::NoLease;
         }
-        let response = match command.view() {
-            CommandView::Plain(command) => self.apply(index, command),
-            CommandView::Extension(extension) => {
-                self.extended.in_use = true;
-                return self.apply_extension(index, &extension);
-            }
-        };
+        if let Some(extension) = command.extension() {
+            self.extended.in_use = true;
+            return self.apply_extension(index, &extension);
+        }
+        let response = self.apply(index, command);
         if options.lease.is_some() {
             for key in command.set_keys(&response) {
                 self.claims.own(key, options.lease);

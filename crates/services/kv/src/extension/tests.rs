@@ -35,7 +35,7 @@ impl Log {
 }
 
 #[test]
-fn release_0_2_and_clients_cannot_use_an_extension() {
+fn clients_cannot_use_an_extension() {
     let command = Extension::DeletePrefix("a".into()).into_command(WriteOptions::default());
     assert_eq!(command.checked(), Err(Invalid::NoTerms));
 }

@@ -2,7 +2,8 @@
 
 use super::KvService;
 use crate::extension::Extension;
-use crate::owners::{Identify, OpenOwned};
+use crate::owners::Identify;
+use crate::proto::OpenOwned;
 use crate::state::{Command, WriteOptions};
 use tonic::Status;
 

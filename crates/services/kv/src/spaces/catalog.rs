@@ -1,11 +1,11 @@
 //! The definitions of all key spaces. They are a part of the replicated [`Map`], so the log decides for every command
 //! whether its keys are ordered: a key never has two write paths.
 //!
-//! [`Response`] is exhaustive, so a refusal is a combination that nothing else produces: a failed compare-and-swap whose
-//! current item has the revision 0, and the reason as its value.
+//! Sessions and event logs store a refusal as a [`Response`] that nothing else produces: a failed compare-and-swap
+//! whose current item has the revision 0, and the reason as its value.
 
 use super::{SPACES_MAX, Space};
-use crate::extension::{CommandView, Extension};
+use crate::extension::Extension;
 use crate::item::Item;
 use crate::proto;
 use crate::state::{Command, Map, Query, Response};
@@ -91,8 +91,8 @@ impl Catalog {
                 compared.chain(steps).filter_map(of).collect()
             }
             Command::Claim(_) => Vec::new(),
-            Command::On(_, inner) => match inner.view() {
-                CommandView::Extension(Extension::DeletePrefix(prefix)) => {
+            Command::On(_, inner) => match inner.extension() {
+                Some(Extension::DeletePrefix(prefix)) => {
                     self.under(&prefix).collect()
                 }
                 _ => self.touched_by(inner),
@@ -109,7 +109,7 @@ impl Catalog {
             Command::CompareAndSwap { .. } | Command::Transaction(_) => {
                 "a compare-and-swap or a transaction needs one order of all writes; use a CP space"
             }
-            Command::On(_, inner) if matches!(inner.view(), CommandView::Extension(_)) => {
+            Command::On(_, inner) if inner.extension().is_some() => {
                 "its keys cannot be deleted atomically; delete them one by one, or remove the space"
             }
             Command::On(..) | Command::Claim(_) => {
