@@ -4,8 +4,7 @@ use crate::member::{Action, Step};
 use quorate_driver::DrivenMachine;
 use quorate_machine::{Event, NodeId};
 use quorate_raft::{
-    Command, Config, Durable, Flow, Message, Output, Raft, Record, Request, Role, StateMachine,
-    Timer,
+    Command, Config, Durable, Flow, Message, Output, Raft, Record, Role, StateMachine, Timer,
 };
 use quorate_refinement::Value;
 use quorate_verify_raft::abstraction::{Names, nil};

@@ -145,9 +145,8 @@ mod timers;
 pub(crate) mod versions;
 mod wait_for;
 
-pub use error::{
-    ConsensusError, HandOverError, Lagged, RequestError, StartError, Unsupported};
 pub(crate) use error::SubmitError;
+pub use error::{ConsensusError, HandOverError, Lagged, RequestError, StartError, Unsupported};
 pub use groups::group_set::{GroupSet, GroupSetError, GroupStartError, NewGroup};
 pub(crate) use groups::rest::Idle;
 pub use integrity::salvage::SalvageError;

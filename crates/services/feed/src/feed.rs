@@ -10,7 +10,7 @@ use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
 use quorate::node::GroupError;
-use quorate::protocol::driver::{self, Handle, TrySubmitError};
+use quorate::protocol::driver::{Handle, TrySubmitError};
 use quorate::protocol::{Rejected, View, views};
 use quorate::spans::{Fallible, caller, child_span, end_as, wait_span};
 use quorate::task;

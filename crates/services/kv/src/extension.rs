@@ -37,7 +37,10 @@ impl Extension {
     /// The command for the log, fenced by the lock of `options`.
     pub(crate) fn into_command(self, options: WriteOptions) -> Command {
         let kind = self.into_logged();
-        wrap(options, proto::LoggedExtension { kind }.encode_to_vec().into())
+        wrap(
+            options,
+            proto::LoggedExtension { kind }.encode_to_vec().into(),
+        )
     }
 
     fn decode(bytes: Bytes) -> Option<Self> {
@@ -86,7 +89,7 @@ impl Extension {
                 })
             }
             Extension::Claim(_) => return None,
-Extension::OpenOwned(open) => Kind::OpenOwned(open),
+            Extension::OpenOwned(open) => Kind::OpenOwned(open),
             Extension::DefineSpace(space) => Kind::DefineSpace(space),
             Extension::RemoveSpace(remove) => Kind::RemoveSpace(remove),
         })
@@ -103,7 +106,7 @@ impl From<proto::logged_extension::Kind> for Extension {
             Kind::Raise(proto::Floors { revision, token }) => Extension::Raise { revision, token },
             Kind::DefineSpace(space) => Extension::DefineSpace(space),
             Kind::RemoveSpace(remove) => Extension::RemoveSpace(remove),
-Kind::OpenOwned(open) => Extension::OpenOwned(open),
+            Kind::OpenOwned(open) => Extension::OpenOwned(open),
             Kind::Checkpoint(checkpoint) => {
                 let deadlines = checkpoint.deadlines.iter();
                 Extension::Claim(Claiming::Checkpoint {

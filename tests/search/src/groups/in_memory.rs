@@ -9,8 +9,7 @@ use super::state::{Command, State};
 use futures_util::future::join_all;
 use quorate::replica::{Reads, RoleName, StartError};
 use quorate::{
-    GroupId, Index, Node, Replica, RequestError, SnapshotFormat, StateMachine, Tuning, task,
-    wire_by_serde,
+    GroupId, Index, Node, Replica, SnapshotFormat, StateMachine, Tuning, task, wire_by_serde,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -107,7 +106,7 @@ impl InMemory {
             Method::QueryLocal => replica.query_local(work_ms).await,
             Method::Query => replica.query(work_ms).await,
             Method::LeaderQuery => leader.query(work_ms).await,
-            Method::LeaderRead => leader.read(work_ms).await.map_err(RequestError::from),
+            Method::LeaderRead => leader.read(work_ms).await,
         };
         Ok(answer?.0)
     }

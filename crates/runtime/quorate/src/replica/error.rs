@@ -109,7 +109,9 @@ pub enum HandOverError {
 /// result of every write has room for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubmitError {
-    NotLeader { leader: Option<NodeId> },
+    NotLeader {
+        leader: Option<NodeId>,
+    },
     Busy,
     /// Leadership was lost, or the replica stopped, while the request waited. It may or may not take effect.
     Unknown,

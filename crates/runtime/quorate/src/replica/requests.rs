@@ -9,8 +9,8 @@
 //!
 //! Only the member that was asked evaluates a query, so a slow query does not delay the leader. A follower asks the leader for
 //! a read index, once for all queries that wait, and evaluates them when it has applied that index. A leader with a
-//! user's own `Consensus` needs a query to confirm a read. The follower then sends it one
-//! of the waiting queries, or writes an entry to the log if none fits into a message.
+//! user's own `Consensus` needs a query to confirm a read. The follower then sends it one of the waiting queries, or
+//! writes an entry to the log if none fits into a message.
 //!
 //! A panic in a query is caught, because a query cannot change the state. The caller gets `QueryPanicked`. The model checker
 //! does not catch the panic, and reports it.

@@ -21,8 +21,8 @@ mod read;
 
 pub(crate) use read::{ReadProgress, ReadSpan};
 
-use super::{RequestError, SubmitError};
 use super::members::Known;
+use super::{RequestError, SubmitError};
 use crate::protocol::Event;
 use crate::replica::{Consensus, RoleName, Term};
 use crate::spans::{

@@ -197,7 +197,7 @@ fn a_stopping_leader_answers_its_callers() {
                 let shop = shop.clone();
                 async move {
                     let session = shop.new_session().await?;
-                    Ok(shop.as_leader().write(session, 1, receive(1)).await?)
+                    shop.as_leader().write(session, 1, receive(1)).await
                 }
             };
             writers.add(write_as_leader).await;

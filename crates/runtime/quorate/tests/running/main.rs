@@ -334,7 +334,10 @@ async fn a_leader_that_is_asked_to_or_stops_hands_over() {
         match asked.as_leader().hand_over(None).await {
             Ok(()) => handed_over += 1,
             // Another one was elected, or nobody was in step.
-            Err(HandOverError::Submit(quorate::RequestError::NotLeader { .. }) | HandOverError::NoSuccessor) => continue,
+            Err(
+                HandOverError::Submit(quorate::RequestError::NotLeader { .. })
+                | HandOverError::NoSuccessor,
+            ) => continue,
             Err(error) => panic!("{error}"),
         }
         assert!(asked.status().term > before.term);

@@ -51,7 +51,7 @@ fn abandoned_commands_do_not_pile_up_at_any_member_and_timers_fire() {
             let (replica, sequence) = (replica.clone(), sequence.fetch_add(1, Relaxed));
             async move {
                 let written = replica.as_leader().write(session, sequence, command).await;
-                Ok(written.map(drop)?)
+                written.map(drop)
             }
         });
         let members = [leader, follower].map(|id| Caller::of(&cluster[id]));

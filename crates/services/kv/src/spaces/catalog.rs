@@ -92,9 +92,7 @@ impl Catalog {
             }
             Command::Claim(_) => Vec::new(),
             Command::On(_, inner) => match inner.extension() {
-                Some(Extension::DeletePrefix(prefix)) => {
-                    self.under(&prefix).collect()
-                }
+                Some(Extension::DeletePrefix(prefix)) => self.under(&prefix).collect(),
                 _ => self.touched_by(inner),
             },
         }

@@ -7,7 +7,7 @@
 
 use crate::replica::members::Known;
 use crate::replica::requests::relay::Relay;
-use crate::replica::{ChangeError, MembersChange, Replica, Status, RequestError};
+use crate::replica::{ChangeError, MembersChange, Replica, RequestError, Status};
 use crate::{Bytes, GroupId, NodeId, StateMachine, Wire};
 use std::sync::Arc;
 use std::time::Duration;

@@ -478,7 +478,9 @@ impl<S: StateMachine> Query<S> {
         }
         // A query has only shared access to the state, so a panic leaves it intact.
         let response = catch_unwind(AssertUnwindSafe(|| state.query(&self.query)));
-        let response = response.map_err(|panic| RequestError::QueryPanicked { message: panic_text(&*panic) });
+        let response = response.map_err(|panic| RequestError::QueryPanicked {
+            message: panic_text(&*panic),
+        });
         // An error means that the caller has gone.
         let _ = self
             .answer

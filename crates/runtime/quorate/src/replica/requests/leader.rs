@@ -105,8 +105,10 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         session: SessionId,
         sequence: u64,
         command: S::Command,
-    ) -> Result<impl Future<Output = Result<Outcome<S::Response>, RequestError>> + use<S>, RequestError>
-    {
+    ) -> Result<
+        impl Future<Output = Result<Outcome<S::Response>, RequestError>> + use<S>,
+        RequestError,
+    > {
         let bytes = self.0.measure(&command)?;
         self.0
             .0

@@ -77,8 +77,7 @@ async fn write(
     let outcome = match way {
         0 => return replica.apply(call).await.map_err(is_unknown),
         1 => (replica.apply_in(session, number, call).await).map_err(is_unknown)?,
-        _ => (replica.as_leader().write(session, number, call).await)
-            .map_err(|error| matches!(error, quorate::RequestError::Unknown(_)))?,
+        _ => (replica.as_leader().write(session, number, call).await).map_err(is_unknown)?,
     };
     match outcome {
         Outcome::Applied(response) | Outcome::Repeated(response) => Ok(response),

@@ -63,7 +63,7 @@ async fn a_panic_in_a_query_fails_only_that_request() {
             let panicked = RequestError::QueryPanicked { message };
             assert_eq!(answers, (Err(panicked), Ok(0)));
             let read = replica.read_here(Call::Panic).await;
-assert!(read.clone().is_err_and(has_panicked), "{read:?}");
+            assert!(read.clone().is_err_and(has_panicked), "{read:?}");
         }
         for (replica, count) in cluster.replicas().zip(1..) {
             assert_eq!(replica.apply(QUICK).await, Ok(count));

@@ -36,7 +36,7 @@ async fn a_session_is_valid_at_every_member_and_observer(protocol: Protocol) {
     let late = follower.apply_in(session, 1, receive(9)).await;
     assert_eq!(late, Ok(Outcome::Superseded));
 
-    let refused = RequestError::from(follower.as_leader().read(apples()).await.unwrap_err());
+    let refused = follower.as_leader().read(apples()).await.unwrap_err();
     let leader = Some(leader);
     assert_eq!(refused, RequestError::NotLeader { leader });
 
