@@ -4,18 +4,9 @@
 mod new;
 
 pub use new::NewArgs;
-pub use quorate_commands::{Failure, Outcome, ProveArgs};
+pub use quorate_commands::{Failure, Outcome};
 
 use clap::Subcommand;
-
-/// Runs the command `prove`. It is not a variant of [`Command`], which is exhaustive in earlier releases.
-///
-/// # Errors
-///
-/// If the command fails without a result.
-pub fn prove(arguments: ProveArgs, verbose: bool) -> Result<Outcome, Failure> {
-    arguments.verbose(verbose).try_run(quorate_suite::checks)
-}
 
 /// The commands of the checker.
 #[derive(Debug, Subcommand)]
@@ -28,7 +19,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Sets verbose output: a check then also prints its tables.
+    /// Sets verbose output: `check` and `prove` then also print their tables.
     #[must_use]
     pub fn verbose(self, verbose: bool) -> Self {
         match self {

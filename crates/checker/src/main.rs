@@ -1,7 +1,7 @@
 //! The program `quorate-checker`.
 
-use clap::{Parser, Subcommand};
-use quorate_checker::{Outcome, ProveArgs};
+use clap::Parser;
+use quorate_checker::{Command, Outcome};
 use std::process::ExitCode;
 
 // States are small allocations that threads share: with glibc's allocator a search takes longer.
@@ -20,20 +20,9 @@ struct Cli {
     command: Command,
 }
 
-#[derive(Debug, Subcommand)]
-enum Command {
-    #[command(flatten)]
-    Checker(quorate_checker::Command),
-    /// Prove the rules of protocols for any number of nodes, with z3.
-    Prove(ProveArgs),
-}
-
 fn main() -> ExitCode {
     let Cli { verbose, command } = Cli::parse();
-    let result = match command {
-        Command::Checker(command) => command.verbose(verbose).run(),
-        Command::Prove(arguments) => quorate_checker::prove(arguments, verbose),
-    };
+    let result = command.verbose(verbose).run();
     let outcome = result.unwrap_or_else(|failure| {
         let outcome = failure.outcome();
         if outcome != Outcome::Unread {

@@ -36,9 +36,6 @@ pub(crate) enum Command {
     #[command(flatten)]
     #[cfg(feature = "checker")]
     Checker(quorate_checker::Command),
-    /// Prove the rules of protocols for any number of nodes, with z3.
-    #[cfg(feature = "checker")]
-    Prove(quorate_checker::ProveArgs),
     /// Run one member of a cluster, with all its services.
     Node(node::NodeArgs),
     /// Add, remove, replace or restore a member of a cluster.
@@ -108,8 +105,6 @@ impl Command {
         match self {
             #[cfg(feature = "checker")]
             Command::Checker(command) => Ok(command.verbose(verbose).run()?),
-            #[cfg(feature = "checker")]
-            Command::Prove(arguments) => Ok(quorate_checker::prove(arguments, verbose)?),
             Command::Node(node) => node.run(),
             Command::Member(member) => member.run(),
             #[cfg(feature = "collector")]

@@ -239,7 +239,6 @@ impl Settings {
 /// Everything that is checked of one protocol.
 pub struct Checks {
     protocol: String,
-    earlier_names: Vec<String>,
     /// Earlier and present title of each renamed configuration.
     renamed: Vec<(String, String)>,
     promise: String,
@@ -263,7 +262,6 @@ impl Checks {
     pub fn new(protocol: impl Into<String>) -> Self {
         Checks {
             protocol: protocol.into(),
-            earlier_names: Vec::new(),
             renamed: Vec::new(),
             promise: String::new(),
             tour: None,
@@ -287,14 +285,7 @@ impl Checks {
         self
     }
 
-    /// Adds a name that the protocol had before; commands accept it as well.
-    #[must_use]
-    pub fn earlier_name(mut self, name: impl Into<String>) -> Self {
-        self.earlier_names.push(name.into());
-        self
-    }
-
-    /// A title that a configuration had before; commands accept it as well.
+    /// Records a title that a configuration had before, so that counterexample files with that title still replay.
     #[must_use]
     pub fn renamed(mut self, earlier: impl Into<String>, present: impl Into<String>) -> Self {
         self.renamed.push((earlier.into(), present.into()));
@@ -497,21 +488,9 @@ impl Checks {
         &self.protocol
     }
 
-    /// Whether `name` is the protocol's name or an earlier one, ignoring ASCII case.
+    /// Whether `name` is the protocol's name, ignoring ASCII case.
     pub fn is_called(&self, name: &str) -> bool {
-        let mut names = std::iter::once(&self.protocol).chain(&self.earlier_names);
-        names.any(|known| known.eq_ignore_ascii_case(name))
-    }
-
-    /// A test of titles of configurations: whether the title contains `part`, or an earlier title did.
-    pub fn titles_with(&self, part: &str) -> impl Fn(&str) -> bool + use<> {
-        let renamed = self
-            .renamed
-            .iter()
-            .filter(|(earlier, _)| earlier.contains(part));
-        let present: Vec<String> = renamed.map(|(_, present)| present.clone()).collect();
-        let part = part.to_owned();
-        move |title| title.contains(&part) || present.iter().any(|present| present == title)
+        self.protocol.eq_ignore_ascii_case(name)
     }
 
     /// The present title of the configuration that has this title, or had it.

@@ -83,7 +83,6 @@ pub(crate) enum EngineName {
     /// Seeded runs in virtual time, under faults.
     Simulation,
     /// Known bugs, put back in a copy of the source tree: each must be found.
-    #[value(alias = "seeded-bugs")]
     Mutants,
     /// Safety and liveness of the small configurations in stateright's ActorModel; runs only when it is named.
     Actors,
@@ -223,7 +222,7 @@ SIGTERM.",
 }
 
 impl CheckArgs {
-    /// The same with tables, if that is so.
+    /// Enables the tables if `verbose` is set.
     pub(crate) fn verbose(mut self, verbose: bool) -> Self {
         self.tables |= verbose;
         self

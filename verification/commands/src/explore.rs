@@ -119,8 +119,8 @@ impl ExploreArgs {
         // A model that is only simulated needs a page too, on which its counterexamples can be opened.
         let tasks = protocol.tasks().iter();
         others.extend(tasks.filter_map(|task| task.run_explorable(None)));
-        let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
-        let first = others.iter().position(|one| is_named(one.title()));
+        let part = self.configuration.as_deref().unwrap_or_default();
+        let first = others.iter().position(|one| one.title().contains(part));
         others[..=first.ok_or(failure)?].rotate_right(1);
         let name = protocol.name().to_owned();
         others.extend(protocol.configurations().map(Configuration::explorable));
@@ -134,7 +134,6 @@ impl ExploreArgs {
         let tour = protocol.first_shown().map(str::to_owned);
         // Bounds and stateright's page are meant for a search, and that of a playground would not end.
         let is_for_search = !self.bounds.is_empty() || self.stateright && protocol.has_small();
-        let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
         let has_rules = protocol.has_rules();
         let mut titles = Vec::new();
         for task in protocol.tasks() {
@@ -148,7 +147,7 @@ impl ExploreArgs {
             all.iter().position(|one| wanted(&**one))
         };
         let first = if let Some(part) = &self.configuration {
-            let first = find(&all, &|one| is_named(one.title()));
+            let first = find(&all, &|one| one.title().contains(part));
             first.ok_or_else(|| {
                 let known: Vec<_> = titles.iter().map(String::as_str).collect();
                 let known = some_titles(&known, self.protocol.as_deref(), self.scope);

@@ -98,11 +98,8 @@ use std::process::ExitCode;
 /// returns the [`Checks`] of one protocol or of several, and may be called more than once.
 pub fn command_line<T: Into<Vec<Checks>>>(protocols: impl Fn(Scope) -> T) -> ExitCode {
     let Line { verbose, command } = Line::parse();
-    match command {
-        None => Command::check().verbose(verbose).run(protocols),
-        Some(AnyCommand::Checker(command)) => command.verbose(verbose).run(protocols),
-        Some(AnyCommand::Prove(prove)) => exit_code(prove.verbose(verbose).try_run(protocols)),
-    }
+    let command = command.unwrap_or_else(Command::check);
+    command.verbose(verbose).run(protocols)
 }
 
 /// [`command_line`] with one more command, which has no options of its own. The argument of `run` is the option `--verbose`.
@@ -142,16 +139,7 @@ struct Line {
     verbose: bool,
 
     #[command(subcommand)]
-    command: Option<AnyCommand>,
-}
-
-// `Command` is exhaustive in earlier releases, so it cannot get another variant.
-#[derive(Debug, Subcommand)]
-enum AnyCommand {
-    #[command(flatten)]
-    Checker(Command),
-    /// Prove the rules of protocols for any number of nodes, with z3.
-    Prove(ProveArgs),
+    command: Option<Command>,
 }
 
 /// The commands that check protocols.
@@ -163,22 +151,23 @@ pub enum Command {
     Simulate(Box<SimulateArgs>),
     /// Walk through the states of a protocol in a browser.
     Explore(ExploreArgs),
+    /// Prove the rules of protocols for any number of nodes, with z3.
+    Prove(ProveArgs),
 }
 
 impl Command {
     /// A check of everything, with all options at their defaults.
     fn check() -> Self {
-        match Line::parse_from(["", "check"]).command {
-            Some(AnyCommand::Checker(command)) => command,
-            _ => unreachable!("the arguments name `check`"),
-        }
+        let line = Line::parse_from(["", "check"]);
+        line.command.expect("the arguments name a command")
     }
 
-    /// Makes `check` print its tables if `verbose` is true; other commands are unchanged.
+    /// Makes `check` and `prove` print their tables if `verbose` is true; other commands are unchanged.
     #[must_use]
     pub fn verbose(self, verbose: bool) -> Self {
         match self {
             Command::Check(check) => Command::Check(Box::new(check.verbose(verbose))),
+            Command::Prove(prove) => Command::Prove(prove.verbose(verbose)),
             command => command,
         }
     }
@@ -202,6 +191,7 @@ impl Command {
             Command::Check(check) => check.run(protocols),
             Command::Simulate(simulate) => simulate.run(protocols),
             Command::Explore(explore) => explore.run(protocols),
+            Command::Prove(prove) => prove.try_run(protocols),
         }
     }
 }

@@ -66,8 +66,7 @@ pub(crate) fn chosen(all: Vec<Checks>, name: Option<&str>) -> Result<Vec<Checks>
 
 /// The tasks of a protocol that the option `--configuration` selects with `part`.
 pub(crate) fn named(checks: Checks, part: &str) -> Checks {
-    let is_named = checks.titles_with(part);
-    checks.only(|task| is_named(task.part()))
+    checks.only(|task| task.part().contains(part))
 }
 
 pub(crate) fn names(all: &[Checks]) -> String {

@@ -1,4 +1,4 @@
-//! Earlier titles of configurations, which the command line still accepts.
+//! Earlier titles of configurations, which stored counterexample files contain.
 
 /// The protocol, the earlier title and the present title of each renamed configuration.
 pub(crate) const CONFIGURATIONS: &[(&str, &str, &str)] = &[

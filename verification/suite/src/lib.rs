@@ -37,10 +37,6 @@ pub static PROTOCOLS: &[&Entry] = &[
 pub fn checks(scope: Scope) -> Vec<Checks> {
     let each = PROTOCOLS.iter().map(|protocol| {
         let checks = protocol.checks(scope, |_| true);
-        let checks = match protocol.name {
-            "known-bad-designs" => checks.earlier_name("specimens"),
-            _ => checks,
-        };
         let renamed = earlier_names::CONFIGURATIONS.iter();
         let renamed = renamed.filter(|(name, ..)| *name == protocol.name);
         let checks = renamed.fold(checks, |checks, (_, earlier, present)| {

@@ -129,11 +129,3 @@ fn each_of_several_protocols_is_reported_once() {
         "{text}"
     );
 }
-
-#[test]
-fn a_configuration_is_found_by_its_earlier_title() {
-    let earlier = "a caller that asks, and a crash";
-    let output = quorate(&["check", "commit", "--list", "--configuration", earlier]);
-    let text = String::from_utf8(output.stdout).unwrap();
-    assert!(text.contains("an outcome query and a crash"), "{text}");
-}

@@ -56,8 +56,8 @@ impl CheckArgs {
             let mut all = protocols(self.scope.into()).into_iter();
             let all = all.find(|checks| checks.name() == name);
             let all = all.unwrap_or_else(|| Checks::new(&name));
-            let is_named = all.titles_with(self.configuration.as_deref().unwrap_or_default());
-            let mut named = vec![all.only(|task| is_named(task.part()))];
+            let part = self.configuration.as_deref().unwrap_or_default();
+            let mut named = vec![all.only(|task| task.part().contains(part))];
             // A bound can make a configuration lose disks. An invalid one is reported when it is applied to the checks.
             let _ = self.bounds.apply(&mut named);
             named.swap_remove(0)

@@ -45,7 +45,7 @@ impl CheckArgs {
 
     /// The tasks of a protocol that the options select, without those of the engine `actors`.
     fn selected(&self, checks: Checks) -> Checks {
-        let is_named = checks.titles_with(self.configuration.as_deref().unwrap_or_default());
+        let part = self.configuration.as_deref().unwrap_or_default();
         let is_selected = |engine| {
             let mut names = self.engine.iter();
             self.engine.is_empty() || names.any(|name| name.engine() == Some(engine))
@@ -58,7 +58,7 @@ impl CheckArgs {
                 && matches!(engine, Engine::Safety | Engine::Liveness)
         };
         checks
-            .only_because(OTHER_CONFIGURATION, |task| is_named(task.part()))
+            .only_because(OTHER_CONFIGURATION, |task| task.part().contains(part))
             .only(|task| is_selected(task.engine()) || !is_for_actors(task.engine()))
             .only_because(OTHER_ENGINE, |task| is_selected(task.engine()))
     }

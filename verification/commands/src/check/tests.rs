@@ -483,7 +483,7 @@ fn limit_after_a_violation_brings_no_advice_to_raise_it() {
 
 #[test]
 fn protocol_without_a_simulation_says_so() {
-    let crate::AnyCommand::Checker(crate::Command::Simulate(simulate)) =
+    let crate::Command::Simulate(simulate) =
         crate::Line::parse_from(["", "simulate"]).command.unwrap()
     else {
         panic!("another command");

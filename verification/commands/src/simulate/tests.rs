@@ -35,7 +35,6 @@ fn protocols(_: Scope) -> Vec<Checks> {
     vec![
         both.simulation("long", echo),
         Checks::new("once")
-            .earlier_name("single")
             .simulation("one", once)
             .optional(),
     ]
@@ -57,7 +56,7 @@ fn simulations_are_chosen_by_name_and_description() {
     let long = chosen("simulate --configuration long").unwrap();
     assert_eq!(long, ["echo long"]);
     assert_eq!(chosen("simulate once").unwrap(), ["once one"]);
-    assert_eq!(chosen("simulate single").unwrap(), ["once one"]);
+    assert_eq!(chosen("simulate Once").unwrap(), ["once one"]);
     let error = chosen("simulate nonesuch").unwrap_err().to_string();
     assert!(error.contains("known: echo, once"), "{error}");
 }

@@ -400,7 +400,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 
 /// The check of the model that a protocol was converted from.
 ///
-/// This is the only reference to a higher layer. The signature of [`Protocol::original`] is released, and needs it.
+/// This is the only reference to a higher layer.
 pub(crate) type Original = Box<dyn crate::PlainCheck>;
 
 /// A client's command to a node.

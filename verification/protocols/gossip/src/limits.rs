@@ -61,8 +61,6 @@ pub struct Step {
 }
 
 /// The content and the bounds of a configuration.
-///
-/// End a literal with `..Limits::default()`, which compiles with every release. Release 0.6 has added `is_repaired`.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// The number of replicas.

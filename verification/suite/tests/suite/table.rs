@@ -92,12 +92,10 @@ fn linearizability_is_declared_only_where_clients_make_requests() {
 }
 
 #[test]
-fn earlier_names_keep_working() {
+fn earlier_titles_lead_to_present_configurations() {
     let raft = checks(Scope::Deep).remove(0);
     let present = raft.present_title("Figure 8 with a crash and a command");
     assert!(raft.tasks().iter().any(|task| task.part() == present));
-    let all = checks(Scope::Quick);
-    assert!(all.iter().any(|checks| checks.is_called("specimens")));
 }
 
 #[test]

@@ -287,10 +287,7 @@ fn losses_only_while_the_receiver_is_busy_are_no_counterexample() {
 }
 
 #[test]
-fn a_second_call_adds_a_name_or_a_premise() {
-    let renamed = checks().earlier_name("first").earlier_name("second");
-    assert!(renamed.is_called("first") && renamed.is_called("second"));
-
+fn a_second_call_adds_a_premise() {
     let model = counters(1);
     let system = quorate_model::System::new(std::sync::Arc::new(counters(1)));
     let start = &stateright::Model::init_states(&system)[0];

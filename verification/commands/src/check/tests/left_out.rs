@@ -23,7 +23,7 @@ impl Written {
         let mut verdict = Vec::new();
         check.print(&mut verdict, &results, &[], false).unwrap();
         let json = fs::read(folder.path().join("report.json")).unwrap();
-        // The array has only the runs, as in earlier releases.
+        // The array has only the runs.
         let runs: Vec<Run> = serde_json::from_slice(&json).unwrap();
         assert_eq!(runs.len(), results.runs.len());
         Written {
