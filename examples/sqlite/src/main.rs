@@ -25,11 +25,8 @@ use quorate_kv::Map;
 use quorate_server::{Config, Right, Server, Service, Start};
 use replicated_sqlite::status::{failed, unavailable};
 use replicated_sqlite::{Database, Outcome, Statement};
-use std::convert::Infallible;
-use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::net::TcpListener;
 
 const GROUP: GroupId = GroupId(100);
 
@@ -124,14 +121,6 @@ impl Args {
             _ => self.start.clone().unwrap_or_default(),
         }
     }
-
-    /// The address at which release 0.4 has served clients without `--http`, unless that is the client address anyway.
-    fn old_client_address(&self, config: &Config) -> Option<String> {
-        let id = self.id.filter(|_| self.http.is_none())?;
-        let address = format!("127.0.0.1:{}", id.checked_add(8000)?);
-        let own = &config.node_options().members[&NodeId(id)].client;
-        (*own != address).then_some(address)
-    }
 }
 
 type Db = State<StoredReplica<Database>>;
@@ -152,7 +141,7 @@ async fn main() {
 
 async fn run(args: Args) -> Result<(), StoreError> {
     let config = args.config()?;
-    let (start, old_address) = (args.start(), args.old_client_address(&config));
+    let start = args.start();
     let reject = Vec::from_iter(args.reject.into_iter().map(Index));
     let old_files = OLD_FILES.map(|name| config.node_options().data.join(name));
     config.migrate_stored(OLD_GROUP, GROUP, &old_files, Database::open)?;
@@ -180,26 +169,12 @@ async fn run(args: Args) -> Result<(), StoreError> {
         .with_state(db);
     server.add(
         Service::new("sql")
-            .http(routes.clone())
+            .http(routes)
             .route_requires("/members/{id}", Right::Admin)
             .requires(Right::service("sqlite")),
     );
     server.accept_http1();
-    tokio::select! {
-        served = server.run() => Ok(served?),
-        never = serve_also(old_address, routes) => match never {},
-    }
-}
-
-/// Serves `routes` at a second address. Another cluster on this machine may have that, so a failure does not stop the member.
-async fn serve_also(address: Option<String>, routes: Router) -> Infallible {
-    if let Some(address) = address {
-        let serve = async { axum::serve(TcpListener::bind(&address).await?, routes).await };
-        if let Err(error) = serve.await {
-            eprintln!("clients are not served at {address}: {error}");
-        }
-    }
-    pending().await
+    Ok(server.run().await?)
 }
 
 async fn execute(

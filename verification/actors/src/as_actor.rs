@@ -309,9 +309,7 @@ fn guarded<M: Machine>(
 }
 
 fn panic_reason(payload: &(dyn Any + Send)) -> Arc<str> {
-    let text = payload.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-    format!("panicked: {}", text.unwrap_or("without a message")).into()
+    format!("panicked: {}", crate::panic_text(payload)).into()
 }
 
 /// Translates a machine's effects into an actor's commands.

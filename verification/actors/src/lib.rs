@@ -38,6 +38,14 @@ pub use message::NodeMessage;
 pub use observed::{Observed, Traffic};
 pub use participant::{Participant, Role};
 
+/// Returns the message of a caught panic.
+#[doc(hidden)]
+pub fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
+    let text = payload.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("without a message").to_owned()
+}
+
 /// Hashes with fixed seeds, so that an order derived from the result is the same in every run.
 fn fixed_hash<T: std::hash::Hash + ?Sized>(value: &T) -> u64 {
     ahash::RandomState::with_seeds(1, 2, 3, 4).hash_one(value)

@@ -70,7 +70,6 @@ mod liveness;
 mod markdown;
 mod matrix;
 mod pace;
-mod panics;
 mod plain;
 mod plan;
 mod replay;

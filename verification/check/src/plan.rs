@@ -3,8 +3,8 @@
 //! An engine reports what it has found. Whether that amounts to a pass is decided here: every planned property needs a
 //! finding, and no finding counts as good if the work that it depends on ended early.
 
-use crate::panics::panic_text;
 use crate::{CheckError, Engine, Evidence, Finding, Run, Settings, Task};
+use quorate_model::panic_text;
 use quorate_model::{Bound, Declared, Stop, Verdict};
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,7 +42,7 @@ impl Plan {
             return Ok(self.not_run());
         }
         let run = catch_unwind(AssertUnwindSafe(|| task.run(settings)))
-            .map_err(|payload| CheckError::Worker(panic_text(&*payload).to_owned()));
+            .map_err(|payload| CheckError::Worker(panic_text(&*payload)));
         Ok(self.conclude(run??).with_implicit_assumptions())
     }
 

@@ -96,15 +96,15 @@ impl<M: Machine> Latest<M> {
 /// states are searched. Its bounds ([`Protocol::within`], [`Protocol::fires`]) do not apply.
 pub struct SimulatedModel<P: Protocol> {
     protocol: P,
-    /// Each node as it was after its latest event. Like in the model, what has become durable is known to the
-    /// node, and what it said has been heard. Of the messages in flight it has those of each node's latest turn.
+    /// Each node after its latest event. As in the model, a node has seen its completed syncs, and the clients have received
+    /// its outputs. The network has only the messages of each node's latest turn.
     state: Tracked<P>,
-    /// What the node whose turn it is has sent, and the state does not have yet.
+    /// The messages of the present turn that are not in `state` yet.
     sent: Vec<Envelope<P::Machine>>,
-    /// Of each node whether the state has messages of its present turn already.
+    /// For each node, whether `state` already has messages of its present turn.
     in_turn: Vec<bool>,
-    /// For each node whose first start the state lacks, or whose outputs the clients have before the state has the step that
-    /// made them: the evaluations that may still wait for it.
+    /// For each node, the number of evaluations that may still be deferred until `state` catches up with it. `state` is behind
+    /// before the node's first start, and while clients have an output whose step it lacks.
     ahead: Vec<u32>,
     /// The machine of each node after its latest step.
     machines: Vec<Latest<P::Machine>>,

@@ -38,12 +38,8 @@ pub(crate) fn without_options(words: impl IntoIterator<Item = String>, known: &C
 
 /// `word`, quoted for a shell if necessary.
 pub fn quoted(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
+    quoted.expect("only a NUL is refused").into_owned()
 }
 
 #[cfg(test)]
@@ -59,6 +55,6 @@ mod tests {
         let rest = |line: &str| without_options(line.split(' ').map(str::to_owned), &known);
         let line = "bin/own --seed 1 simulate --json ring --seed 2 --copies 3 --seed=4 -v";
         assert_eq!(rest(line), "bin/own --seed 1 simulate ring --copies 3 -v");
-        assert_eq!(rest("own simulate it's"), r"own simulate 'it'\''s'");
+        assert_eq!(rest("own simulate it's"), r#"own simulate "it's""#);
     }
 }

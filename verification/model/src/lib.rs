@@ -172,7 +172,7 @@ pub use system::state::{Envelope, Node, Spent, State, Up};
 pub use system::step::Action;
 pub use system::symmetry::{Renaming, Symmetry};
 #[doc(hidden)]
-pub use text::Field;
+pub use text::{Field, panic_text};
 pub use watchdog::memory::default_memory_limit;
 #[doc(hidden)]
 pub use watchdog::{Abandoned, Activities, Activity, Watchdog};

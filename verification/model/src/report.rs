@@ -187,12 +187,6 @@ impl Report {
         self.states as f64 / self.seconds.max(1e-6)
     }
 
-    /// Memory that the search added at its peak, for each distinct state.
-    pub fn bytes_per_unique_state(&self) -> Option<f64> {
-        let added = self.peak_rss_bytes?.checked_sub(self.initial_rss_bytes?)?;
-        (self.unique > 0).then(|| added as f64 / self.unique as f64)
-    }
-
     /// The report as JSON.
     ///
     /// # Errors

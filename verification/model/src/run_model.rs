@@ -58,18 +58,8 @@ impl RunModel {
         Some(self.try_shortening(violates, steps, None)?.0)
     }
 
-    /// [`RunModel::shorten`] whose attempts take at most `effort` steps together.
-    pub fn shorten_within(
-        &self,
-        violates: &str,
-        steps: &[TraceStep],
-        effort: usize,
-    ) -> Option<Trace> {
-        Some(self.try_shortening(violates, steps, Some(effort))?.0)
-    }
-
-    /// [`RunModel::shorten_within`], with the usual effort by default. Also returns whether the effort was used up, in which
-    /// case the path can have needless steps.
+    /// [`RunModel::shorten`] whose attempts take at most `effort` steps together, if that is given. Also returns whether the
+    /// effort was used up, in which case the path can have needless steps.
     #[doc(hidden)]
     pub fn try_shortening(
         &self,

@@ -15,9 +15,8 @@ use crate::world::aimed::Aimed;
 use crate::world::{Streams, World};
 use crate::{Random, Time};
 use quorate_machine::Machine;
-use quorate_model::NO_PANIC;
+use quorate_model::{NO_PANIC, panic_text};
 use quorate_wire::Wire;
-use std::any::Any;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -254,12 +253,4 @@ fn run_once<S: Subject>(
         }),
     };
     (report, world.subject, world.aimed.trials)
-}
-
-fn panic_text(payload: &(dyn Any + Send)) -> String {
-    let text = payload
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned());
-    let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
-    text.unwrap_or_else(|| "without a message".to_owned())
 }

@@ -1,9 +1,9 @@
 //! The monitor that follows a machine with a mapping.
 
 use super::{AXIOMS_HOLD, FOLLOWS_RULES, Link, Mapping};
-use crate::panics::panic_text;
 use quorate_machine::{Machine, NodeId};
 use quorate_model::monitor::{Monitor, Observed, Place};
+use quorate_model::panic_text;
 use quorate_proof::Rules;
 use quorate_proof::concrete::{Concrete, Departure, Followed};
 use std::cell::OnceCell;

@@ -139,7 +139,7 @@ fn printed_replay_command_has_the_bounds_of_its_run() {
     let results = check.look(wanted, &Arc::default());
     let (lines, _) = check.write(&results.runs);
     let file = folder.path().join("echo--one--silent.txt");
-    let options = "check echo --bound in-flight=3 --engine safety --replay";
+    let options = "check echo --bound 'in-flight=3' --engine safety --replay";
     let expected = format!(" {options} {}", quoted(text(&file)));
     assert!(lines.last().unwrap().ends_with(&expected), "{lines:?}");
     let replay = Line::parse_from(options.split(' ').chain([text(&file)])).check;

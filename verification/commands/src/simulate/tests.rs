@@ -34,9 +34,7 @@ fn protocols(_: Scope) -> Vec<Checks> {
     let both = Checks::new("echo").simulation("short", echo);
     vec![
         both.simulation("long", echo),
-        Checks::new("once")
-            .simulation("one", once)
-            .optional(),
+        Checks::new("once").simulation("one", once).optional(),
     ]
 }
 

@@ -54,7 +54,8 @@ pub(super) struct Move {
 }
 
 impl Move {
-    /// Whether `all` has this move's answer. A history has fewer answers if some of its outputs end requests.
+    /// Whether this move's answer, if it has one, is an index into the answers of `all`. An output that ends a request is no
+    /// answer, so a move of an earlier order can be out of range.
     pub(super) fn is_of<M: Machine>(self, all: &Operations<'_, M>) -> bool {
         self.answer.is_none_or(|answer| answer < all.answers.len())
     }

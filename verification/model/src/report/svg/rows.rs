@@ -138,23 +138,13 @@ fn folded(text: &str, characters_max: usize, rows_max: usize) -> Vec<String> {
     rows.iter().map(|row| cut(row, characters_max)).collect()
 }
 
-/// `text` in lines of at most `most` characters, but for longer words.
-pub(super) fn wrapped(text: &str, most: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for paragraph in text.lines() {
-        let mut line = String::new();
-        for word in paragraph.split(' ') {
-            if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > most {
-                lines.push(std::mem::take(&mut line));
-            }
-            if !line.is_empty() {
-                line.push(' ');
-            }
-            line.push_str(word);
-        }
-        lines.push(line);
-    }
-    lines
+/// Breaks `text` into lines of at most `width` characters. A longer word is not broken.
+pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let options = textwrap::Options::new(width)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    let lines = text.lines().flat_map(|line| textwrap::wrap(line, &options));
+    lines.map(String::from).collect()
 }
 
 /// `text` in one line that fits.

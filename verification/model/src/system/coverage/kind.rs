@@ -3,9 +3,11 @@
 use crate::hash::fixed_hash;
 use crate::system::step::TurnOutcome;
 use crate::{Action, Protocol};
+use fnv::FnvHasher;
 use quorate_machine::{Machine, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Debug, Write};
+use std::hash::Hasher;
 
 pub(super) const REQUEST: &str = "request";
 pub(super) const MESSAGE: &str = "message";
@@ -26,14 +28,9 @@ pub(crate) fn name(value: &dyn Debug) -> String {
 
 /// A hash of [`name`] that allocates nothing.
 fn name_hash(value: &dyn Debug) -> u64 {
-    // FNV-1a.
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    read_name(value, &mut |part| {
-        for byte in part.bytes() {
-            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    });
-    hash
+    let mut hasher = FnvHasher::default();
+    read_name(value, &mut |part| hasher.write(part.as_bytes()));
+    hasher.finish()
 }
 
 /// Passes the name to `take` in parts. The rest of the value is never formatted.
