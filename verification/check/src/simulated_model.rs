@@ -20,10 +20,9 @@ use quorate_model::{
 };
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{
-    Counts, Goal, Happened, Plan, Random, Subject, Time, TimerOrder, Trials, View, Violation, Wake,
+    Counts, Goal, Happened, Random, Subject, Time, TimerOrder, Trials, View, Violation, Wake,
     draw_core,
 };
-use std::sync::Arc;
 
 /// Longest time between two requests once faults are over.
 const THINK_CALM: Time = Time::millis(20);
@@ -706,8 +705,8 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         faults::timer_order(&self.protocol)
     }
 
-    fn model(make: Arc<dyn Fn() -> Self + Send + Sync>, _: &Plan) -> Option<RunModel> {
-        Some(RunModel::new(make().protocol))
+    fn model(self) -> Option<RunModel> {
+        Some(RunModel::new(self.protocol))
     }
 
     fn repairs_from_intact_peers(&self) -> bool {

@@ -100,7 +100,7 @@ pub mod checking {
     //! | run one safety search or the explorer directly | [`check()`], [`explore()`], [`Options`], [`Search`], [`Report`], [`Counterexample`] |
     //! | extend the checker | [`Task`], and the crates [`model`] and [`simulator`] |
     //!
-    //! Begin with [`Scenario`], which serves every engine. [`simulator::Scenario`] is another type, for simulations alone.
+    //! Begin with [`Scenario`], which serves every engine.
 
     pub use quorate_check::adapter;
     pub use quorate_check::link;

@@ -41,7 +41,7 @@
 //! | [`Partition`](fault::Kind::Partition) | The sides often change just after a node has sent, written or output something. At least every six seconds, the network heals for 100 ms. |
 //! | [`Replay`](fault::Kind::Replay) | A message of the last six seconds arrives again if it would change its receiver's memory or disk, up to 1 000 times in a run. |
 //!
-//! The requests of a [`Scenario`] or a simulated model also prefer a node that they would change. The simulator finds that out
+//! The requests of a simulated model also prefer a node that they would change. The simulator finds that out
 //! by a step on a clone of the machine, whose effects and panics it discards. It makes fewer such trials if the machine is large,
 //! and chooses at random instead.
 //!
@@ -63,8 +63,8 @@
 //!
 //! # A machine of your own
 //!
-//! Implement [`Subject`]: which nodes run the machine, what clients do, what must hold, when everything is done.
-//! [`Scenario`] does it for nodes whose clients work off commands, without a line of implementation:
+//! `quorate_check::SimulatedModel` simulates any [`Scenario`](quorate_model::Scenario). For other timing or faults, implement
+//! [`Subject`]: the nodes, their clients, the invariants, and the condition on which a run ends.
 //!
 //! ```
 //! # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -94,18 +94,44 @@
 //! #         true
 //! #     }
 //! # }
-//! use quorate_simulator::{Plan, Scenario, run};
+//! use quorate_simulator::{Happened, Plan, Random, Subject, Time, View, Violation, Wake, run};
 //!
-//! // Two nodes that write down what they are asked, and then repeat it.
+//! /// One node that stores each command and then outputs it, and one client.
+//! #[derive(Default)]
+//! struct Echoes {
+//!     answers: u64,
+//!     is_calm: bool,
+//! }
+//!
+//! impl Subject for Echoes {
+//!     type Machine = Echo;
+//!
+//!     fn nodes(&self) -> &[NodeId] { &[NodeId(1)] }
+//!     fn config(&self, _node: usize) -> &() { &() }
+//!     fn clients(&self) -> usize { 1 }
+//!
+//!     fn wake(&mut self, _client: usize, _: Time, _: &mut Random) -> Wake<Echo> {
+//!         let again = (!self.is_calm).then_some(Time::millis(100));
+//!         Wake { ask: Some((0, 7)), again }
+//!     }
+//!
+//!     fn told(&mut self, _node: usize, _: Time, _output: &u8) -> Result<(), Violation> {
+//!         self.answers += 1;
+//!         Ok(())
+//!     }
+//!
+//!     fn check(&mut self, view: View<'_, Echo>, node: usize, _: Happened) -> Result<(), Violation> {
+//!         let is_stored = self.answers == 0 || view.durable(node) == Some(&7);
+//!         Violation::unless(is_stored, "an answer is on the disk", String::new)
+//!     }
+//!
+//!     fn calm(&mut self, _: Time) { self.is_calm = true }
+//!     fn settled(&self, _: View<'_, Echo>) -> Result<(), String> { Ok(()) }
+//!     fn coverage(&self) -> Vec<(&'static str, u64)> { vec![("answers", self.answers)] }
+//! }
+//!
 //! for seed in 0..10 {
-//!     let report = run(&Plan::new(seed, 10), |_| {
-//!         Scenario::<Echo>::new(2, |_me, _nodes| ())
-//!             .commands([1, 2, 3])
-//!             .always("what was said is on a disk", |view, told| {
-//!                 told.iter().all(|(node, _)| view.durable(*node).is_some_and(|word| *word > 0))
-//!             })
-//!     });
-//!     assert_eq!(report.failure, None);
+//!     assert_eq!(run(&Plan::new(seed, 10), |_| Echoes::default()).failure, None);
 //! }
 //! ```
 //!
@@ -136,7 +162,6 @@ mod quiet;
 mod random;
 mod report;
 mod run;
-mod scenario;
 mod scramble;
 mod simulated;
 mod stated;
@@ -170,8 +195,7 @@ pub use report::liveness_of;
 pub use report::{Counts, Failure, RunReport};
 pub use run::{Plan, Runner, run, run_encoded};
 #[doc(hidden)]
-pub use run::{UNBOUNDED_CRASHES, run_measured, run_subject};
-pub use scenario::Scenario;
+pub use run::{UNBOUNDED_CRASHES, run_measured};
 #[doc(hidden)]
 pub use scramble::{AIMED, SCRAMBLED, is_aimed, is_scrambled};
 pub use scramble::{aimed_seed, scrambled_seed};

@@ -105,7 +105,8 @@ pub type Runner = dyn Fn(&Plan) -> RunReport + Sync;
 
 /// Runs the protocol that `make` draws from the seed.
 pub fn run<S: Subject>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunReport {
-    run_subject(plan, make(&mut plan.subject_stream()), None).0
+    let subject = make(&mut plan.subject_stream());
+    run_once(plan, subject, None, None, Account::default()).0
 }
 
 /// [`run`] in which messages and records pass through their [`Wire`] encoding, and must come out equal.
@@ -114,21 +115,12 @@ where
     S: Subject<Machine: Machine<Message: Wire, Record: Wire>>,
 {
     let subject = make(&mut plan.subject_stream());
-    run_subject(plan, subject, Some(Encoding::default())).0
+    let encoding = Some(Encoding::default());
+    run_once(plan, subject, encoding, None, Account::default()).0
 }
 
-/// Runs a subject that was drawn from [`Plan::subject_stream`], and returns it as it is at the end.
-pub fn run_subject<S: Subject>(
-    plan: &Plan,
-    subject: S,
-    encoding: Option<Encoding<S::Machine>>,
-) -> (RunReport, S) {
-    let (report, subject, _) = run_once(plan, subject, encoding, None, Account::default());
-    (report, subject)
-}
-
-/// [`run_subject`] that adds the run to `durations`, unless it fails. If a trial on a clone may have caused a failure, or has
-/// ended the run, the result is that of a repetition without trials.
+/// Runs the subject that `make` returns, and also returns it as it is at the end. Adds the run to `durations`, unless it fails.
+/// If a trial on a clone may have caused a failure, or has ended the run, the result is that of a repetition without trials.
 pub fn run_measured<S: Subject>(
     plan: &Plan,
     make: &dyn Fn() -> S,

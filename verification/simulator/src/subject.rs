@@ -2,12 +2,11 @@
 
 use crate::fault::{Fault, Kind};
 use crate::node::Node;
-use crate::{Counts, Plan, Random, Time, TimerOrder, Trials};
+use crate::{Counts, Random, Time, TimerOrder, Trials};
 use quorate_machine::{Effects, Host, Machine, NodeId};
 use quorate_model::RunModel;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// A protocol in one run: its machine, its nodes, what its clients do, and what must hold.
 ///
@@ -341,9 +340,9 @@ pub trait Subject {
         TimerOrder::default()
     }
 
-    /// The model of the run of `plan`, whose subject `make` returns, if there is one.
+    /// The model of this subject's run, if there is one.
     #[doc(hidden)]
-    fn model(_make: Arc<dyn Fn() -> Self + Send + Sync>, _plan: &Plan) -> Option<RunModel>
+    fn model(self) -> Option<RunModel>
     where
         Self: Sized,
     {

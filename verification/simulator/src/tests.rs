@@ -1,7 +1,9 @@
 //! The rules on time that [`Machine`] states, as the simulator's nodes keep them. The driver has tests for the same rules.
 
 use crate::fault::Kind;
-use crate::{Cause, Keep, LoggedEvent, Plan, Scenario, Time, run};
+use crate::{
+    Cause, Happened, Keep, LoggedEvent, Plan, Random, Subject, Time, View, Violation, Wake, run,
+};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +54,61 @@ impl Machine for Probe {
     }
 }
 
+/// Two nodes with exact clocks, and a client that asks either of them for either timer.
+struct Probes {
+    is_calm: bool,
+}
+
+impl Subject for Probes {
+    type Machine = Probe;
+
+    fn nodes(&self) -> &[NodeId] {
+        &[NodeId(1), NodeId(2)]
+    }
+
+    fn config(&self, _: usize) -> &() {
+        &()
+    }
+
+    fn clients(&self) -> usize {
+        1
+    }
+
+    fn wake(&mut self, _: usize, _: Time, random: &mut Random) -> Wake<Probe> {
+        let node = random.below(2) as usize;
+        let timer = [Timer::Alarm, Timer::Zero][random.below(2) as usize];
+        let again = Time(1 + random.below(Time::millis(200).0));
+        Wake {
+            ask: Some((node, timer)),
+            again: (!self.is_calm).then_some(again),
+        }
+    }
+
+    fn told(&mut self, _: usize, _: Time, (): &()) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    fn check(&mut self, _: View<'_, Probe>, _: usize, _: Happened) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    fn calm(&mut self, _: Time) {
+        self.is_calm = true;
+    }
+
+    fn settled(&self, _: View<'_, Probe>) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
+
+    fn tolerates(&self, kind: Kind) -> bool {
+        !matches!(kind, Kind::Drift | Kind::Jump)
+    }
+}
+
 /// The timers of one node, as its events imply them.
 #[derive(Default)]
 struct Armed {
@@ -95,11 +152,7 @@ fn timers_are_never_early_and_due_ones_fire_before_those_of_zero_ticks() {
     for seed in 0..20 {
         let mut plan = Plan::new(seed, 20);
         plan.keep = Keep::Last(usize::MAX);
-        let report = run(&plan, |_| {
-            Scenario::<Probe>::new(2, |_, _| ())
-                .commands([Timer::Alarm, Timer::Zero])
-                .without_faults([Kind::Drift, Kind::Jump])
-        });
+        let report = run(&plan, |_| Probes { is_calm: false });
         assert_eq!(report.failure, None);
         let mut nodes = BTreeMap::<NodeId, Armed>::new();
         for event in &report.events {

@@ -17,7 +17,7 @@
 //! | run one safety search or the explorer directly | [`check()`], [`explore()`], [`Options`], [`Search`], [`Report`], [`Counterexample`] |
 //! | extend the checker | [`Task`], and the crates [`model`] and [`simulator`] |
 //!
-//! Begin with [`Scenario`], which serves every engine. [`simulator::Scenario`] is another type, for simulations alone.
+//! Begin with [`Scenario`], which serves every engine.
 
 pub use crate::scenario::{Answer, Answers, Callers, ReplicaScenario};
 pub use quorate_lite::checking::*;

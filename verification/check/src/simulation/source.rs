@@ -82,8 +82,7 @@ where
     }
 
     fn model(&self, plan: &Plan) -> Option<RunModel> {
-        let (make, stream) = (Arc::clone(&self.make), plan.subject_stream());
-        S::model(Arc::new(move || make(&mut stream.clone())), plan)
+        (self.make)(&mut plan.subject_stream()).model()
     }
 
     fn timing(&self, plan: &Plan) -> Option<Timing> {

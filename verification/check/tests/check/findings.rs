@@ -1,12 +1,11 @@
 //! What is told of runs: in the table, the page, JUnit and Markdown.
 
 use quorate_check::{
-    Checks, Engine, Markdown, Run, Settings, Table, conclusion, junit, passed, undecided,
-    write_diagrams, write_report,
+    Checks, Engine, Markdown, Run, Settings, SimulatedModel, Table, conclusion, junit, passed,
+    undecided, write_diagrams, write_report,
 };
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Scenario, State, Verdict};
-use quorate_simulator as simulator;
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,11 +62,10 @@ fn runs(heard_max: u8) -> Vec<Run> {
     let checks = Checks::new("echo").safety(model(heard_max)).simulation(
         "a node in virtual time",
         move |_| {
-            simulator::Scenario::<Echo>::new(1, |_, _| ())
-                .commands([7])
-                .always("nothing large is heard", move |_, told| {
-                    told.iter().all(|(_, word)| *word <= heard_max)
-                })
+            let scenario = Scenario::<Echo>::new("a node", 1, |_, _| ()).client([7; 20]);
+            SimulatedModel::new(scenario.always("nothing large is heard", move |state| {
+                state.clients().outputs().all(|word| *word <= heard_max)
+            }))
         },
     );
     let settings = Settings {
@@ -187,9 +185,7 @@ fn markdown_puts_together_what_must_be_reachable() {
 #[test]
 fn a_simulation_that_is_interrupted_says_so() {
     let interrupt = Arc::new(AtomicBool::new(true));
-    let checks = Checks::new("echo").simulation("never", |_| {
-        simulator::Scenario::<Echo>::new(1, |_, _| ()).commands([7])
-    });
+    let checks = Checks::new("echo").simulation("never", |_| SimulatedModel::new(model(7)));
     let settings = Settings {
         interrupt: Arc::clone(&interrupt),
         ..Settings::default()

@@ -1,9 +1,10 @@
 //! The command line of simulations, and that what it prints runs the same again.
 
 use clap::Parser;
-use quorate_model::Scope;
+use quorate_check::SimulatedModel;
+use quorate_model::{Scenario, Scope};
+use quorate_simulator::Random;
 use quorate_simulator::fault::Kind;
-use quorate_simulator::{Random, Scenario};
 
 use super::*;
 use crate::echo::Echo;
@@ -21,13 +22,21 @@ fn parse(line: &str) -> SimulateArgs {
     Line::try_parse_from(words).unwrap().args
 }
 
-fn echo(_: &mut Random) -> Scenario<Echo> {
-    Scenario::new(1, |_, _| ()).commands([7])
+type SimulatedEcho = SimulatedModel<Scenario<Echo>>;
+
+fn scenario() -> Scenario<Echo> {
+    Scenario::new("echo", 1, |_, _| ()).client([7; 20])
 }
 
-/// Its property is wrong: clients repeat themselves.
-fn once(random: &mut Random) -> Scenario<Echo> {
-    echo(random).always("a word is said once", |_, told| told.len() < 2)
+fn echo(_: &mut Random) -> SimulatedEcho {
+    SimulatedModel::new(scenario())
+}
+
+/// The property is false, because the client repeats its request.
+fn once(_: &mut Random) -> SimulatedEcho {
+    SimulatedModel::new(scenario().always("a word is said once", |state| {
+        state.clients().outputs().count() < 2
+    }))
 }
 
 fn protocols(_: Scope) -> Vec<Checks> {
@@ -93,8 +102,8 @@ fn the_printed_command_is_the_same_run() {
 /// The runs and the text of a command line, for one node with a client that makes `requests`, if there are any.
 fn simulate(line: &str, requests: usize, steps: Option<u64>) -> (Campaign, String) {
     let checks = Checks::new("echo").simulation("one node", move |_| {
-        let scenario = quorate_model::Scenario::<Echo>::new("echo", 1, |_, _| ());
-        quorate_check::SimulatedModel::new(match requests {
+        let scenario = Scenario::<Echo>::new("echo", 1, |_, _| ());
+        SimulatedModel::new(match requests {
             0 => scenario,
             _ => scenario.client(vec![7; requests]),
         })
@@ -155,10 +164,10 @@ fn a_recovery_is_printed_only_with_the_liveness_properties_that_define_it() {
     assert!(text.contains("faults left out: "), "{text}");
     assert!(text.contains("and all faults end"), "{text}");
 
-    let all = [Checks::new("echo").simulation("one node", |random| {
-        echo(random)
-            .without_faults([Kind::Crash])
-            .eventually("an answer", |_, told| !told.is_empty())
+    let all = [Checks::new("echo").simulation("one node", |_| {
+        let answered =
+            scenario().eventually("an answer", |state| state.clients().outputs().count() > 0);
+        SimulatedModel::new(answered).without_faults([Kind::Crash])
     })];
     let args = parse("simulate --runs 3");
     let chosen = args.chosen(args.simulations(&all)).unwrap();
@@ -221,8 +230,8 @@ fn a_shortened_failure_is_written_replayed_and_known_to_the_explorer() {
 #[test]
 fn a_failure_without_steps_is_written_as_its_seed() {
     let stuck = || {
-        Checks::new("echo").simulation("one", |random| {
-            echo(random).eventually("never", |_, _| false)
+        Checks::new("echo").simulation("one", |_| {
+            SimulatedModel::new(scenario().eventually("never", |_| false))
         })
     };
     let (all, args) = ([stuck()], parse("simulate --runs 1 --seed 3 --seconds 5"));
@@ -243,7 +252,7 @@ fn a_failure_without_steps_is_written_as_its_seed() {
 }
 
 /// The text of `simulate` for one scenario, with a `timeout` that may be zero.
-fn output(scenario: fn() -> quorate_model::Scenario<Echo>, timeout: Option<u64>) -> String {
+fn output(scenario: fn() -> Scenario<Echo>, timeout: Option<u64>) -> String {
     let mut args = parse("simulate --runs 3 --seconds 2 --threads 1");
     args.timeout = timeout;
     let all = [Checks::new("echo").protocol(scenario)];
@@ -266,7 +275,7 @@ fn a_timeout_is_named_if_it_leaves_seeds_untested() {
 #[test]
 fn runs_without_steps_and_unreached_goals_are_reported() {
     let scenario = || {
-        quorate_model::Scenario::new("idle", 1, |_, _| ())
+        Scenario::new("idle", 1, |_, _| ())
             .sometimes("reached", |_| true)
             .sometimes("example", |_| false)
             .always("invariant", |_| true)
@@ -292,7 +301,7 @@ fn an_interrupt_names_the_seed_of_a_run_that_does_not_return() {
         let interrupt = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&interrupt);
         let all = [
-            Checks::new("echo").simulation("one", move |_| -> Scenario<Echo> {
+            Checks::new("echo").simulation("one", move |_| -> SimulatedEcho {
                 flag.store(true, Ordering::Relaxed);
                 loop {
                     std::thread::park();

@@ -335,10 +335,9 @@ fn no_state_is_judged_before_all_nodes_have_started() {
         assert!(passed(&runs), "{}", Table(&runs));
     }
     let report = simulator::run(&Plan::new(0, 1), |_| {
-        let config = |me, _: &[NodeId]| me;
-        simulator::Scenario::<Idle>::new(3, config)
-            .without_faults(Kind::ALL)
-            .always("all run", |view, _| view.machines().count() == 3)
+        let idle = quorate_model::Scenario::<Idle>::new("idle", 3, |me, _| me);
+        let idle = idle.always("all run", |state| state.machines().count() == 3);
+        SimulatedModel::new(idle).without_faults(Kind::ALL)
     });
     assert_eq!(report.failure, None);
 }
