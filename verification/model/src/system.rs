@@ -40,7 +40,6 @@ pub(crate) mod coverage;
 pub(crate) mod damage;
 pub(crate) mod declared;
 pub(crate) mod determinism;
-pub(crate) mod erased;
 pub(crate) mod faults;
 pub(crate) mod identity;
 pub(crate) mod links;

@@ -6,10 +6,9 @@
 //! evaluated there, because a wrong fix can violate another one.
 
 use crate::report::trace::COPY;
-use crate::system::any::AnyProtocol;
-use crate::system::erased::{Erased, Part};
+use crate::system::any::{AnyMachine, AnyProtocol};
 use crate::text::line;
-use crate::{Bounds, Counterexample, Expectation, Protocol, System, Trace, Tuning};
+use crate::{Action, Bounds, Counterexample, Expectation, Protocol, State, System, Trace, Tuning};
 use stateright::Model;
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
@@ -211,7 +210,7 @@ pub(crate) fn replay_except(
     }
     let original = protocol.original();
     let mut walk = Walk::new(protocol, tuning);
-    let listed = walk.system.listed();
+    let listed = &walk.listed;
     let is_violated = |(name, _): &(&str, Expectation)| line(name) == counterexample.violates;
     let Some(slot) = listed.iter().position(is_violated) else {
         return Err(ReplayMismatch::Property(counterexample.violates.clone()));
@@ -235,7 +234,7 @@ pub(crate) fn violated_invariant(
     tuning: &Tuning,
 ) -> Option<(&'static str, Trace)> {
     let mut walk = Walk::new(protocol, tuning);
-    let slots = Vec::from_iter(0..walk.system.listed().len());
+    let slots = Vec::from_iter(0..walk.listed.len());
     walk.follow(steps, Syncs::OneBatch);
     walk.search(&slots).map(|found| walk.violation(found))
 }
@@ -245,18 +244,20 @@ type Found = (usize, usize);
 
 /// States around the steps of a counterexample.
 struct Walk {
-    system: Erased,
+    system: System<AnyProtocol>,
+    /// The properties, by slot.
+    listed: Vec<(&'static str, Expectation)>,
     nodes: Vec<String>,
     reached: Vec<Reached>,
-    seen: HashSet<Part>,
+    seen: HashSet<State<AnyProtocol>>,
     /// The kinds of steps that were offered so far, whatever their nodes and values.
     kinds: HashSet<String>,
 }
 
 /// A state that was reached, with the place of the one before it and the action between them.
 struct Reached {
-    state: Part,
-    by: Option<(usize, Part)>,
+    state: State<AnyProtocol>,
+    by: Option<(usize, Action<AnyMachine>)>,
 }
 
 /// Where steps end, with the number of those that were taken.
@@ -281,9 +282,12 @@ impl Walk {
             in_flight: usize::MAX,
             ..tuning.applied_to(protocol.bounds())
         };
+        let nodes = protocol.nodes().iter().map(ToString::to_string).collect();
+        let system = System::bounded(protocol, bounds);
         Walk {
-            nodes: protocol.nodes().iter().map(ToString::to_string).collect(),
-            system: Erased::new(System::bounded(protocol, bounds)),
+            listed: system.listed(),
+            system,
+            nodes,
             reached: Vec::new(),
             seen: HashSet::new(),
             kinds: HashSet::new(),
@@ -301,7 +305,7 @@ impl Walk {
         let end = self.follow(steps, Syncs::OneBatch);
         let has_batches = self.reached.iter().any(|one| {
             let by = one.by.as_ref();
-            by.is_some_and(|(_, action)| self.system.leaves_batches(action, &one.state))
+            by.is_some_and(|(_, action)| action.leaves_batches(&one.state))
         });
         let mut found = self.search(&[slot]).map(|found| self.violation(found));
         let states = self.reached.len();
@@ -360,7 +364,7 @@ impl Walk {
                     state: state.clone(),
                     by: Some((self.reached.len() - 1, action.clone())),
                 });
-                if syncs == Syncs::OneBatch || !self.system.leaves_batches(&action, &state) {
+                if syncs == Syncs::OneBatch || !action.leaves_batches(&state) {
                     break;
                 }
             }
@@ -407,14 +411,30 @@ impl Walk {
         None
     }
 
-    /// Actions that are possible in `state`, each with its text.
-    fn offers(&mut self, state: &Part, bounded: bool) -> Vec<(Part, String)> {
-        let offers = self.system.offers(state, bounded).into_iter();
-        let offers = offers.map(|action| {
+    /// The actions that are possible in `state`, each with its text. Unless `bounded`, those beyond the bounds are included.
+    fn offers(
+        &mut self,
+        state: &State<AnyProtocol>,
+        bounded: bool,
+    ) -> Vec<(Action<AnyMachine>, String)> {
+        let mut offers = Vec::new();
+        match bounded {
+            true => self.system.actions(state, &mut offers),
+            false => self.system.unbounded_actions(state, &mut offers),
+        }
+        // A rule that makes timers wait is an assumption, so it also applies beyond the bounds.
+        let protocol = self.system.protocol();
+        offers.retain(|action| match action {
+            Action::Timeout(node, timer) if !protocol.timer_waits().is_empty() => {
+                protocol.fires(state, protocol.nodes()[*node], *timer)
+            }
+            _ => true,
+        });
+        let offers = offers.into_iter().map(|action| {
             let text = line(&self.system.format_action(&action));
             (action, text)
         });
-        let offers: Vec<(Part, String)> = offers.collect();
+        let offers = Vec::from_iter(offers);
         let kinds = offers.iter().map(|(_, text)| kind(text, &self.nodes));
         self.kinds.extend(kinds);
         offers
@@ -422,8 +442,10 @@ impl Walk {
 
     fn violation_at(&self, at: usize, slots: &[usize]) -> Option<Found> {
         let state = &self.reached[at].state;
-        let is_violated = |slot: &&usize| match self.system.listed()[**slot] {
-            (_, Expectation::Always) => !self.system.is_true(**slot, state),
+        let is_violated = |slot: &&usize| match self.listed[**slot] {
+            (_, Expectation::Always) => !self.system.slots[**slot]
+                .property
+                .holds(state, self.system.protocol()),
             // Such a property fails in a state only by a panic.
             (name, Expectation::Sometimes) => self.system.reason(name, state).is_some(),
         };
@@ -439,10 +461,10 @@ impl Walk {
             before = &self.reached[*from].by;
         }
         path.reverse();
-        let (name, _) = self.system.listed()[slot];
+        let (name, _) = self.listed[slot];
         let trace = Trace {
             reason: self.system.reason(name, &self.reached[at].state),
-            ..self.system.trace(path)
+            ..Trace::new(self.system.protocol(), &path)
         };
         (name, trace)
     }

@@ -1,10 +1,10 @@
-//! An actor system without the types of its protocol, so that stateright's search and explorer are compiled only once.
+//! The actor system of an [`AnyProtocol`], as stateright's search and explorer take it.
 
 use super::{ActorNetwork, ActorState, ActorSystem};
 use crate::hash::fixed_hash;
 use crate::search::check::{Example, Watched};
 use crate::search::state_text::violation;
-use crate::system::erased::Part;
+use crate::system::any::{AnyMachine, AnyProtocol};
 use crate::system::properties::{self, Judge};
 use crate::text::Spelling;
 use crate::{Action, Protocol, System, Trace};
@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The words between a node's name and all its fields, in the debug output of a state.
 pub(crate) const IN_FULL: &str = " in full: ";
 
-/// Any [`ActorSystem`].
+/// An [`ActorSystem`] whose states and steps have texts for stateright's page. The page shows this type's name.
 pub(crate) struct QuorateProtocol {
-    typed: Arc<dyn Typed>,
+    actors: Arc<ActorSystem<AnyProtocol>>,
     reached: Option<Arc<NodeStates>>,
 }
 
@@ -37,35 +37,19 @@ impl NodeStates {
     }
 }
 
-/// A state of any actor system. It refers to its system, because stateright's explorer shows a state's debug output.
+/// A state that refers to its system, because stateright's explorer shows a state's debug output.
 #[derive(Clone)]
 pub(crate) struct AnyState {
-    part: Part,
-    system: Arc<dyn Typed>,
+    state: ActorState<AnyProtocol>,
+    actors: Arc<ActorSystem<AnyProtocol>>,
 }
 
-type Steps = Vec<(AnyState, Option<Part>)>;
-
-/// The operations that depend on the protocol's types.
-trait Typed: Send + Sync {
-    fn watched(&self) -> &dyn Watched;
-    fn slots(&self) -> Vec<usize>;
-    fn initial(&self) -> Vec<Part>;
-    fn offers(&self, state: &Part) -> Vec<Part>;
-    fn after(&self, state: &Part, action: &Part) -> Option<Part>;
-    fn judge(&self, slot: usize, state: &Part) -> bool;
-    fn nodes_hash(&self, state: &Part) -> u64;
-    fn example(&self, slot: usize, path: Steps, shortens: bool) -> (&'static str, Example);
-    fn describe_action(&self, action: &Part) -> String;
-    fn describe_effects(&self, state: &Part, action: &Part) -> String;
-    fn describe_state(&self, state: &Part, in_full: bool) -> Result<String, fmt::Error>;
-    fn draw(&self, path: Steps) -> Option<String>;
-}
+type Steps = Vec<(AnyState, Option<Action<AnyMachine>>)>;
 
 impl QuorateProtocol {
-    pub(crate) fn new<P: Protocol>(system: System<P>, network: ActorNetwork) -> Self {
+    pub(crate) fn new(system: System<AnyProtocol>, network: ActorNetwork) -> Self {
         QuorateProtocol {
-            typed: Arc::new(ActorSystem::of(system, network)),
+            actors: Arc::new(ActorSystem::of(system, network)),
             reached: None,
         }
     }
@@ -79,7 +63,7 @@ impl QuorateProtocol {
     }
 
     pub(crate) fn watched(&self) -> &dyn Watched {
-        self.typed.watched()
+        &self.actors.system
     }
 
     /// See [`System::example`].
@@ -89,142 +73,86 @@ impl QuorateProtocol {
         path: Steps,
         shortens: bool,
     ) -> (&'static str, Example) {
-        self.typed.example(slot, path, shortens)
+        let system = &self.actors.system;
+        let views = path
+            .into_iter()
+            .map(|(at, by)| (at.state.view().clone(), by));
+        // Shortening takes steps of Quorate's model, which the other networks may not allow.
+        let shortens = shortens && self.actors.network() == ActorNetwork::of(system.protocol());
+        system.example(slot, views.collect(), shortens)
     }
 
     /// stateright's sequence diagram of `path`.
     pub(crate) fn draw(&self, path: Steps) -> Option<String> {
-        self.typed.draw(path)
+        let path = path.into_iter().map(|(at, by)| (at.state, by));
+        self.actors.diagram(path.collect())
     }
 
-    fn state(&self, part: Part) -> AnyState {
-        let system = Arc::clone(&self.typed);
-        AnyState { part, system }
+    fn state(&self, state: ActorState<AnyProtocol>) -> AnyState {
+        let actors = Arc::clone(&self.actors);
+        AnyState { state, actors }
+    }
+
+    fn spelled(&self, text: &str) -> String {
+        Spelling(self.actors.system.protocol().spellings()).of(text)
     }
 }
 
 impl Model for QuorateProtocol {
     type State = AnyState;
-    type Action = Part;
+    type Action = Action<AnyMachine>;
 
     fn init_states(&self) -> Vec<AnyState> {
-        let parts = self.typed.initial().into_iter();
-        parts.map(|part| self.state(part)).collect()
+        let states = self.actors.init_states().into_iter();
+        states.map(|state| self.state(state)).collect()
     }
 
-    fn actions(&self, state: &AnyState, actions: &mut Vec<Part>) {
+    fn actions(&self, of: &AnyState, actions: &mut Vec<Self::Action>) {
         if let Some(reached) = &self.reached {
-            let nodes = self.typed.nodes_hash(&state.part);
+            let nodes = fixed_hash(&of.state.view().nodes);
             reached.lock().insert(nodes);
         }
-        actions.append(&mut self.typed.offers(&state.part));
+        self.actors.actions(&of.state, actions);
     }
 
-    fn next_state(&self, state: &AnyState, action: Part) -> Option<AnyState> {
-        Some(self.state(self.typed.after(&state.part, &action)?))
+    fn next_state(&self, from: &AnyState, action: Self::Action) -> Option<AnyState> {
+        Some(self.state(self.actors.next_state(&from.state, action)?))
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
-        properties::of(&self.watched().listed(), &self.typed.slots())
+        properties::of(&self.watched().listed(), &self.actors.system.watched())
     }
 
-    fn format_action(&self, action: &Part) -> String {
-        self.typed.describe_action(action)
+    fn format_action(&self, action: &Self::Action) -> String {
+        self.spelled(&self.actors.format_action(action))
     }
 
-    fn format_step(&self, state: &AnyState, action: Part) -> Option<String> {
-        let after = self.typed.after(&state.part, &action)?;
-        let effects = self.typed.describe_effects(&state.part, &action);
-        Some(format!(
-            "{effects}\n\n{}",
-            self.typed.describe_state(&after, false).ok()?
-        ))
+    fn format_step(&self, from: &AnyState, action: Self::Action) -> Option<String> {
+        let after = self.next_state(from, action.clone())?;
+        let step = Trace::step(self.actors.system.protocol(), from.state.view(), &action);
+        let effects = step.effects.iter().map(|effect| format!("\n  {effect}"));
+        let step = self.spelled(&(step.headline() + &String::from_iter(effects)));
+        Some(format!("{step}\n\n{}", after.describe(false).ok()?))
     }
 }
 
 impl Judge for QuorateProtocol {
-    fn condition(&self, slot: usize, state: &AnyState) -> bool {
-        self.typed.judge(slot, &state.part)
+    fn condition(&self, slot: usize, of: &AnyState) -> bool {
+        self.actors.condition(slot, &of.state)
     }
 }
 
-fn state<P: Protocol>(part: &Part) -> &ActorState<P> {
-    part.get().expect("a state of this system")
-}
-
-fn action<P: Protocol>(part: &Part) -> &Action<P::Machine> {
-    part.get().expect("an action of this system")
-}
-
-fn typed<P: Protocol>(
-    path: &Steps,
-) -> impl Iterator<Item = (&ActorState<P>, Option<Action<P::Machine>>)> {
-    path.iter().map(|(at, by)| {
-        let by = by.as_ref().map(|by| action::<P>(by).clone());
-        (state::<P>(&at.part), by)
-    })
-}
-
-impl<P: Protocol> Typed for ActorSystem<P> {
-    fn watched(&self) -> &dyn Watched {
-        &self.system
-    }
-
-    fn slots(&self) -> Vec<usize> {
-        self.system.watched()
-    }
-
-    fn initial(&self) -> Vec<Part> {
-        self.init_states().into_iter().map(Part::new).collect()
-    }
-
-    fn offers(&self, of: &Part) -> Vec<Part> {
-        let mut actions = Vec::new();
-        self.actions(state::<P>(of), &mut actions);
-        actions.into_iter().map(Part::new).collect()
-    }
-
-    fn after(&self, from: &Part, by: &Part) -> Option<Part> {
-        let after = self.next_state(state::<P>(from), action::<P>(by).clone());
-        after.map(Part::new)
-    }
-
-    fn judge(&self, slot: usize, of: &Part) -> bool {
-        self.condition(slot, state::<P>(of))
-    }
-
-    fn nodes_hash(&self, of: &Part) -> u64 {
-        fixed_hash(&state::<P>(of).view().nodes)
-    }
-
-    fn example(&self, slot: usize, path: Steps, shortens: bool) -> (&'static str, Example) {
-        let views = typed::<P>(&path).map(|(at, by)| (at.view().clone(), by));
-        // Shortening takes steps of Quorate's model, which the other networks may not allow.
-        let shortens = shortens && self.network() == ActorNetwork::of(self.system.protocol());
-        self.system.example(slot, views.collect(), shortens)
-    }
-
-    fn describe_action(&self, of: &Part) -> String {
-        Spelling(self.system.protocol().spellings()).of(&self.format_action(action::<P>(of)))
-    }
-
-    fn describe_effects(&self, from: &Part, by: &Part) -> String {
-        let view = state::<P>(from).view();
-        let step = Trace::step(self.system.protocol(), view, action::<P>(by));
-        let effects = step.effects.iter().map(|effect| format!("\n  {effect}"));
-        Spelling(self.system.protocol().spellings())
-            .of(&(step.headline() + &String::from_iter(effects)))
-    }
-
-    fn describe_state(&self, of: &Part, in_full: bool) -> Result<String, fmt::Error> {
-        let view = state::<P>(of).view();
-        let protocol = self.system.protocol();
+impl AnyState {
+    /// The text of the state. With `in_full`, the debug output of each node follows.
+    fn describe(&self, in_full: bool) -> Result<String, fmt::Error> {
+        let (system, view) = (&self.actors.system, self.state.view());
+        let protocol = system.protocol();
         let mut text = format!("configuration: {}\n", protocol.name());
-        if let Some(violation) = violation(&self.system.judged(view)) {
+        if let Some(violation) = violation(&system.judged(view)) {
             writeln!(text, "{violation}\n")?;
         }
         for (index, id) in protocol.nodes().iter().enumerate() {
-            writeln!(text, "{id}: {}", self.system.line(index, view))?;
+            writeln!(text, "{id}: {}", system.line(index, view))?;
         }
         let clients = protocol.display_clients(view.clients());
         if !clients.is_empty() {
@@ -237,7 +165,7 @@ impl<P: Protocol> Typed for ActorSystem<P> {
                 sent.from, sent.to, sent.message
             )?;
         }
-        for sentence in self.system.limitations(view) {
+        for sentence in system.limitations(view) {
             writeln!(text, "{sentence}")?;
         }
         for (node, id) in view.nodes().zip(protocol.nodes()).filter(|_| in_full) {
@@ -245,26 +173,22 @@ impl<P: Protocol> Typed for ActorSystem<P> {
         }
         Ok(Spelling(protocol.spellings()).of(&text))
     }
-
-    fn draw(&self, path: Steps) -> Option<String> {
-        self.diagram(typed::<P>(&path).map(|(at, by)| (at.clone(), by)).collect())
-    }
 }
 
 impl PartialEq for AnyState {
     fn eq(&self, other: &Self) -> bool {
-        self.part == other.part
+        self.state == other.state
     }
 }
 
 impl Hash for AnyState {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.part.hash(hasher);
+        hasher.write_u64(fixed_hash(&self.state));
     }
 }
 
 impl fmt::Debug for AnyState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.system.describe_state(&self.part, true)?)
+        f.write_str(&self.describe(true)?)
     }
 }
