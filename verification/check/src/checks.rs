@@ -6,12 +6,11 @@ use crate::pace::Pace;
 use crate::plan::{Assignments, Plan};
 use crate::safety::SafetyTask;
 use crate::simulation::{Searched, SimulationTask};
-use crate::tuned::Tuned;
 use crate::{CheckError, Engine, LeftOut, Run, Shard};
 use quorate_machine::Machine;
 use quorate_model::{
     Bound, Configuration, Counterexample, Declared, Explorable, LivenessCheck, Protocol, Replay,
-    ReplayMismatch, Search, Trace, default_memory_limit,
+    ReplayMismatch, SafetyCheck, Search, Trace, default_memory_limit,
 };
 use quorate_proof::Rules;
 use quorate_simulator::{Encoding, Random, Runner, Subject};
@@ -23,6 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
+
+/// The title of the configuration of [`Checks::playground`].
+pub const PLAYGROUND: &str = "playground";
 
 /// One configuration of a protocol, to be checked by one engine.
 pub trait Task {
@@ -67,7 +69,7 @@ pub trait Task {
     }
 
     /// The configuration, if its states can be explored one by one.
-    fn configuration(self: Box<Self>) -> Option<Box<dyn Configuration>> {
+    fn configuration(self: Box<Self>) -> Option<SafetyCheck> {
         None
     }
 
@@ -243,7 +245,7 @@ pub struct Checks {
     renamed: Vec<(String, String)>,
     promise: String,
     tour: Option<String>,
-    playground: Option<Box<dyn FnOnce() -> Tuned>>,
+    playground: Option<Box<dyn FnOnce() -> SafetyCheck>>,
     small: Option<fn() -> Box<dyn Configuration>>,
     is_optional: bool,
     step_budget: Option<u64>,
@@ -314,7 +316,9 @@ impl Checks {
         about: &'static str,
         make: impl FnOnce() -> Box<dyn Configuration> + 'static,
     ) -> Self {
-        self.playground = Some(Box::new(move || Tuned::playground(make(), about)));
+        self.playground = Some(Box::new(move || {
+            make().into_check().playground(PLAYGROUND, about)
+        }));
         self
     }
 
@@ -337,8 +341,8 @@ impl Checks {
     #[doc(hidden)]
     #[must_use]
     pub fn with_small(self) -> Self {
-        match self.small.map(|make| make()) {
-            Some(small) => self.tour(small.title()).task(SafetyTask::new(small)),
+        match self.small.map(|make| make().into_check()) {
+            Some(small) => self.tour(small.title()).task(SafetyTask(small)),
             None => self,
         }
     }
@@ -348,7 +352,7 @@ impl Checks {
     #[must_use]
     pub fn with_playground(mut self) -> Self {
         match self.playground.take() {
-            Some(make) => self.safety(make()),
+            Some(make) => self.task(SafetyTask(make())),
             None => self,
         }
     }
@@ -380,7 +384,7 @@ impl Checks {
     /// Adds a safety check: every state of a configuration. Its liveness properties are undecided unless a liveness
     /// check has properties of the same names.
     pub fn safety(self, configuration: impl Configuration + 'static) -> Self {
-        self.task(SafetyTask::new(Box::new(configuration)))
+        self.task(SafetyTask(SafetyCheck::new(configuration)))
     }
 
     /// Adds a liveness check: every fair behaviour of a configuration. Its invariants are undecided unless a safety
@@ -534,7 +538,7 @@ impl Checks {
     }
 
     /// The configurations whose states can be explored one by one.
-    pub fn configurations(self) -> impl Iterator<Item = Box<dyn Configuration>> {
+    pub fn configurations(self) -> impl Iterator<Item = SafetyCheck> {
         let tasks = self.tasks.into_iter();
         tasks.filter_map(|task| task.configuration())
     }

@@ -67,7 +67,7 @@ impl Entry {
     ) -> Checks {
         for task in (self.configurations)(scope)
             .into_iter()
-            .map(SafetyTask::new)
+            .map(|one| SafetyTask(one.into_check()))
         {
             if is_added(&checks, &task) {
                 checks = checks.task(task);

@@ -3,8 +3,8 @@
 use crate::write::{counterexample, stem};
 use crate::{Checks, Progress, Settings, Summary, passed, replay, undecided};
 use quorate_model::{
-    Counterexample, LivenessCheck, ModelScenario, Protocol, Replay, ReplayMismatch, SharedModel,
-    Typed,
+    Counterexample, LivenessCheck, LivenessSearch, ModelScenario, Protocol, Replay, ReplayMismatch,
+    SharedModel,
 };
 use std::env;
 use std::ffi::OsString;
@@ -161,7 +161,7 @@ fn check_in<P: Protocol>(
     let checks = || {
         let make = Arc::clone(&make);
         // A search in a test has a time limit, so its speed matters even without optimisation.
-        Checks::new(&title).protocol_as(move || make(), Typed)
+        Checks::new(&title).protocol_as(move || make(), LivenessSearch::typed)
     };
     replay_and_check(folder, settings, &checks)
 }

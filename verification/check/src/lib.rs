@@ -79,7 +79,6 @@ mod shard;
 mod simulated_model;
 mod simulation;
 mod table;
-mod tuned;
 mod undecided;
 mod wrap;
 mod write;
@@ -92,6 +91,8 @@ pub use assumptions::with_remedy;
 pub use bound::has_bound;
 pub use bound::{BoundError, set_bound};
 pub use checkpoints::use_checkpoints;
+#[doc(hidden)]
+pub use checks::PLAYGROUND;
 pub use checks::{
     Beginning, Checks, CounterexampleListener, Listener, Progress, Settings, Simulation, Task,
 };
@@ -117,8 +118,6 @@ pub use simulated_model::{IDLE, REQUESTS, RunEvent, SimulatedModel};
 #[doc(hidden)]
 pub use simulation::{Searched, StepBudget, run_time_max, seed_counterexample};
 pub use table::Table;
-#[doc(hidden)]
-pub use tuned::PLAYGROUND;
 pub use undecided::undecided;
 #[doc(hidden)]
 pub use undecided::undecided_reasons;

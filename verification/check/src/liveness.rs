@@ -1,6 +1,6 @@
 //! Every fair behaviour within bounds, by `quorate-fair` through `quorate-model`.
 
-use crate::safety::{memory, options, tuned};
+use crate::safety::{memory, options};
 use crate::{CheckError, Count, Engine, Evidence, Finding, Run, Settings, Task};
 use quorate_model::note::Note;
 use quorate_model::{
@@ -27,7 +27,7 @@ impl Task for LivenessTask {
     }
 
     fn within(&self) -> Vec<Bound> {
-        tuned(self.0.limits(), &self.1)
+        self.1.replace_limits(self.0.limits())
     }
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
@@ -43,7 +43,7 @@ impl Task for LivenessTask {
     }
 
     fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
-        Some(self.0.liveness_explorable()?.tuned(&self.1))
+        Some(self.0.liveness_explorable().tuned(&self.1))
     }
 
     fn replay(

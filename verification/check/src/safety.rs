@@ -1,20 +1,13 @@
 //! Every state within bounds, by `quorate-model`.
 
-use crate::tuned::Tuned;
 use crate::{CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Task};
 use quorate_model::{
-    Bound, Configuration, Counterexample, Declared, Options, PropertyReport, Report, Tuning,
+    Bound, Counterexample, Declared, Options, PropertyReport, Report, SafetyCheck, Tuning,
 };
 use std::sync::Arc;
 
 /// A configuration whose states are all visited.
-pub(crate) struct SafetyTask(Box<dyn Configuration>, Tuning);
-
-impl SafetyTask {
-    pub(crate) fn new(configuration: Box<dyn Configuration>) -> Self {
-        SafetyTask(configuration, Tuning::default())
-    }
-}
+pub(crate) struct SafetyTask(pub(crate) SafetyCheck);
 
 impl Task for SafetyTask {
     fn engine(&self) -> Engine {
@@ -26,15 +19,15 @@ impl Task for SafetyTask {
     }
 
     fn within(&self) -> Vec<Bound> {
-        tuned(self.0.limits(), &self.1)
+        self.0.limits()
     }
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
-        self.0.change_bound(name, limit) || self.1.set_bound(name, limit)
+        self.0.change_bound(name, limit)
     }
 
     fn ignore_symmetry(&mut self) {
-        self.1.ignore_symmetry();
+        self.0.tuning.ignore_symmetry();
     }
 
     fn description(&self) -> String {
@@ -46,31 +39,23 @@ impl Task for SafetyTask {
     }
 
     fn tuning_mut(&mut self) -> Option<&mut Tuning> {
-        Some(&mut self.1)
+        Some(&mut self.0.tuning)
     }
 
     fn run(self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {
-        let mut options = options(settings, &self.1, told);
+        let mut options = options(settings, &self.0.tuning, told);
         if let Some(listener) = settings.counterexample.clone() {
             let part = self.0.title().to_owned();
             options.violation = Some(Box::new(move |property, trace| {
                 listener(&Counterexample::new(&part, property, trace));
             }));
         }
-        self.0.check_covered(options, &self.1).map(Run::from)
+        self.0.check(options).map(Run::from)
     }
 
-    fn configuration(self: Box<Self>) -> Option<Box<dyn Configuration>> {
-        Some(Box::new(Tuned::new(self.0, self.1)))
+    fn configuration(self: Box<Self>) -> Option<SafetyCheck> {
+        Some(self.0)
     }
-}
-
-/// The bounds with the limits that `tuning` replaces.
-pub(crate) fn tuned(mut bounds: Vec<Bound>, tuning: &Tuning) -> Vec<Bound> {
-    for bound in &mut bounds {
-        bound.limit = tuning.limit(&bound.name).unwrap_or(bound.limit);
-    }
-    bounds
 }
 
 /// The settings as the model's options. `told` formats the progress, given the number of queued states.

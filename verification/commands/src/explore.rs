@@ -13,7 +13,7 @@ use clap::Args;
 
 use quorate_check::{Checks, Engine, PLAYGROUND};
 use quorate_model::actors::explore_in_stateright_as;
-use quorate_model::{Configuration, Explorable, Scope, explore_with_runs};
+use quorate_model::{Explorable, SafetyCheck, Scope, explore_with_runs};
 
 use crate::bounds::BoundArgs;
 use crate::check::actors::NetworkName;
@@ -22,7 +22,7 @@ use crate::protocols::{Protocols, ScopeName, chosen, named, names, some_titles};
 use crate::{Failure, Outcome};
 
 /// A protocol's name and its configurations.
-type Named = (String, Vec<Box<dyn Configuration>>);
+type Named = (String, Vec<SafetyCheck>);
 
 /// Options of `explore`.
 #[derive(Debug, Args)]
@@ -110,7 +110,7 @@ impl ExploreArgs {
         others.extend(protocol()?.liveness_explorables());
         let failure = match self.configurations(protocols) {
             Ok((name, safety)) => {
-                let safety = safety.into_iter().map(Configuration::explorable);
+                let safety = safety.into_iter().map(SafetyCheck::explorable);
                 return Ok((name, safety.chain(others).collect()));
             }
             Err(failure) => failure,
@@ -123,7 +123,7 @@ impl ExploreArgs {
         let first = others.iter().position(|one| one.title().contains(part));
         others[..=first.ok_or(failure)?].rotate_right(1);
         let name = protocol.name().to_owned();
-        others.extend(protocol.configurations().map(Configuration::explorable));
+        others.extend(protocol.configurations().map(SafetyCheck::explorable));
         Ok((name, others))
     }
 
@@ -143,8 +143,8 @@ impl ExploreArgs {
             }
         }
         let mut all: Vec<_> = protocol.configurations().collect();
-        let find = |all: &[Box<dyn Configuration>], wanted: &dyn Fn(&dyn Configuration) -> bool| {
-            all.iter().position(|one| wanted(&**one))
+        let find = |all: &[SafetyCheck], wanted: &dyn Fn(&SafetyCheck) -> bool| {
+            all.iter().position(wanted)
         };
         let first = if let Some(part) = &self.configuration {
             let first = find(&all, &|one| one.title().contains(part));
@@ -156,13 +156,13 @@ impl ExploreArgs {
                 ))
             })?
         } else {
-            let is_tour = |one: &dyn Configuration| Some(one.title()) == tour.as_deref();
+            let is_tour = |one: &SafetyCheck| Some(one.title()) == tour.as_deref();
             if tour.is_some() && find(&all, &is_tour).is_none() {
                 // The tour's configuration may be larger than those of the scope.
                 let larger = self.protocol(protocols, Scope::Ci)?.configurations();
-                all.extend(larger.filter(|one| is_tour(&**one)));
+                all.extend(larger.filter(is_tour));
             }
-            let has_clients = |one: &dyn Configuration| {
+            let has_clients = |one: &SafetyCheck| {
                 let mut limits = one.limits().into_iter();
                 limits.any(|bound| bound.name == "operations" && bound.limit > 0)
             };

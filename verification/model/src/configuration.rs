@@ -1,141 +1,43 @@
 //! Configurations of any protocol in one list.
-//!
-//! There is a trait for each engine, because a protocol that implements one directly has its liveness search compiled
-//! for its own types in an optimised build. [`boxed`] and [`liveness_checks`] use only code that is compiled once for all
-//! protocols.
 
-pub(crate) mod any;
 pub(crate) mod known_bad_design;
-pub(crate) mod typed;
+pub(crate) mod liveness;
 
-use crate::configuration::any::AnyConfiguration;
+use self::known_bad_design::judge_refutation;
 use crate::report::Bound;
-use crate::search::replay::replay_any;
+use crate::search::check::check_any;
+use crate::search::replay::replay_except;
 use crate::system::any::AnyProtocol;
 use crate::{
-    CheckError, Counterexample, Covered, Declared, Explorable, LivenessReport, Options, Protocol,
-    Replay, ReplayMismatch, Report, Tuning,
+    CheckError, Counterexample, Covered, Declared, Explorable, Options, Protocol, Replay,
+    ReplayMismatch, Report, Tuning,
 };
-use crate::{check, check_covered, check_liveness, check_liveness_covered, explore_all, replay};
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// A [`Protocol`] whose states are explored, without its types.
+/// The general bounds of a playground, at least. A run that is chosen by hand does not reach them.
+const ROOM: [(&str, u64); 2] = [("messages in flight", 32), ("unsynced batches a node", 8)];
+
+/// A description of a [`SafetyCheck`]: a [`Protocol`], a [`KnownBadDesign`](crate::KnownBadDesign), or an [`Explained`] one.
 pub trait Configuration {
     /// See [`Protocol::name`].
     fn title(&self) -> &str;
-    /// The bounds, as in [`Report::bounds`].
-    fn limits(&self) -> Vec<Bound>;
-    /// See [`Protocol::about`].
-    fn description(&self) -> String {
-        String::new()
-    }
-    /// The properties that the configuration declares, also those for the other engine; none by default.
-    fn declared(&self) -> Declared {
-        Declared::default()
-    }
-    /// See [`check()`](crate::check()).
-    ///
-    /// # Errors
-    ///
-    /// See [`CheckError`].
-    fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError>;
-    /// See [`check_covered`]. The default ignores `tuning`, and reports no coverage.
-    ///
-    /// # Errors
-    ///
-    /// See [`CheckError`].
-    fn check_covered(
-        self: Box<Self>,
-        options: Options,
-        _tuning: &Tuning,
-    ) -> Result<Covered<Report>, CheckError> {
-        self.check(options).map(Covered::from)
-    }
-    /// See [`Protocol::set_bound`].
-    fn change_bound(&mut self, _name: &str, _limit: u64) -> bool {
-        false
-    }
-    /// The configuration for [`explore_all`].
-    fn explorable(self: Box<Self>) -> Explorable;
-    /// See [`explore()`](crate::explore()).
-    ///
-    /// # Errors
-    ///
-    /// If the address cannot be bound.
-    fn explore(
-        self: Box<Self>,
-        address: SocketAddr,
-        ready: Box<dyn FnOnce(SocketAddr)>,
-    ) -> io::Result<()> {
-        let name = self.title().to_owned();
-        explore_all(&name, vec![self.explorable()], address, ready)
-    }
-    /// See [`replay()`](crate::replay()).
-    ///
-    /// # Errors
-    ///
-    /// See [`ReplayMismatch`].
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch>;
-    /// [`Configuration::replay`] within the bounds of a tuning, which the default ignores.
-    #[doc(hidden)]
-    fn replay_tuned(
-        self: Box<Self>,
-        counterexample: &Counterexample,
-        _tuning: &Tuning,
-    ) -> Result<Replay, ReplayMismatch> {
-        self.replay(counterexample)
-    }
+    /// Converts the description to the check.
+    fn into_check(self: Box<Self>) -> SafetyCheck;
 }
 
 impl<P: Protocol> Configuration for P {
     fn title(&self) -> &str {
-        Protocol::name(self)
+        self.name()
     }
 
-    fn limits(&self) -> Vec<Bound> {
-        Protocol::bounds(self).list(self.nodes().len())
-    }
-
-    fn description(&self) -> String {
-        Protocol::about(self)
-    }
-
-    fn declared(&self) -> Declared {
-        Declared::of(self)
-    }
-
-    fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
-        check(*self, options)
-    }
-
-    fn check_covered(
-        self: Box<Self>,
-        options: Options,
-        tuning: &Tuning,
-    ) -> Result<Covered<Report>, CheckError> {
-        check_covered(*self, options, tuning)
-    }
-
-    fn change_bound(&mut self, name: &str, limit: u64) -> bool {
-        self.set_bound(name, limit)
-    }
-
-    fn explorable(self: Box<Self>) -> Explorable {
-        Explorable::new(*self)
-    }
-
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
-        replay(*self, counterexample)
-    }
-
-    fn replay_tuned(
-        self: Box<Self>,
-        counterexample: &Counterexample,
-        tuning: &Tuning,
-    ) -> Result<Replay, ReplayMismatch> {
-        replay_any(AnyProtocol::shared(Arc::new(*self)), counterexample, tuning)
+    fn into_check(self: Box<Self>) -> SafetyCheck {
+        SafetyCheck {
+            protocol: self,
+            description: None,
+            breaks: None,
+            playground: None,
+            tuning: Tuning::default(),
+        }
     }
 }
 
@@ -143,7 +45,7 @@ impl<P: Protocol> Configuration for P {
 pub struct Explained<C> {
     /// The configuration.
     pub configuration: C,
-    /// See [`Configuration::description`].
+    /// See [`SafetyCheck::description`].
     pub description: &'static str,
 }
 
@@ -152,158 +54,162 @@ impl<C: Configuration> Configuration for Explained<C> {
         self.configuration.title()
     }
 
+    fn into_check(self: Box<Self>) -> SafetyCheck {
+        SafetyCheck {
+            description: Some(self.description),
+            ..SafetyCheck::new(self.configuration)
+        }
+    }
+}
+
+/// Configurations of one protocol, for the engine that explores states.
+pub fn boxed<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn Configuration>> {
+    let boxed = |one| Box::new(one) as Box<dyn Configuration>;
+    configurations.into_iter().map(boxed).collect()
+}
+
+/// A [`Protocol`] whose states are explored, without its types.
+pub struct SafetyCheck {
+    protocol: Box<dyn Erasable>,
+    /// Replaces [`Protocol::about`].
+    description: Option<&'static str>,
+    /// The property that a known-bad design must violate.
+    breaks: Option<&'static str>,
+    /// The title of a playground, and the words that follow its description.
+    playground: Option<(&'static str, &'static str)>,
+    /// The changes that apply to the search, the replay and the explorer.
+    pub tuning: Tuning,
+}
+
+impl SafetyCheck {
+    /// The check that `configuration` describes.
+    pub fn new(configuration: impl Configuration) -> Self {
+        Box::new(configuration).into_check()
+    }
+
+    /// Makes this a configuration for taking steps by hand, with wider bounds, another title and more words about it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn playground(mut self, title: &'static str, about: &'static str) -> Self {
+        self.playground = Some((title, about));
+        for bound in self.limits() {
+            if let Some((name, least)) = ROOM.iter().find(|(name, _)| *name == bound.name) {
+                self.tuning.set_bound(name, bound.limit.max(*least));
+                self.protocol.change_bound(name, bound.limit.max(*least));
+            }
+        }
+        self
+    }
+
+    /// See [`Protocol::name`].
+    pub fn title(&self) -> &str {
+        self.playground
+            .map_or(self.protocol.title(), |(title, _)| title)
+    }
+
+    /// The bounds, as in [`Report::bounds`].
+    pub fn limits(&self) -> Vec<Bound> {
+        self.tuning.replace_limits(self.protocol.limits())
+    }
+
+    /// See [`Protocol::about`].
+    pub fn description(&self) -> String {
+        self.description
+            .map_or_else(|| self.protocol.description(), str::to_owned)
+    }
+
+    /// The properties that the configuration declares, also those for the liveness search.
+    pub fn declared(&self) -> Declared {
+        match self.breaks {
+            Some(breaks) => Declared {
+                safety: vec![breaks.to_owned()],
+                must_fail: vec![breaks.to_owned()],
+                ..Declared::default()
+            },
+            None => self.protocol.declared(),
+        }
+    }
+
+    /// Changes a bound by [`Protocol::set_bound`], or else by the tuning. Returns whether that is possible.
+    pub fn change_bound(&mut self, name: &str, limit: u64) -> bool {
+        let is_own = self.protocol.change_bound(name, limit);
+        // An earlier limit in the tuning would override the protocol's.
+        if is_own && self.tuning.limit(name).is_none() {
+            return true;
+        }
+        self.tuning.set_bound(name, limit) || is_own
+    }
+
+    /// See [`check_covered`](crate::check_covered).
+    ///
+    /// # Errors
+    ///
+    /// See [`CheckError`].
+    pub fn check(self, options: Options) -> Result<Covered<Report>, CheckError> {
+        let mut covered = check_any(self.protocol.erased(), options, &self.tuning)?;
+        if let Some(breaks) = self.breaks {
+            judge_refutation(&mut covered.report, breaks);
+        }
+        Ok(covered)
+    }
+
+    /// See [`replay()`](crate::replay()).
+    ///
+    /// # Errors
+    ///
+    /// See [`ReplayMismatch`].
+    pub fn replay(self, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
+        replay_except(
+            self.protocol.erased(),
+            counterexample,
+            &self.tuning,
+            self.breaks,
+        )
+    }
+
+    /// The configuration for [`explore_all`](crate::explore_all).
+    pub fn explorable(self) -> Explorable {
+        let mut explorable = Explorable::of(&self.protocol.erased()).tuned(&self.tuning);
+        if let Some(breaks) = self.breaks {
+            explorable = explorable.refuted_by(breaks);
+        }
+        if let Some(description) = self.description {
+            explorable = explorable.described(description);
+        }
+        match self.playground {
+            Some((title, about)) => explorable.playground(title, about),
+            None => explorable,
+        }
+    }
+}
+
+/// A protocol whose bounds can still be changed. An [`AnyProtocol`] is shared, so its bounds are fixed.
+trait Erasable: Configuration {
+    fn limits(&self) -> Vec<Bound>;
+    fn description(&self) -> String;
+    fn declared(&self) -> Declared;
+    fn change_bound(&mut self, name: &str, limit: u64) -> bool;
+    fn erased(self: Box<Self>) -> Arc<AnyProtocol>;
+}
+
+impl<P: Protocol> Erasable for P {
     fn limits(&self) -> Vec<Bound> {
-        self.configuration.limits()
+        self.bounds().list(self.nodes().len())
     }
 
     fn description(&self) -> String {
-        self.description.to_owned()
-    }
-
-    fn declared(&self) -> Declared {
-        self.configuration.declared()
-    }
-
-    fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
-        Box::new(self.configuration).check(options)
-    }
-
-    fn check_covered(
-        self: Box<Self>,
-        options: Options,
-        tuning: &Tuning,
-    ) -> Result<Covered<Report>, CheckError> {
-        Box::new(self.configuration).check_covered(options, tuning)
-    }
-
-    fn change_bound(&mut self, name: &str, limit: u64) -> bool {
-        self.configuration.change_bound(name, limit)
-    }
-
-    fn explorable(self: Box<Self>) -> Explorable {
-        let explorable = Box::new(self.configuration).explorable();
-        explorable.described(self.description)
-    }
-
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
-        Box::new(self.configuration).replay(counterexample)
-    }
-
-    fn replay_tuned(
-        self: Box<Self>,
-        counterexample: &Counterexample,
-        tuning: &Tuning,
-    ) -> Result<Replay, ReplayMismatch> {
-        Box::new(self.configuration).replay_tuned(counterexample, tuning)
-    }
-}
-
-/// A [`Protocol`] whose liveness is decided, without its types.
-pub trait LivenessCheck {
-    /// See [`Protocol::name`].
-    fn title(&self) -> &str;
-    /// The bounds, as in [`LivenessReport::bounds`].
-    fn limits(&self) -> Vec<Bound>;
-    /// The properties that the configuration declares, also those for the other engine; none by default.
-    fn declared(&self) -> Declared {
-        Declared::default()
-    }
-    /// See [`check_liveness`].
-    ///
-    /// # Errors
-    ///
-    /// See [`CheckError`].
-    fn check_liveness(self: Box<Self>, options: Options) -> Result<LivenessReport, CheckError>;
-    /// See [`check_liveness_covered`]. The default ignores `tuning`, and reports no coverage.
-    ///
-    /// # Errors
-    ///
-    /// See [`CheckError`].
-    fn check_liveness_covered(
-        self: Box<Self>,
-        options: Options,
-        _tuning: &Tuning,
-    ) -> Result<Covered<LivenessReport>, CheckError> {
-        self.check_liveness(options).map(Covered::from)
-    }
-    /// The configuration for [`explore_all`]; see [`Explorable::for_liveness`].
-    fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
-        None
-    }
-    /// Looks for the violation of a liveness property along the steps of `counterexample` and around them.
-    ///
-    /// # Errors
-    ///
-    /// See [`ReplayMismatch`]. By default, no counterexample fits.
-    fn replay_liveness(
-        self: Box<Self>,
-        counterexample: &Counterexample,
-        _tuning: &Tuning,
-    ) -> Result<Replay, ReplayMismatch> {
-        Err(ReplayMismatch::Property(counterexample.violates.clone()))
-    }
-    /// See [`Protocol::set_bound`].
-    fn change_bound(&mut self, _name: &str, _limit: u64) -> bool {
-        false
-    }
-}
-
-impl<P: Protocol> LivenessCheck for P {
-    fn title(&self) -> &str {
-        Protocol::name(self)
-    }
-
-    fn limits(&self) -> Vec<Bound> {
-        Protocol::bounds(self).list(self.nodes().len())
-    }
-
-    fn check_liveness(self: Box<Self>, options: Options) -> Result<LivenessReport, CheckError> {
-        check_liveness(*self, options)
-    }
-
-    fn check_liveness_covered(
-        self: Box<Self>,
-        options: Options,
-        tuning: &Tuning,
-    ) -> Result<Covered<LivenessReport>, CheckError> {
-        check_liveness_covered(*self, options, tuning)
-    }
-
-    fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
-        Some(Explorable::for_liveness(*self))
+        self.about()
     }
 
     fn declared(&self) -> Declared {
         Declared::of(self)
     }
 
-    fn replay_liveness(
-        self: Box<Self>,
-        counterexample: &Counterexample,
-        tuning: &Tuning,
-    ) -> Result<Replay, ReplayMismatch> {
-        crate::liveness::replay(
-            AnyProtocol::undamaged(Arc::new(*self)),
-            counterexample,
-            tuning,
-        )
-    }
-
     fn change_bound(&mut self, name: &str, limit: u64) -> bool {
         self.set_bound(name, limit)
     }
-}
 
-/// Configurations of one protocol, for the engine that explores states.
-pub fn boxed<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn Configuration>> {
-    let boxed = |one| AnyConfiguration::new(one) as Box<dyn Configuration>;
-    configurations.into_iter().map(boxed).collect()
-}
-
-/// Configurations of one protocol, for the engine that decides liveness.
-///
-/// These build several times faster than configurations that are boxed directly, and search more slowly.
-pub fn liveness_checks<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn LivenessCheck>> {
-    let boxed = |one| AnyConfiguration::new(one) as Box<dyn LivenessCheck>;
-    configurations.into_iter().map(boxed).collect()
+    fn erased(self: Box<Self>) -> Arc<AnyProtocol> {
+        AnyProtocol::shared(Arc::new(*self))
+    }
 }

@@ -261,7 +261,7 @@ impl Explorable {
         Explorable::with_liveness(AnyProtocol::undamaged(Arc::new(protocol)))
     }
 
-    pub(crate) fn with_liveness(protocol: Arc<AnyProtocol>) -> Self {
+    fn with_liveness(protocol: Arc<AnyProtocol>) -> Self {
         let subject = Box::new(Nodes::for_liveness(&protocol));
         let heading = Heading {
             promises: protocol.liveness().titles(),
@@ -307,9 +307,7 @@ impl Explorable {
     #[doc(hidden)]
     #[must_use]
     pub fn tuned(mut self, tuning: &Tuning) -> Self {
-        for bound in &mut self.heading.bounds {
-            bound.limit = tuning.limit(&bound.name).unwrap_or(bound.limit);
-        }
+        self.heading.bounds = tuning.replace_limits(self.heading.bounds);
         self.subject.tune(tuning);
         self
     }

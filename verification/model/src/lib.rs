@@ -88,7 +88,7 @@
 //! | `search` | the safety search: numbered, in memory or on disk, or on the actor model; replay |
 //! | `liveness` | the search for fair cycles |
 //! | `explorer` | the web page |
-//! | `configuration` | lists of configurations, with all engines behind two traits |
+//! | `configuration` | configurations of any protocol in one list: [`SafetyCheck`] and [`LivenessCheck`] |
 //! | `plain` | the checker of stateright models that are not protocols |
 //! | `actors` | the conversion of an `ActorModel`, and stateright's explorer |
 //! | `run_model` | simulated runs as paths of a model |
@@ -118,8 +118,9 @@ mod watchdog;
 
 pub use configuration::known_bad_design::KnownBadDesign;
 #[doc(hidden)]
-pub use configuration::typed::Typed;
-pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};
+pub use configuration::liveness::LivenessSearch;
+pub use configuration::liveness::{LivenessCheck, liveness_checks};
+pub use configuration::{Configuration, Explained, SafetyCheck, boxed};
 pub use describe::deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
 pub use describe::linearizable::{EndedHistory, LinearizabilityError};
 #[doc(hidden)]

@@ -336,10 +336,6 @@ impl<M: SharedModel> LivenessCheck for ModelScenario<M> {
         }
     }
 
-    fn check_liveness(self: Box<Self>, options: Options) -> Result<LivenessReport, CheckError> {
-        liveness::check(*self, options, &Tuning::default())
-    }
-
     fn check_liveness_covered(
         self: Box<Self>,
         options: Options,
@@ -348,8 +344,8 @@ impl<M: SharedModel> LivenessCheck for ModelScenario<M> {
         liveness::check(*self, options, tuning).map(Covered::from)
     }
 
-    fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
-        Some(explore::for_liveness(*self))
+    fn liveness_explorable(self: Box<Self>) -> Explorable {
+        explore::for_liveness(*self)
     }
 
     fn replay_liveness(

@@ -8,7 +8,7 @@ use quorate_simulator::{
     Durations, Encoding, Goal, Plan, Random, RunReport, Subject, TimerOrder, run_measured,
 };
 use std::any::Any;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// A source of runs.
 pub(super) trait Source: Send + Sync {
@@ -34,7 +34,7 @@ pub(super) struct Reached {
 }
 
 pub(super) struct Drawn<F, M: Machine> {
-    make: Arc<F>,
+    make: F,
     encoding: OnceLock<Encoding<M>>,
     reached: Mutex<Reached>,
 }
@@ -42,7 +42,7 @@ pub(super) struct Drawn<F, M: Machine> {
 impl<F, M: Machine> Drawn<F, M> {
     pub(super) fn new(make: F) -> Self {
         Drawn {
-            make: Arc::new(make),
+            make,
             encoding: OnceLock::new(),
             reached: Mutex::default(),
         }

@@ -8,10 +8,15 @@ use quorate_known_bad_designs::{
     hasty_completion, naive_broadcast, naive_paxos, restored_copy, routing_by_service,
 };
 use quorate_machine::Machine;
-use quorate_model::{Configuration, KnownBadDesign, Options, Scenario, Verdict, check};
+use quorate_model::{
+    Configuration, KnownBadDesign, Options, SafetyCheck, Scenario, Verdict, check,
+};
 
-fn refuted(design: impl Configuration + 'static) -> Option<usize> {
-    let report = Box::new(design).check(Options::default()).unwrap();
+fn refuted(design: impl Configuration) -> Option<usize> {
+    let report = SafetyCheck::new(design)
+        .check(Options::default())
+        .unwrap()
+        .report;
     assert!(report.passed(), "{report:?}");
     let mut properties = report.properties.iter();
     properties.find(|p| p.verdict == Verdict::Refuted)?.length
@@ -82,7 +87,10 @@ fn a_design_that_survives_is_a_failure() {
         protocol: expiring_lock::scenario(true),
         breaks: expiring_lock::STORED_ONCE,
     };
-    let report = Box::new(mended).check(Options::default()).unwrap();
+    let report = SafetyCheck::new(mended)
+        .check(Options::default())
+        .unwrap()
+        .report;
     assert!(!report.passed());
     let property = report.property(expiring_lock::STORED_ONCE).unwrap();
     assert_eq!(property.verdict, Verdict::Survived);
@@ -90,9 +98,10 @@ fn a_design_that_survives_is_a_failure() {
 
 #[test]
 fn expiring_lock_is_refuted_by_two_writers() {
-    let report = Box::new(expiring_lock::design())
+    let report = SafetyCheck::new(expiring_lock::design())
         .check(Options::default())
-        .unwrap();
+        .unwrap()
+        .report;
     let trace = report
         .property(expiring_lock::STORED_ONCE)
         .unwrap()

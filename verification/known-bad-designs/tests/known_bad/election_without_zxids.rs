@@ -3,11 +3,14 @@
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 use quorate_known_bad_designs::election_without_zxids::{NOT_LOST, design, scenario};
-use quorate_model::{Configuration, Options, Verdict, check};
+use quorate_model::{Options, SafetyCheck, Verdict, check};
 
 #[test]
 fn a_leader_with_an_empty_history_discards_a_committed_transaction() {
-    let report = Box::new(design()).check(Options::default()).unwrap();
+    let report = SafetyCheck::new(design())
+        .check(Options::default())
+        .unwrap()
+        .report;
     let property = report.property(NOT_LOST).unwrap();
     assert_eq!(property.verdict, Verdict::Refuted);
     let text = property.trace.as_ref().unwrap().to_string();

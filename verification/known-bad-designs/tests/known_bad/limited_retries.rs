@@ -1,11 +1,14 @@
 //! The counterexample to limited retries is the one that its caption describes.
 
 use quorate_known_bad_designs::limited_retries::{NOT_LOST, design, scenario};
-use quorate_model::{Configuration, Options, Verdict, check};
+use quorate_model::{Options, SafetyCheck, Verdict, check};
 
 #[test]
 fn acknowledged_item_is_deleted_after_three_refusals() {
-    let report = Box::new(design()).check(Options::default()).unwrap();
+    let report = SafetyCheck::new(design())
+        .check(Options::default())
+        .unwrap()
+        .report;
     let property = report.property(NOT_LOST).unwrap();
     assert_eq!(
         (property.verdict, property.length),

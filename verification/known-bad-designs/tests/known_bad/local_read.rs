@@ -5,10 +5,13 @@
 use quorate_known_bad_designs::local_read::{
     Anomaly, NO_PHANTOM_READ, NO_STALE_READ, design, scenario,
 };
-use quorate_model::{Configuration, Options, check};
+use quorate_model::{Options, SafetyCheck, check};
 
 fn counterexample(anomaly: Anomaly, property: &str) -> String {
-    let report = Box::new(design(anomaly)).check(Options::default()).unwrap();
+    let report = SafetyCheck::new(design(anomaly))
+        .check(Options::default())
+        .unwrap()
+        .report;
     assert!(report.passed(), "{report:?}");
     let trace = report.property(property).unwrap().trace.as_ref();
     trace.unwrap().to_string()

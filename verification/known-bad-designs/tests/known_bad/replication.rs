@@ -5,11 +5,16 @@
 use quorate_known_bad_designs::biased_merge::{self, Rule};
 use quorate_known_bad_designs::restamped_version;
 use quorate_machine::Machine;
-use quorate_model::{Configuration, Options, Scenario, Verdict, check, check_liveness};
+use quorate_model::{
+    Configuration, Options, SafetyCheck, Scenario, Verdict, check, check_liveness,
+};
 
 /// Returns the number of steps and the reason of the counterexample.
-fn refuted(design: impl Configuration + 'static) -> (usize, String) {
-    let report = Box::new(design).check(Options::default()).unwrap();
+fn refuted(design: impl Configuration) -> (usize, String) {
+    let report = SafetyCheck::new(design)
+        .check(Options::default())
+        .unwrap()
+        .report;
     assert!(report.passed(), "{report:?}");
     let mut properties = report.properties.iter();
     let refuted = properties.find(|p| p.verdict == Verdict::Refuted).unwrap();

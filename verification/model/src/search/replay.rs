@@ -179,19 +179,8 @@ pub fn replay<P: Protocol>(
     protocol: P,
     counterexample: &Counterexample,
 ) -> Result<Replay, ReplayMismatch> {
-    replay_any(
-        AnyProtocol::shared(Arc::new(protocol)),
-        counterexample,
-        &Tuning::default(),
-    )
-}
-
-pub(crate) fn replay_any(
-    protocol: Arc<AnyProtocol>,
-    counterexample: &Counterexample,
-    tuning: &Tuning,
-) -> Result<Replay, ReplayMismatch> {
-    replay_except(protocol, counterexample, tuning, None)
+    let protocol = AnyProtocol::shared(Arc::new(protocol));
+    replay_except(protocol, counterexample, &Tuning::default(), None)
 }
 
 /// A replay that ignores the property `broken`, which is violated by design, unless the counterexample is about it.

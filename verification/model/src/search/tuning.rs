@@ -1,7 +1,7 @@
 //! Changes to a search that need no new build.
 
 use crate::search::actors::ActorNetwork;
-use crate::{Bounds, Checkpoint};
+use crate::{Bound, Bounds, Checkpoint};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -33,6 +33,15 @@ impl Tuning {
     pub fn limit(&self, name: &str) -> Option<u64> {
         let replaced = self.bounds.iter().rfind(|(other, _)| other == name);
         replaced.map(|(_, limit)| *limit)
+    }
+
+    /// Returns `bounds` with the limits that this tuning replaces.
+    #[doc(hidden)]
+    pub fn replace_limits(&self, mut bounds: Vec<Bound>) -> Vec<Bound> {
+        for bound in &mut bounds {
+            bound.limit = self.limit(&bound.name).unwrap_or(bound.limit);
+        }
+        bounds
     }
 
     /// Makes the search visit every state, even if the protocol declares a [`Symmetry`](crate::Symmetry).

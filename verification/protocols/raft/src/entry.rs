@@ -3,7 +3,7 @@
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
-use quorate_model::{LivenessCheck, Typed, boxed};
+use quorate_model::{LivenessCheck, LivenessSearch, boxed};
 use quorate_simulator::{Simulated, run_encoded};
 
 /// The entry through which the checking tools find Raft's configurations and simulations.
@@ -12,10 +12,12 @@ pub static ENTRY: Entry = Entry {
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "a command and two leaders",
     configurations: |scope| boxed(crate::scope(scope)),
-    // Raft has the largest searches. Wrapping a model in `Typed` compiles a faster liveness search, specialised for Raft.
+    // Raft has the largest searches, so it gets the faster form, which takes longer to build.
     liveness: |scope| {
-        let models = liveness::scope(scope).into_iter();
-        Vec::from_iter(models.map(|model| Box::new(Typed(model)) as Box<dyn LivenessCheck>))
+        let models = liveness::scope(scope)
+            .into_iter()
+            .map(LivenessSearch::typed);
+        Vec::from_iter(models.map(|model| Box::new(model) as Box<dyn LivenessCheck>))
     },
     simulations: &[
         Simulated {

@@ -49,7 +49,7 @@ fn searches_by_default(protocol: &str, wanted: &[(&str, u64)]) -> bool {
     let entries = PROTOCOLS.iter().filter(|entry| entry.name == protocol);
     let mut configurations = entries.flat_map(|entry| (entry.configurations)(Scope::Quick));
     configurations.any(|configuration| {
-        let bounds = configuration.limits();
+        let bounds = configuration.into_check().limits();
         wanted.iter().all(|(name, least)| {
             let mut bounds = bounds.iter();
             bounds.any(|bound| bound.name == *name && bound.limit >= *least)
@@ -82,6 +82,7 @@ fn linearizability_is_declared_only_where_clients_make_requests() {
     let logs = ["raft", "multi-paxos", "zab"];
     for entry in PROTOCOLS.iter().filter(|entry| logs.contains(&entry.name)) {
         for configuration in (entry.configurations)(Scope::Ci) {
+            let configuration = configuration.into_check();
             let mut bounds = configuration.limits().into_iter();
             let has_requests = bounds.any(|bound| bound.name == "operations" && bound.limit > 0);
             let mut declared = configuration.declared().safety.into_iter();

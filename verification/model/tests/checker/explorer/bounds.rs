@@ -3,7 +3,7 @@
 use super::{after, ask, body, search, serve};
 use crate::toys::{N1, Of, Register, Toy};
 use quorate_model::actors::{ActorNetwork, explore_in_stateright};
-use quorate_model::{Configuration, Counterexample, Explorable, Property, ReplayMismatch, Tuning};
+use quorate_model::{Counterexample, Explorable, Property, ReplayMismatch, SafetyCheck, Tuning};
 use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread;
@@ -66,13 +66,14 @@ fn replay_has_the_bounds_of_a_tuning() {
     let steps = REQUESTS.join("\n");
     let file = format!("configuration: toy\nviolates: no crash\n{steps}\nn2 crashes");
     let file: Counterexample = file.parse().unwrap();
-    let toy = || Box::new(registers().properties(properties));
+    let toy = || SafetyCheck::new(registers().properties(properties));
     assert!(matches!(
         toy().replay(&file),
         Err(ReplayMismatch::Bounds { number: 3, .. })
     ));
-    let replay = toy().replay_tuned(&file, &tuning("unsynced batches a node", 3));
-    assert!(!replay.unwrap().passed());
+    let mut tuned = toy();
+    tuned.tuning = tuning("unsynced batches a node", 3);
+    assert!(!tuned.replay(&file).unwrap().passed());
 }
 
 #[test]

@@ -151,7 +151,7 @@ fn lasso_returns_to_the_state_that_its_verdict_names() {
     let address = serve(|| {
         let scenario =
             counter(&[0, 10], u8::MAX).always_eventually("7", |_, count| count.value == 7);
-        Vec::from_iter(Box::new(scenario).liveness_explorable())
+        vec![Box::new(scenario).liveness_explorable()]
     });
     let searched = body(&search(address, "counter"));
     let steps = texts(&searched["found"][0]);

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
-use quorate_model::{LivenessCheck, LivenessReport, Options, Scope, Typed, Verdict, What};
+use quorate_model::{LivenessCheck, LivenessReport, LivenessSearch, Options, Scope, Verdict, What};
 use quorate_verify_raft::liveness::{self as raft, ELECTED};
 
 /// Checks the configuration with this name in the scope `quick`.
@@ -10,7 +10,7 @@ fn checked(name: &str) -> LivenessReport {
     let mut models = raft::scope(Scope::Quick).into_iter();
     let model = models.find(|model| quorate_model::Protocol::name(model) == name);
     let model = model.expect("there is such a configuration");
-    let report = Box::new(Typed(model)).check_liveness(Options::default());
+    let report = Box::new(LivenessSearch::typed(model)).check_liveness(Options::default());
     report.expect("Raft can be checked")
 }
 

@@ -17,7 +17,7 @@ use quorate_check::{
 };
 use quorate_model::actors::ActorNetwork;
 use quorate_model::{Bound, Bounds, NO_SYMMETRY, Options, Scope, Search, Stop, Verdict};
-use quorate_model::{Typed, boxed, check, check_liveness, liveness_checks};
+use quorate_model::{LivenessSearch, boxed, check, check_liveness, liveness_checks};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -233,7 +233,7 @@ fn erased_engines_agree_with_typed_engines() {
         let erased = run(ERASED.checks(Scope::Quick, |_| true));
         case.compare(&erased, Effort::Full);
         let typed = toy::checks().safety(case.model());
-        let typed = run(typed.liveness(Typed(case.model())));
+        let typed = run(typed.liveness(LivenessSearch::typed(case.model())));
         case.compare(&typed, Effort::Full);
         assert_eq!(erased.len(), typed.len());
         for (erased, typed) in erased.iter().zip(&typed) {
