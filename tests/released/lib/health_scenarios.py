@@ -196,4 +196,53 @@ def overdue(processes: Processes, directory: Path) -> dict[str, str]:
     return names
 
 
-ALL = (repaired, beyond_repair, tenant, collectors_degraded, starts, rehearsal, overdue)
+# The second step is postponed by less than the hour after which a saga is stuck.
+WAITING = r"""
+printf '[[step]]\ndo = "%s"\nundo = "%s"\n' $PARTICIPANT/{do,undo,soon,undo} >order
+quorate saga run waiting order --ttl 3 >said 2>&1 &
+until quorate saga --json list | grep '"until"'; do kill -0 $!; sleep 0.2; done
+kill $!
+"""
+
+
+def waiting(processes: Processes, directory: Path) -> dict[str, str]:
+    """A saga that waits to retry a step, and whose client has ended."""
+    running = started(processes, directory, 2145)
+    names = {"PARTICIPANT": "http://127.0.0.1:21458"}
+    running.variables |= names
+    with Participant(names["PARTICIPANT"], directory / "requests"):
+        do(running, WAITING)
+    running.stop()
+    return names
+
+
+def second_cluster(processes: Processes, directory: Path) -> dict[str, str]:
+    """Member 1 has founded a cluster of one without its volume, and has stopped after a call from its earlier cluster."""
+    running = started(processes, directory, 2145)
+    do(running, "quorate kv put earlier yes; " + EVERYWHERE.format(key="earlier"))
+    running.stop()
+    do(running, r"mv data/1 data/volume; cp n1.toml data/earlier.toml; sed -i '/^\[members.2]/,$d' n1.toml")
+    running.start(1)
+    do(running, "quorate kv put second yes --timeout 120 --endpoints $CLIENT1")
+    caller = launch(running, 2)
+    wait_for("the founder notes the call", (directory / "data/1/second-cluster").exists)
+    running.stop()
+    processes.kill(caller)
+    do(running, "mv data/earlier.toml n1.toml")
+    return {}
+
+
+def moved(processes: Processes, directory: Path) -> dict[str, str]:
+    """Three members that were recovered at new addresses."""
+    running = started(processes, directory, 2145)
+    do(running, "quorate kv put before yes; " + EVERYWHERE.format(key="before"))
+    running.stop()
+    do(running, "touch data/{1,2,3}/accept-older-copy; sed -i 's/:2145/:2147/' n?.toml")
+    recovered = Cluster(processes, directory, keep_ports=True)
+    recovered.start()
+    do(recovered, "quorate kv put after yes --timeout 120; " + EVERYWHERE.format(key="after"))
+    recovered.stop()
+    return {}
+
+
+ALL = (repaired, beyond_repair, tenant, collectors_degraded, starts, rehearsal, overdue, waiting, second_cluster, moved)
