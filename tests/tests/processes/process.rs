@@ -127,7 +127,7 @@ async fn files_in_utf_16_are_read_and_code_pages_are_named() {
         fs::write(dir.join("file"), b"\n# gr\xf6\xdfer\n").unwrap();
         let (_, output) = run(&dir, line);
         assert!(
-            output.contains("line 2 is not in UTF-8"),
+            output.contains("line 2 is not valid text: save as UTF-8"),
             "{line}: {output}"
         );
     }
@@ -175,7 +175,7 @@ async fn configuration_queries_and_commands_accept_the_same_durations() {
         ("1h30m", true),
         ("1d", true),
         ("5min", true),
-        (".5s", true),
+        ("0.5s", true),
         ("1x", false),
     ] {
         fs::write(

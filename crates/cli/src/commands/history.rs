@@ -1,5 +1,6 @@
 //! `quorate history check`: checks recorded histories of any store against consistency levels.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -281,17 +282,17 @@ impl CheckArgs {
 }
 
 fn read(file: &Path, options: &ReadOptions) -> Result<Vec<Parsed>, Failure> {
-    let text = match file == Path::new("-") {
-        true => io::read_to_string(io::stdin()),
-        false => fs::read_to_string(file),
+    let mut bytes = Vec::new();
+    let read = match file == Path::new("-") {
+        true => io::stdin().read_to_end(&mut bytes),
+        false => fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes)),
     };
-    let text = text.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => unusable(
-            file,
-            "the file is not UTF-8 text; compressed and binary histories are not supported",
-        ),
-        _ => Failure::local(format!("reading {}", file.display()))(error),
+    read.map_err(Failure::local(format!("reading {}", file.display())))?;
+    let text = quorate_process::text::decode(&bytes).map_err(|error| {
+        let advice = "compressed and binary histories are not supported";
+        unusable(file, format!("{error}; {advice}"))
     })?;
+    drop(bytes);
     Parsed::readings(&text, options).map_err(|error| {
         match (options.format, Format::detect(&text)) {
             (None, Some(format)) => unusable(

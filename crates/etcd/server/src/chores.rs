@@ -6,6 +6,7 @@ use crate::errors::Reply;
 use crate::ids::member_id;
 use crate::server::Server;
 use futures_util::future::join_all;
+use quorate::protocol::storage::Shortage;
 use quorate::replica::MembersChange;
 use quorate::stored::StoredReplica;
 use quorate_etcd_core::Revision;
@@ -24,9 +25,6 @@ const EXPIRIES_MAX: usize = 64;
 
 /// The growth of the files that is always tolerated.
 const WASTE_BYTES: f64 = (128 << 20) as f64;
-
-/// The least growth of the files for which a full disk is defragmented.
-const WASTE_BYTES_IF_FULL: u64 = 1 << 20;
 
 /// The space below which the disk counts as full for that purpose, apart from the room for a copy of the store.
 const SPARE_BYTES: u64 = 128 << 20;
@@ -97,7 +95,7 @@ fn is_crowded(server: &Server) -> bool {
     let waste = server.database_bytes().saturating_sub(summary.size_bytes);
     let needed = server.copy_bytes().unwrap_or(0) + SPARE_BYTES;
     let headroom = server.free_bytes().saturating_sub(needed);
-    summary.swept >= summary.compacted && waste > headroom.max(WASTE_BYTES_IF_FULL)
+    summary.swept >= summary.compacted && waste > headroom.max(Shortage::HELD_BACK_BYTES)
 }
 
 async fn expire_leases(server: &Server, replica: &StoredReplica<Disk>) {

@@ -214,10 +214,6 @@ fn build_next<T>(
     filled
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 impl Store for Disk {
     type Command = Proto<Command>;
     type Response = Proto<Outcome>;
@@ -241,7 +237,7 @@ impl Store for Disk {
         let notes = batch.run(|index, Proto(command)| {
             // Changes of the accounts have secrets.
             if !matches!(command.kind, Some(Kind::Accounts(_))) {
-                tracing::trace!(target: "commands", "{} {}", index.0, hex(&command.encode_to_vec()));
+                tracing::trace!(target: "commands", "{} {}", index.0, hex::encode(command.encode_to_vec()));
             }
             let unknown = "unknown command; a newer version may have sent it";
             let kind = command.kind.ok_or(unknown)?;

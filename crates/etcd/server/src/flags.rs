@@ -7,6 +7,7 @@ mod yaml;
 
 use crate::Fatal;
 use crate::disk::Disk;
+use quorate_process::text;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::path::PathBuf;
@@ -198,8 +199,8 @@ impl Flags {
             return Ok(());
         };
         let unusable = |why: Fatal| format!("cannot use {path}: {why}");
-        let read = || yaml::decode(std::fs::read(&path)?);
-        let text = read().map_err(unusable)?;
+        let bytes = std::fs::read(&path).map_err(|error| unusable(error.into()))?;
+        let text = text::decode(&bytes).map_err(|error| unusable(error.into()))?;
         let settings = file::parse(&text).map_err(unusable)?;
         for name in std::mem::take(&mut self.values).into_keys() {
             (self.warnings).push(format!(
@@ -216,14 +217,14 @@ impl Flags {
                     .push(format!("unknown setting {name} in {path}")),
             }
         }
-        Ok(self.check_directory_of(&text).map_err(unusable)?)
+        let checked = self.check_directory_of(&text, text::has_mark(&bytes));
+        Ok(checked.map_err(unusable)?)
     }
 
     /// Releases up to 0.5 ignored a key after a byte order mark or in upper case, and so may have used a default directory.
-    fn check_directory_of(&self, text: &str) -> Result<(), Fatal> {
+    fn check_directory_of(&self, text: &str, has_mark: bool) -> Result<(), Fatal> {
         let is_respelled = |key: &&str| self.values.contains_key(*key) && !text.contains(key);
-        let was_misread =
-            text.starts_with(yaml::BYTE_ORDER_MARK) || file::OF_DIRECTORY.iter().any(is_respelled);
+        let was_misread = has_mark || file::OF_DIRECTORY.iter().any(is_respelled);
         let defaults = [self.get("name"), "default"].map(default_directory);
         match defaults.iter().find(|it| Disk::exists(it)) {
             Some(earlier) if was_misread && !Disk::exists(&self.data_directory()) => Err(format!(

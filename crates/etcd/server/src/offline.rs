@@ -1,6 +1,6 @@
 //! The commands that convert between a snapshot and the data directory of a member that does not run.
 
-use crate::disk::{Disk, hex};
+use crate::disk::Disk;
 use crate::flags::Flags;
 use crate::identity::Identity;
 use crate::ids::GROUP;
@@ -32,7 +32,7 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
 
     identity::check_not_of_etcd(dir)?;
     let _lock = identity::lock_directory(dir)?;
-    let origin = format!("{}-bumped-by-{bump}", hex(&digest[..8]));
+    let origin = format!("{}-bumped-by-{bump}", hex::encode(&digest[..8]));
     let imported = Disk::create(dir, &origin, |table| Ok(snapshot::read(file, table, bump)?));
     let Imported {
         summary,

@@ -1,6 +1,6 @@
 //! `--force-new-cluster`: a surviving member becomes a cluster of its own, with the data of its store and its log.
 
-use crate::disk::{Disk, hex};
+use crate::disk::Disk;
 use crate::ids::GROUP;
 use crate::server::Server;
 use crate::{Fatal, identity};
@@ -56,7 +56,7 @@ pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
     Disk::refound(
         dir,
         &image,
-        &format!("forced-{}", hex(&rand::random::<[u8; 8]>())),
+        &format!("forced-{}", hex::encode(rand::random::<[u8; 8]>())),
     )?;
     fs::rename(&image, &discarded)?;
     File::open(dir)?.sync_all()?;

@@ -160,11 +160,8 @@ impl FileClient {
 }
 
 fn parse_hash(text: &str) -> Result<TokenHash, &'static str> {
-    let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-    let digits = digits.filter(|digits| digits.len() == 64);
-    let digits =
-        digits.ok_or("token_sha256 takes the SHA-256 of a token, as 64 hexadecimal digits")?;
-    let parsed = std::array::from_fn(|at| (digits[2 * at] * 16 + digits[2 * at + 1]) as u8);
+    let parsed: TokenHash = hex::FromHex::from_hex(text)
+        .map_err(|_| "token_sha256 takes the SHA-256 of a token, as 64 hexadecimal digits")?;
     match parsed == hash(b"") {
         true => Err("token_sha256 has the hash of an empty token"),
         false => Ok(parsed),

@@ -64,10 +64,12 @@
 use crate::edge::DrivenMachine;
 use crate::recorded;
 use bytes::{Bytes, BytesMut};
+use fnv::FnvHasher;
 use quorate_machine::{Effects, Event, GroupId, NodeId};
 use quorate_transport::{Malformed, Wire};
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
+use std::hash::Hasher;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -144,7 +146,7 @@ impl Default for Fingerprint {
     fn default() -> Self {
         Fingerprint {
             records: 0,
-            hash: fnv::START,
+            hash: FnvHasher::default().finish(),
         }
     }
 }
@@ -153,24 +155,15 @@ impl Fingerprint {
     /// Adds the encoding of one more record.
     pub fn add(&mut self, record: &[u8]) {
         self.records += 1;
-        let length = (record.len() as u64).to_le_bytes();
-        self.hash = fnv::add(fnv::add(self.hash, &length), record);
+        // Unlike the standard library's hasher, FNV-1a is the same in every version of the program.
+        let mut hasher = FnvHasher::with_key(self.hash);
+        hasher.write(&(record.len() as u64).to_le_bytes());
+        hasher.write(record);
+        self.hash = hasher.finish();
     }
 
     pub(crate) fn text(&self) -> String {
         format!("{:016x}", self.hash)
-    }
-}
-
-/// FNV-1a: the same in every version of the program, unlike the standard library's hasher.
-pub(crate) mod fnv {
-    /// The hash of no bytes.
-    pub(crate) const START: u64 = 0xcbf2_9ce4_8422_2325;
-
-    /// The hash of what `hash` is the hash of, and `bytes`.
-    pub(crate) fn add(hash: u64, bytes: &[u8]) -> u64 {
-        let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        bytes.iter().fold(hash, add)
     }
 }
 
@@ -289,7 +282,7 @@ impl Recorder {
     fn hex(&mut self, value: &impl Wire) -> String {
         self.block.clear();
         value.encode(&mut self.block);
-        to_hex(&self.block)
+        hex::encode(&self.block)
     }
 }
 
@@ -361,45 +354,15 @@ fn next_file(folder: &Path, node: NodeId, group: GroupId) -> io::Result<(File, u
     }
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    push_hex(&mut text, bytes);
-    text
-}
-
-pub(crate) fn push_hex(text: &mut String, bytes: &[u8]) {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    text.reserve(2 * bytes.len());
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    text.extend(digits.map(|digit| char::from(DIGITS[usize::from(digit)])));
-}
-
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let pair = |pair: &[u8]| match pair {
-        [high, low] => u8::try_from(digit(high)? << 4 | digit(low)?).ok(),
-        _ => None,
-    };
-    text.as_bytes().chunks(2).map(pair).collect()
-}
-
 /// The value whose encoding is `hex`.
 pub(crate) fn decode<T: Wire>(hex: &str) -> Result<T, Malformed> {
-    let bytes = from_hex(hex).ok_or_else(|| Malformed::new("not hexadecimal"))?;
+    let bytes = hex::decode(hex).map_err(|_| Malformed::new("not hexadecimal"))?;
     T::decode(Bytes::from(bytes))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
-
-    #[test]
-    fn what_is_not_hexadecimal_is_refused() {
-        for text in ["0", "0g", "é0", "+1"] {
-            assert_eq!(from_hex(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn a_fingerprint_tells_where_records_end() {
@@ -438,12 +401,5 @@ mod tests {
         assert_eq!(event_log_other_format(&files[0]).expect("a file"), None);
         std::fs::write(&files[0], "{\"durable\":1}\n").expect("a file");
         assert_eq!(event_log_node(&files[0]).expect("a file"), None);
-    }
-
-    proptest! {
-        #[test]
-        fn hexadecimal_comes_back(bytes: Vec<u8>) {
-            prop_assert_eq!(from_hex(&to_hex(&bytes)), Some(bytes));
-        }
     }
 }

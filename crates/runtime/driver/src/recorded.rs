@@ -1,8 +1,9 @@
 //! The encoding of effects in event logs from format 2 on; see [`event_log`](crate::event_log).
 
 use crate::edge::DrivenMachine;
-use crate::event_log::{decode, fnv, from_hex, push_hex};
+use crate::event_log::decode;
 use bytes::BytesMut;
+use fnv::FnvHasher;
 use quorate_machine::{Effects, NodeId, Promise, Ticks, TimerEffect};
 use quorate_transport::{Malformed, Wire};
 use std::fmt::{self, Write};
@@ -63,7 +64,7 @@ impl Text<'_> {
         self.text.push(' ');
         self.block.clear();
         value.encode(self.block);
-        push_hex(&mut self.text, self.block);
+        self.text.push_str(&hex::encode(&self.block));
     }
 
     fn begin(&mut self, what: fmt::Arguments<'_>) {
@@ -78,7 +79,7 @@ impl Text<'_> {
 /// The encodings of the records in a text that has been [read](Recorded::read).
 pub(crate) fn records(text: &str) -> impl Iterator<Item = Vec<u8>> + '_ {
     let effects = text.split(SEPARATOR);
-    effects.filter_map(|effect| from_hex(effect.strip_prefix("persist ")?))
+    effects.filter_map(|effect| hex::decode(effect.strip_prefix("persist ")?).ok())
 }
 
 /// Effects that were read from a text, as values of today's types.
@@ -229,19 +230,7 @@ pub(crate) fn sample() -> String {
 
 /// A hash of the value, without names: variants count by their position.
 fn digest(value: &impl Hash) -> u64 {
-    let mut digest = Digest(fnv::START);
+    let mut digest = FnvHasher::default();
     value.hash(&mut digest);
     digest.finish()
-}
-
-struct Digest(u64);
-
-impl Hasher for Digest {
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = fnv::add(self.0, bytes);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
 }

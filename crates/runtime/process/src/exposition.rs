@@ -21,16 +21,13 @@ use crate::metrics::STARTED;
 pub enum Format {
     /// Prometheus's text format 0.0.4.
     Prometheus,
-    /// Format 0.0.4 in which a counter is also declared without `_total`, as the collectors of releases 0.1 and 0.2
-    /// declared it. Parsers ignore a declaration without samples.
-    PrometheusWithEarlierNames,
     /// OpenMetrics 1.0.
     OpenMetrics,
 }
 
 /// The process that the endpoints report on.
 pub trait Monitored: Send + Sync + 'static {
-    /// The format for a request without an `Accept` header, which is the one that released programs expect.
+    /// The format for a request without an `Accept` header.
     const DEFAULT_FORMAT: Format;
 
     /// All metrics, without an end marker. Each may be declared as in either format.
@@ -86,7 +83,7 @@ impl Format {
     fn content_type(self) -> &'static str {
         match self {
             Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
-            _ => "text/plain; version=0.0.4; charset=utf-8",
+            Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
         }
     }
 
@@ -128,10 +125,6 @@ impl Format {
             (Format::OpenMetrics, ..) => line("", value),
             (_, "UNIT", _) => {}
             (_, "TYPE", "info") => line(suffix, "gauge"),
-            (Format::PrometheusWithEarlierNames, "HELP", "counter") if family == name => {
-                out.extend(["# TYPE ", family, " counter\n"]);
-                out.extend(["# HELP ", family, suffix, " ", value, "\n"]);
-            }
             _ => line(suffix, value),
         }
     }
@@ -169,11 +162,6 @@ b_bytes_total 2
 build_info{version=\"1\"} 1
 ";
         assert_eq!(Format::Prometheus.render(MIXED), expected);
-        let with_earlier = expected.replace("# HELP b_", "# TYPE b_bytes counter\n# HELP b_");
-        assert_eq!(
-            Format::PrometheusWithEarlierNames.render(MIXED),
-            with_earlier
-        );
     }
 
     #[test]

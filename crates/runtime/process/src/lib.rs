@@ -6,7 +6,7 @@
 //! | modules | contents |
 //! |---|---|
 //! | `memory`, `disk`, `descriptors` | the limits on these resources, and the atomic replacement of files |
-//! | `task`, `log` | named tasks, and the queue for standard error |
+//! | `task`, `backoff`, `log` | named tasks, pauses between attempts, and the queue for standard error |
 //! | `listen`, `signals`, `systemd` | listening ports, signals, and notifications to systemd |
 //! | `metrics`, `exposition` | the endpoint `/metrics` |
 //! | `text`, `duration` | reading files that people edit, and durations |
@@ -21,6 +21,8 @@ compile_error!(
     "Quorate's runtime needs Unix. On Windows, use WSL 2, or only the checker (`quorate-lite`)."
 );
 
+#[cfg(feature = "task")]
+pub mod backoff;
 #[cfg(feature = "clock")]
 #[doc(hidden)]
 pub mod clock;

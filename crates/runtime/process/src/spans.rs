@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tracing::{Level, Span};
 
 #[doc(hidden)]
-pub use calls::{KnownMethod, grpc_status_name, server_address};
+pub use calls::{GRPC_STATUS_NAMES, KnownMethod, grpc_status_name, server_address};
 #[doc(hidden)]
 pub use fallible::{CANCELLED, Fallible};
 #[doc(hidden)]

@@ -59,6 +59,12 @@ pub struct Shortage {
     pub needed_bytes: u64,
 }
 
+impl Shortage {
+    /// During a shortage, a checkpoint or a rewrite is due as soon as it would free so much.
+    #[doc(hidden)]
+    pub const HELD_BACK_BYTES: u64 = 1 << 20;
+}
+
 /// The free space of the file system under a log.
 #[derive(Debug)]
 pub(crate) struct Space {

@@ -90,7 +90,7 @@ mod tests;
 
 pub use accept::{Accepted, Incoming};
 pub use codec::SmallCodec;
-pub use config::{Backoff, Limits, PeerConfig, PeerTls};
+pub use config::{Limits, PeerConfig, PeerTls};
 pub use founding::{FoundingError, Missing};
 pub use gather::Gathering;
 pub use identity::{Address, Identity, Incarnation, Joiner, Origin, Roster, RosterEntry, Stage};
@@ -99,6 +99,7 @@ pub use members::{Keep, Membership, MembershipStatus, ReadmitError};
 pub use net::{channel_to_peer, incoming, incoming_peers, serve, server, server_for_clients};
 #[doc(hidden)]
 pub use observe::{ObserveError, ObserverClient, ObserverFuture, ObserverService};
+pub use quorate_process::backoff::Backoff;
 pub use quorate_tls as tls;
 pub use quorate_wire::{
     Bytes, BytesMut, Malformed, Wire, decode_serde, encode_serde, wire_by_serde,

@@ -37,7 +37,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use quorate::node::DiskFull;
 use quorate::protocol::storage::lsm::{self, keyspace_options};
-use quorate::protocol::storage::{AppendError, HintFile, ReadError, RecordLog};
+use quorate::protocol::storage::{AppendError, HintFile, ReadError, RecordLog, Shortage};
 use quorate::spans::{CANCELLED, TIMED_OUT, wait_span};
 use quorate::{GroupId, Malformed, Node, NodeId};
 use quorate_commit::{Decision, TxnId};
@@ -59,8 +59,6 @@ const BATCH_BYTES: usize = 4 << 20;
 const CHECKPOINT_BYTES: usize = 4 << 20;
 /// Or when so much of the node's log has to stay because of the store's records: one file.
 const HELD_BACK_BYTES_MAX: u64 = 64 << 20;
-/// Replaces `HELD_BACK_BYTES_MAX` while the disk is short of space, if the checkpoint fits.
-const HELD_BACK_BYTES_MAX_IF_SHORT: u64 = 1 << 20;
 /// How often the store looks for that.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How long a record waits for another one to share a sync with.
@@ -599,8 +597,8 @@ impl EmbeddedStore {
         self.look_at = now + LOOK_EVERY;
         let needed_bytes = self.checkpoint_bytes();
         let bytes_max = match self.shortage() {
-            Some(shortage) if shortage.free_bytes > needed_bytes + HELD_BACK_BYTES_MAX_IF_SHORT => {
-                HELD_BACK_BYTES_MAX_IF_SHORT
+            Some(shortage) if shortage.free_bytes > needed_bytes + Shortage::HELD_BACK_BYTES => {
+                Shortage::HELD_BACK_BYTES
             }
             _ => HELD_BACK_BYTES_MAX,
         };

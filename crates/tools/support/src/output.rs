@@ -41,10 +41,7 @@ pub fn text(bytes: &[u8]) -> String {
 pub fn insert(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), text.into()),
-        Err(_) => {
-            let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
-            object.insert(format!("{name}_hex"), digits.collect::<String>().into())
-        }
+        Err(_) => object.insert(format!("{name}_hex"), hex::encode(bytes).into()),
     };
 }
 

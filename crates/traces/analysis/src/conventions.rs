@@ -13,6 +13,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
+use quorate_process::spans::GRPC_STATUS_NAMES;
 use quorate_trace::wire::{Span, Value};
 
 use crate::report::quoted;
@@ -234,34 +235,13 @@ impl<'a> Known<'a> {
     }
 }
 
-/// The names of gRPC's status codes, in the order of their numbers.
-const GRPC_CODES: [&str; 17] = [
-    "OK",
-    "CANCELLED",
-    "UNKNOWN",
-    "INVALID_ARGUMENT",
-    "DEADLINE_EXCEEDED",
-    "NOT_FOUND",
-    "ALREADY_EXISTS",
-    "PERMISSION_DENIED",
-    "RESOURCE_EXHAUSTED",
-    "FAILED_PRECONDITION",
-    "ABORTED",
-    "OUT_OF_RANGE",
-    "UNIMPLEMENTED",
-    "INTERNAL",
-    "UNAVAILABLE",
-    "DATA_LOSS",
-    "UNAUTHENTICATED",
-];
-
 /// The number of a code's name. Connect has the same names in lower case, but spells one differently.
 pub(crate) fn grpc_code(name: &str) -> Option<usize> {
     let name = match name.eq_ignore_ascii_case("canceled") {
         true => "CANCELLED",
         false => name,
     };
-    (GRPC_CODES.iter()).position(|known| known.eq_ignore_ascii_case(name))
+    (GRPC_STATUS_NAMES.iter()).position(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// The result of a remote procedure call.
@@ -294,7 +274,7 @@ impl RpcStatus<'_> {
 impl fmt::Display for RpcStatus<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RpcStatus::Grpc(code) => match GRPC_CODES.get(*code) {
+            RpcStatus::Grpc(code) => match GRPC_STATUS_NAMES.get(*code) {
                 Some(name) => write!(f, "gRPC status {name}"),
                 None => write!(f, "gRPC status {code}"),
             },

@@ -139,7 +139,7 @@ impl Expression {
     }
 }
 
-/// A duration: a number with `ns`, `us`, `ms`, `s`, `m` or `h`.
+/// A duration such as `250ms` or `1h30m`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Duration {
@@ -156,13 +156,12 @@ impl Duration {
     }
 }
 
-const UNITS: [(&str, u64); 7] = [
+const UNITS: [(&str, u64); 6] = [
     ("h", 3_600_000_000_000),
     ("m", 60_000_000_000),
     ("s", 1_000_000_000),
     ("ms", 1_000_000),
     ("us", 1_000),
-    ("µs", 1_000),
     ("ns", 1),
 ];
 
@@ -170,21 +169,9 @@ impl TryFrom<String> for Duration {
     type Error = InvalidPattern;
 
     fn try_from(text: String) -> Result<Self, InvalidPattern> {
-        let invalid = || InvalidPattern::Duration(text.clone());
-        let unit = text
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(invalid)?;
-        let (number, unit) = text.split_at(unit);
-        let number: f64 = number.parse().map_err(|_| invalid())?;
-        let found = UNITS.iter().find(|(name, _)| *name == unit.trim());
-        let (_, size) = found.ok_or_else(invalid)?;
-        let nanos = (number * *size as f64).round();
-        if nanos >= u64::MAX as f64 {
-            return Err(invalid());
-        }
-        Ok(Duration {
-            nanos: nanos as u64,
-        })
+        let nanos = quorate_process::duration::parse_nanos(&text);
+        let nanos = nanos.map_err(|_| InvalidPattern::Duration(text))?;
+        Ok(Duration { nanos })
     }
 }
 
@@ -284,6 +271,7 @@ mod tests {
             ("*cart*", "GET /cart/7", true),
             ("GET /?", "GET /ä", true),
             ("GET /?", "GET /ab", false),
+            ("*??a*", "€abb", false),
             ("*a*b*c", "xaxxbabc", true),
             ("*a*b*c", "xaxxbabcd", false),
             ("", "", true),
@@ -306,6 +294,7 @@ mod tests {
         assert_eq!(parse("250ms").unwrap().nanos, 250_000_000);
         assert_eq!(parse("1.5s").unwrap().to_string(), "1500ms");
         assert_eq!(parse("2 m").unwrap().to_string(), "2m");
+        assert_eq!(parse("1h30m").unwrap().to_string(), "90m");
         for wrong in ["", "5", "ms", "-1s", "1.2.3s", "9999999999h", "5 parsecs"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }

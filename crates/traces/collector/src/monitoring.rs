@@ -32,7 +32,7 @@ struct Monitoring {
 }
 
 impl Monitored for Monitoring {
-    const DEFAULT_FORMAT: Format = Format::PrometheusWithEarlierNames;
+    const DEFAULT_FORMAT: Format = Format::Prometheus;
 
     async fn metrics(self: Arc<Self>) -> String {
         let rendered = task::spawn_blocking(move || {

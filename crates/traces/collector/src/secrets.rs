@@ -21,7 +21,7 @@ fn expand_value(mut rest: &str) -> Result<String, String> {
             // The error of an invalid value would print the value.
             Some(("env", name)) => std::env::var(name)
                 .map_err(|_| format!("the variable {name} is not set, or is not UTF-8"))?,
-            Some(("file", path)) => std::fs::read_to_string(path)
+            Some(("file", path)) => quorate_process::text::read(path.as_ref())
                 .map(|text| text.trim().to_owned())
                 .map_err(|error| format!("cannot read {path}: {error}"))?,
             _ => format!("${{{reference}}}"),

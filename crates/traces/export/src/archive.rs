@@ -68,6 +68,7 @@ mod schema;
 mod upload;
 mod writer;
 
+use quorate_process::backoff::Backoff;
 use quorate_process::task::{self, Tasks};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -82,7 +83,6 @@ use quorate_trace::Verdict;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::backoff::Backoff;
 use crate::queue::Queue;
 use crate::reference::{Nothing, Reference, Source};
 use crate::split;

@@ -46,6 +46,7 @@ mod refused;
 mod relay;
 mod sender;
 
+use quorate_process::backoff::Backoff;
 use quorate_process::task::Tasks;
 use std::path::Path;
 use std::sync::Arc;
@@ -60,7 +61,6 @@ use pace::Pace;
 use refused::Refused;
 use sender::{Counters, Sender};
 
-use crate::backoff::Backoff;
 use crate::queue::Queue;
 use crate::reference::{Nothing, Reference, Source};
 use crate::split;

@@ -6,7 +6,6 @@
 
 #[cfg(feature = "parquet")]
 pub mod archive;
-mod backoff;
 pub mod forward;
 mod queue;
 mod reference;

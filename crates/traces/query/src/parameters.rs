@@ -155,9 +155,12 @@ impl Parameters {
     }
 }
 
-/// Nanoseconds of a duration such as `1h30m`, `1.5s` or `100us`.
+/// Nanoseconds of a duration such as `1h30m`, `1.5s` or `100us`. Jaeger and Tempo also accept `.5s` and a Greek `μs`, and
+/// their pages pass these on as they were typed.
 pub(crate) fn duration_ns(text: &str) -> Result<u64, String> {
-    quorate_process::duration::parse_nanos(text).map_err(|error| error.to_string())
+    let zero = if text.starts_with('.') { "0" } else { "" };
+    let text = format!("{zero}{}", text.replace('μ', "u"));
+    quorate_process::duration::parse_nanos(&text).map_err(|error| error.to_string())
 }
 
 /// Nanoseconds since 1970 of a time in RFC 3339, or of a number of nanoseconds.

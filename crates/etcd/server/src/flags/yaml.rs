@@ -7,8 +7,6 @@ use std::str::Chars;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
-pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
-
 pub(super) enum Node {
     Null,
     /// A scalar without quotes, which may be a number or a truth value.
@@ -19,23 +17,10 @@ pub(super) enum Node {
     Map(Vec<(String, Rc<Node>)>),
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark. The mark is kept.
-pub(super) fn decode(bytes: Vec<u8>) -> Result<String, Fatal> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return Ok(String::from_utf8(bytes)?),
-    };
-    let (pairs, []) = bytes.as_chunks() else {
-        return Err("it ends within a character of UTF-16".into());
-    };
-    Ok(char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>()?)
-}
-
 /// Returns the first document.
 pub(super) fn parse(text: &str) -> Result<Rc<Node>, Fatal> {
     let mut reader = Reader {
-        parser: Parser::new_from_str(text.trim_start_matches(BYTE_ORDER_MARK)),
+        parser: Parser::new_from_str(text),
         anchors: HashMap::new(),
     };
     let document = reader.node()?;

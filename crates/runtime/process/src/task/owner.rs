@@ -196,10 +196,7 @@ impl Reporter {
     }
 
     fn report_panic(&self, name: &'static str, panic: &(dyn Any + Send)) {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or(panic.downcast_ref::<&str>().copied());
-        let text = text.unwrap_or("no message");
-        self.report(name, format!("has panicked: {text}"));
+        self.report(name, format!("has panicked: {}", super::panic_text(panic)));
     }
 }
 

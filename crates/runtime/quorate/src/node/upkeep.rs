@@ -8,7 +8,7 @@ use crate::GroupId;
 use crate::protocol::Machine;
 use quorate_driver::Handle;
 use quorate_process::task;
-use quorate_storage::Move;
+use quorate_storage::{Move, Shortage};
 use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
@@ -19,9 +19,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// A group that holds back less is left alone.
 const HELD_BACK_BYTES_MIN: u64 = 16 << 20;
-
-/// Replaces `HELD_BACK_BYTES_MIN` while the disk is short of space.
-const HELD_BACK_BYTES_MIN_IF_SHORT: u64 = 1 << 20;
 
 /// A group is moved once it holds back so many times its own bytes.
 const HELD_BACK_PER_MOVED: u64 = 4;
@@ -65,7 +62,7 @@ pub(super) async fn run(node: Weak<Inner>, lifecycle: Lifecycle) {
         };
         let holding = node.0.log.holding_back(match node.check_space() {
             Ok(()) => HELD_BACK_BYTES_MIN,
-            Err(_) => HELD_BACK_BYTES_MIN_IF_SHORT,
+            Err(_) => Shortage::HELD_BACK_BYTES,
         });
         if !holding.is_empty() || node.check_room().is_err() {
             node.0.pressure.send_replace(());

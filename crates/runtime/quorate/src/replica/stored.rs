@@ -72,7 +72,6 @@ pub use options::StoreOptions;
 pub use salvage::{Salvage, Salvaged};
 pub use start::StoreStartError;
 pub use store::{Batch, Checksum, Damaged, Encoded, NoteChange, Store, StoreError};
-pub(crate) use worker::panic_text;
 
 use super::AsLeader;
 use crate::node::{Finding, Severity};

@@ -1,10 +1,10 @@
 //! Waiting for a condition on the local state, for every kind of replica.
 
 use super::{Observer, Replica, RequestError, StoredObserver, StoredReplica, SubmitError};
-use crate::replica::stored::panic_text;
 use crate::stored::Store;
 use crate::{Index, StateMachine};
 use parking_lot::Mutex;
+use quorate_process::task::panic_text;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -16,9 +16,9 @@
 use super::upgrade::OldProgram;
 use crate::replica::SessionId;
 use crate::replica::snapshots::read_back::{load, save};
-use crate::replica::stored::panic_text;
 use crate::replica::versions::survives_new_group;
 use crate::{Index, StateMachine, Unreadable, Wire};
+use quorate_process::task::panic_text;
 use quorate_raft::{Output, Payload, Replicated};
 use quorate_replicated::versions::{FIRST, migrations};
 use quorate_wire::read_back::{encode_command, guard};

@@ -223,7 +223,7 @@ fn texts<'a>(
 ) -> Vec<(&'a str, Cow<'a, str>)> {
     let text = |value: Value<'a>| match value {
         Value::Empty => Cow::Borrowed(""),
-        Value::Bytes(bytes) => Cow::Owned(hex(bytes)),
+        Value::Bytes(bytes) => Cow::Owned(hex::encode(bytes)),
         Value::Array(_) | Value::Map(_) => Cow::Owned(json(value).to_string()),
         value => value.to_text().unwrap_or_default(),
     };
@@ -240,7 +240,7 @@ fn json(value: Value<'_>) -> serde_json::Value {
         // Those that JSON has no number for are texts, as in protobuf's JSON.
         Value::Double(value) => Number::from_f64(value)
             .map_or_else(|| value.to_string().into(), serde_json::Value::Number),
-        Value::Bytes(bytes) => hex(bytes).into(),
+        Value::Bytes(bytes) => hex::encode(bytes).into(),
         Value::Array(values) => values.map(json).collect(),
         Value::Map(entries) => object(entries),
     }
@@ -249,12 +249,4 @@ fn json(value: Value<'_>) -> serde_json::Value {
 fn object(entries: Attributes<'_>) -> serde_json::Value {
     let entries = entries.map(|(key, value)| (key.to_owned(), json(value)));
     serde_json::Value::Object(entries.collect())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).unwrap_or('0');
-    let digits = bytes
-        .iter()
-        .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]);
-    digits.collect()
 }

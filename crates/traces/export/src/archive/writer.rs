@@ -18,6 +18,7 @@ use object_store::ObjectStore;
 use object_store::path::Path;
 use parking_lot::Mutex;
 use parquet::errors::ParquetError;
+use quorate_process::backoff::Backoff;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -27,7 +28,6 @@ use super::record::Entry;
 use super::rows::Sealing;
 use super::upload::upload;
 use super::{Config, Figures};
-use crate::backoff::Backoff;
 use crate::queue::{OfferError, Queue, Record};
 use crate::reference::{Reference, Source};
 

@@ -1,5 +1,6 @@
 //! Sends each queued trace until it is settled: accepted, or set aside.
 
+use quorate_process::backoff::Backoff;
 use quorate_process::task::{self, SpawnBoxed};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +16,6 @@ use super::pace::Pace;
 use super::part::{Part, halves, joined, length};
 use super::refused::Refused;
 use super::{Config, Figures, referred};
-use crate::backoff::Backoff;
 use crate::queue::{Queue, Record};
 use crate::reference::Source;
 

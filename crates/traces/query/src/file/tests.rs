@@ -51,11 +51,13 @@ fn traces_are_read_as_shells_and_exporters_save_them() {
     let zstd = zstd::encode_all(text.as_bytes(), 1).unwrap();
     let cut = error(&gzip[..gzip.len() / 2]);
     assert!(cut.contains("damaged or incomplete"), "{cut}");
+    for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+        let unmarked = error(&utf_16(&text, bytes));
+        assert!(unmarked.contains("save as UTF-8"), "{unmarked}");
+    }
     for file in [
         utf_16(&marked, u16::to_le_bytes),
         utf_16(&marked, u16::to_be_bytes),
-        utf_16(&text, u16::to_le_bytes),
-        utf_16(&text, u16::to_be_bytes),
         marked.clone().into_bytes(),
         gzip,
         // opentelemetry-collector-contrib#44077, #38250
@@ -162,7 +164,8 @@ fn whole_messages_of_cut_binary_files_are_read() {
         .each_ref()
         .map(|message| [&(message.len() as u32).to_be_bytes()[..], message].concat());
     let lines = format!("{}{}", message("one"), message("two"));
-    let utf_16 = Vec::from_iter(lines.encode_utf16().flat_map(u16::to_le_bytes));
+    let marked = format!("\u{feff}{lines}");
+    let utf_16 = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
     let mut gzip = Vec::new();
     let mut encoder = GzEncoder::new(lines.as_bytes(), Compression::none());
     std::io::copy(&mut encoder, &mut gzip).unwrap();

@@ -30,7 +30,9 @@ pub(super) fn unpack(
         content = joined;
     }
     match content[..] {
+        // The reader of JSON repairs invalid UTF-8, which a cut can leave too.
         [0xef, 0xbb, 0xbf, ..] => Ok(content.split_off(3)),
+        // UTF-16, which is refused unless it has a byte-order mark.
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{' | b'[', 0, ..] | [0, b'{' | b'[', 0, ..] => {
             // A cut can leave half of a code unit.
             let text = quorate_process::text::decode(&content[..content.len() & !1]);

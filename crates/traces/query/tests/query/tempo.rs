@@ -123,6 +123,8 @@ async fn traceql_selects_spans() {
             r#"{ statusMessage = "timed out" && traceDuration > 0.5s }"#,
             vec![checkout],
         ),
+        // As people type durations for Tempo. `.5s` must not become an attribute.
+        ("{ span.ratio < 0.6 && .5s = 500000μs }", vec![checkout]),
         ("{ span.ratio < 0.6 && span.ratio != nil }", vec![checkout]),
         ("{ .sharded }", vec![checkout]),
     ] {

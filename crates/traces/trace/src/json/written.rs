@@ -14,9 +14,5 @@ pub(super) fn as_text<S: Serializer>(value: &u64, serializer: S) -> Result<S::Ok
 
 /// Identifiers: bytes in hexadecimal.
 pub(super) fn hexadecimal<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    let digits = bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 0xf])
-        .filter_map(|digit| char::from_digit(digit.into(), 16));
-    serializer.serialize_str(&digits.collect::<String>())
+    serializer.serialize_str(&hex::encode(bytes))
 }

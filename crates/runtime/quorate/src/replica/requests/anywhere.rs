@@ -7,11 +7,11 @@ use crate::replica::requests::relay::Relay;
 use crate::replica::requests::reminders::{self, Timer};
 use crate::replica::requests::sessions::Lent;
 use crate::replica::spans::{ReadProgress, ReadSpan, error_type};
-use crate::replica::stored::panic_text;
 use crate::replica::{
     NotReady, Outcome, Replica, RequestError, RoleName, SessionId, SubmitError, checked_length,
 };
 use crate::{Index, StateMachine, Wire};
+use quorate_process::task::panic_text;
 use quorate_raft::Command;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -7,6 +7,7 @@ use super::Ordered;
 use super::progress::Progress;
 use crate::replica::engine::{EngineHandle, MachineView};
 use quorate_driver::Closed;
+use quorate_storage::Shortage;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -16,9 +17,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// A quiet group cuts its log early if that keeps this much of the node's log on the disk, and eight times its own length.
 const HELD_BACK_BYTES_MIN: u64 = 128 << 20;
-
-/// Replaces that rule while the disk is short of space. The driver cannot compact a long log, or one whose marker waits to be saved.
-const HELD_BACK_BYTES_MIN_IF_SHORT: u64 = 1 << 20;
 
 /// The protocol writes its uncommitted entries again when it copies a marker. After a start, these are the whole log.
 const UNCOMMITTED_MAX: u64 = 4096;
@@ -55,7 +53,8 @@ pub(super) async fn run(
         {
             let own = progress.look(|applier| applier.log_bytes());
             let bytes_min = match is_short() {
-                true => HELD_BACK_BYTES_MIN_IF_SHORT,
+                // The driver cannot compact a long log, or one whose marker waits to be saved.
+                true => Shortage::HELD_BACK_BYTES,
                 false => HELD_BACK_BYTES_MIN.max(own.saturating_mul(8)),
             };
             if held_back() >= bytes_min {

@@ -1,8 +1,8 @@
 //! The trait that an application implements for its database.
 
-use super::panic_text;
 use crate::{Bytes, BytesMut, Index, Malformed, Unreadable, Wire};
 use prost::bytes::BufMut;
+use quorate_process::task::panic_text;
 use quorate_replicated::versions::FIRST;
 use quorate_stored::Measured;
 use quorate_wire::read_back;

@@ -16,7 +16,6 @@ use crate::{Bytes, Index};
 use quorate_replicated::versions::check_program;
 use quorate_stored::origin::Origin;
 use quorate_stored::{Batch, Notes, Update, Work};
-use std::any::Any;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -79,12 +78,6 @@ impl std::fmt::Display for Failure {
             Failure::Panic(Panicked(text)) => write!(f, "the store panicked: {text}"),
         }
     }
-}
-
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or(panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("no message").to_owned()
 }
 
 /// The changes of the notes for `update`. A store without [all answers](Store::stores_all_answers) must lose the older ones,

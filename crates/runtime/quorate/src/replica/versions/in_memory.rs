@@ -1,10 +1,10 @@
 //! The versions of a state machine in memory. Its consensus protocol migrates the state, and decodes the commands.
 
 use super::{VersionStatus, Versioned, Versions};
-use crate::replica::stored::panic_text;
 use crate::replica::{Consensus, Replica, RequestError, SubmitError};
 use crate::{Malformed, StateMachine, Wire};
 use quorate_driver::Filter;
+use quorate_process::task::panic_text;
 use quorate_process::task::{self, Boxed};
 use quorate_raft::Command;
 use quorate_replicated::versions::{self, FIRST};
