@@ -48,10 +48,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let encoded = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(encoded, descriptors.encode_to_vec())?;
     generator().compile_fds(descriptors)?;
-    let released = PathBuf::from(env::var("OUT_DIR")?).join("released");
-    fs::create_dir_all(&released)?;
-    let descriptors = protox::compile(["tempo_streaming.proto"], ["proto/released"])?;
-    generator().out_dir(released).compile_fds(descriptors)?;
     let table = files(Path::new("web"))?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("page.rs");
     Ok(fs::write(out, table)?)

@@ -96,7 +96,7 @@ impl Collector {
     /// The services that changed in an incident; `query` is of the form `start=2025-03-01T14:05:00Z`.
     pub async fn incident(&self, query: &str) -> Result<Incident, Error> {
         let found = self.json(&format!("/api/quorate/incident?{query}")).await?;
-        found.ok_or_else(|| self.unexpected("no incident endpoint; it was added after 0.2"))
+        found.ok_or_else(|| self.unexpected("no incident endpoint"))
     }
 
     async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {

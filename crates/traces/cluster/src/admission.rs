@@ -224,7 +224,7 @@ impl Newcomer {
                 address: address.clone(),
                 seen: seen.clone(),
             },
-            Ok(Introduction::Member { .. } | Introduction::EarlierRelease) => Seed::Member,
+            Ok(Introduction::Member { .. }) => Seed::Member,
         }
     }
 
@@ -239,7 +239,7 @@ impl Newcomer {
                 let problem = format!("another new node has the peer address {address} too");
                 return Err(CallError::new(problem));
             }
-            Introduction::New { .. } | Introduction::EarlierRelease => {}
+            Introduction::New { .. } => {}
         }
         Ok(introduction)
     }

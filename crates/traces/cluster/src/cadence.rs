@@ -80,8 +80,8 @@ impl Cadence {
 }
 
 impl Shared {
-    /// Chooses the beat from the table and the latest probes. The slow one needs their lasting streams, whose end shows at
-    /// once that a process has ended.
+    /// Chooses the beat from the table and the latest probes. The slow one does not delay the detection of a crash, which
+    /// ends the stream of the probes.
     pub(crate) fn choose_beat(&self) {
         let is_at_rest = |(node, member): (&NodeId, &Member)| {
             let observation = self.monitor.observation(*node);
@@ -93,7 +93,8 @@ impl Shared {
                     it.load.open_bytes == 0 && it.load.export_bytes == 0 && it.copying.is_none()
                 })
         };
-        let is_at_rest = self.peers.may_exchange() && self.table().members().iter().all(is_at_rest);
+        let table = self.table();
+        let is_at_rest = table.is_founded() && table.members().iter().all(is_at_rest);
         self.cadence.note(!is_at_rest);
     }
 }

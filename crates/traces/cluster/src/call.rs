@@ -23,8 +23,8 @@ pub(crate) type Revision = ([u8; 16], u32);
 /// A request. Each variant names its reply.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks for an id. The reply is [`Joined`], and its attachment has the claims on the members that the node replaces. A
-    /// node that answers [`Request::Introduce`] at its address sends an empty attachment.
+    /// Asks for an id. The reply is [`Joined`], and its attachment has the claims on the members that the node replaces. The
+    /// request has an empty attachment, without which a node of release 0.9 does not check the address.
     Join {
         token: u64,
         /// The peer address of the new node.
@@ -51,13 +51,13 @@ pub(crate) enum Request {
     },
     /// Asks for the traces of which the node has a higher revision than the given one. The reply is [`Fetched`], with
     /// one attachment for each such trace. If the node has lost spans of some of them, a last attachment has a list of
-    /// [`LostTrace`], which releases up to 0.4 ignore.
+    /// [`LostTrace`].
     Fetch(Vec<Revision>),
     /// The attachment is a question for the collector, and that of the empty reply is its answer.
     Ask,
     /// Asks who is at an address. The reply is an [`Introduction`].
     Introduce,
-    /// Asks which traces of some slots were stored recently. The reply is a [`Listing`]. Only for nodes that send details.
+    /// Asks which traces of some slots were stored recently. The reply is a [`Listing`].
     ListRecent {
         slots: Slots,
         within_secs: u64,
@@ -78,8 +78,6 @@ pub(crate) enum Introduction {
         cluster: String,
         node: NodeId,
     },
-    /// A member of release 0.3, which refuses the request.
-    EarlierRelease,
 }
 
 /// What a node learns when it joins a cluster.

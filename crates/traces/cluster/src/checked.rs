@@ -1,6 +1,6 @@
 //! Small JSON files with a checksum, so that a changed digit is not taken for the truth.
 //!
-//! The checksum is a last line of spaces and tabs. JSON parsers ignore it, so earlier releases and tools read these files too.
+//! The checksum is a last line of spaces and tabs. JSON parsers ignore it, so other tools read these files too.
 
 use quorate::protocol::storage::is_unreadable;
 use serde::Serialize;

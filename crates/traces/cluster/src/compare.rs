@@ -188,7 +188,10 @@ impl Shared {
         let others = table.members().keys().filter(|node| **node != self.id);
         let mut sources = Vec::from_iter(others.map(|node| (*node, complete(*node))));
         sources.retain(|(node, _)| !self.is_damaged(*node));
-        for (_, theirs) in sources.iter().filter(|(node, _)| !self.can_list(*node)) {
+        for (_, theirs) in sources
+            .iter()
+            .filter(|(node, _)| !self.monitor.is_reachable(*node))
+        {
             slots = slots - *theirs;
         }
         let mut missing = Slots::default();
@@ -241,7 +244,8 @@ impl Shared {
             if *node == self.id || slots.is_empty() {
                 continue;
             }
-            if !self.can_list(*node) || self.monitor.details(*node)?.stored_bytes > room {
+            if !self.monitor.is_reachable(*node) || self.monitor.details(*node)?.stored_bytes > room
+            {
                 return None;
             }
             sources.insert(*node, slots);
@@ -257,10 +261,6 @@ impl Shared {
         let stored = self.inventory.details(self.options.max_age).stored_bytes;
         let most = self.collector.store_bytes_max();
         !self.collector.load().is_disk_full && stored < most - most / part
-    }
-
-    fn can_list(&self, node: NodeId) -> bool {
-        self.monitor.is_reachable(node) && self.monitor.details(node).is_some()
     }
 
     fn is_damaged(&self, node: NodeId) -> bool {

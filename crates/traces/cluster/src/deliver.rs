@@ -46,13 +46,7 @@ async fn stream(
     queue: &mut Queue,
 ) -> Result<(), CallError> {
     let (sender, envelopes) = channel(1);
-    // A node of release 0.3 cannot stop while a stream to it is open.
-    let end = Instant::now()
-        + if shared.peers.may_exchange() {
-            STREAM_TIME_MAX
-        } else {
-            PERIOD
-        };
+    let end = Instant::now() + STREAM_TIME_MAX;
     let fill = async move {
         let mut period = pin!(sleep(PERIOD));
         let (mut next, mut is_used) = (Some(first), false);

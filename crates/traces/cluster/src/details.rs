@@ -1,6 +1,6 @@
 //! What a node measures about itself and attaches to its answer to a probe.
 //!
-//! A node of release 0.3 ignores the attachment and sends none. The attachment is JSON, so that fields can be added.
+//! The attachment is JSON, so that fields can be added.
 
 use crate::monitor::Stage;
 use crate::{Cluster, LedgerId, NodeId, Shared, Slots, Table};
@@ -41,9 +41,9 @@ pub(crate) struct Details {
     /// Digests of the settings are comparable only within one release.
     pub(crate) release: String,
     pub(crate) settings: BTreeMap<String, u64>,
-    /// Whether the node reads entries of revisions in the packed form.
+    /// Always true. A node of release 0.9 compresses its entries only while all members announce this.
     pub(crate) reads_packed: bool,
-    /// Whether the node answers calls on a lasting stream.
+    /// Always true. A node of release 0.9 uses lasting streams only while all members announce this.
     pub(crate) has_exchange: bool,
     /// A random number for each start of the node, and the position of its store.
     pub(crate) start: u32,
@@ -63,8 +63,7 @@ pub(crate) struct Details {
 /// The latest details of a node. They are kept while it does not answer.
 #[derive(Clone, Debug)]
 pub(crate) struct Received {
-    /// `None` from a node of release 0.3.
-    pub(crate) details: Option<Arc<Details>>,
+    pub(crate) details: Arc<Details>,
     pub(crate) at: Instant,
 }
 
@@ -99,19 +98,6 @@ impl Shared {
         }
     }
 
-    /// Uses each feature that release 0.3 lacks only while all members of `table` have announced it. Call this before the
-    /// ledger machine learns of a new table, and whenever details arrive.
-    pub(crate) fn choose_features(&self, table: &Table) {
-        let all_have = |feature: fn(&Details) -> bool| {
-            let mut members = table.members().keys();
-            table.is_founded()
-                && members.all(|node| self.monitor.details(*node).is_some_and(|it| feature(&it)))
-        };
-        self.engine.allow_packing(all_have(|it| it.reads_packed));
-        self.peers.allow_exchange(all_have(|it| it.has_exchange));
-        self.choose_fences(table);
-    }
-
     /// Whether another node has seen more in this node's store than that had at its start. The data directory is then an
     /// older copy, such as a snapshot of its volume.
     pub(crate) fn is_older_than_seen(&self, theirs: &Details) -> bool {
@@ -126,18 +112,16 @@ impl Shared {
         (!self.collector.load().is_disk_full).then_some(error)
     }
 
-    /// The stock of each member, apart from those of release 0.3.
+    /// The stock of each member, as it has last reported it.
     pub(crate) fn stocks(&self, table: &Table) -> BTreeMap<NodeId, Stock> {
         let max_age = self.options.max_age;
         let stock = |node: NodeId| match self.monitor.received(node) {
-            _ if node == self.id => Some(self.inventory.details(max_age).stock),
-            Some(Received { details, at }) => Some(details?.stock.aged(at.elapsed().as_secs())),
-            None => Some(Stock::unknown(max_age.as_secs())),
+            _ if node == self.id => self.inventory.details(max_age).stock,
+            Some(Received { details, at }) => details.stock.aged(at.elapsed().as_secs()),
+            None => Stock::unknown(max_age.as_secs()),
         };
         let members = table.members().keys();
-        members
-            .filter_map(|node| Some((*node, stock(*node)?)))
-            .collect()
+        members.map(|node| (*node, stock(*node))).collect()
     }
 
     pub(crate) fn shortfall(&self, table: &Table) -> Shortfall {
@@ -147,7 +131,7 @@ impl Shared {
     /// The milliseconds by which this node's clock is ahead of that of a node, at its last answer; 0 within the tolerance.
     pub(crate) fn clock_lead_ms(&self, node: NodeId) -> Option<i64> {
         let Received { details, at } = self.monitor.received(node)?;
-        let theirs = details?
+        let theirs = details
             .clock_ms
             .saturating_add(at.elapsed().as_millis() as i64);
         let lead = clock_ms().saturating_sub(theirs);

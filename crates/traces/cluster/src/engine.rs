@@ -19,7 +19,6 @@ use quorate_ledger::{
 };
 use quorate_trace_store::Prepared;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -77,7 +76,6 @@ pub(crate) enum Revisions {
 /// The ledger machine of a node.
 pub(crate) struct Engine {
     log: RecordLog,
-    may_pack: AtomicBool,
     /// `None` once the node has stopped.
     state: Mutex<Option<State>>,
 }
@@ -163,7 +161,6 @@ impl Engine {
             };
             Engine {
                 log,
-                may_pack: AtomicBool::new(false),
                 state: Mutex::new(Some(state)),
             }
         });
@@ -265,15 +262,6 @@ impl Engine {
     /// The place of an entry that is not released.
     pub(crate) fn locate(&self, ledger: LedgerId, position: Position) -> Option<Location> {
         self.with(|state| state.shell.journal.locate(ledger, position))?
-    }
-
-    /// Whether entries of revisions may have the packed form, with compressed spans.
-    pub(crate) fn may_pack(&self) -> bool {
-        self.may_pack.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn allow_packing(&self, is_allowed: bool) {
-        self.may_pack.store(is_allowed, Ordering::Relaxed);
     }
 
     /// Leaves the fences of ledgers before `before` unanswered, unless the ledgers are among `answered`.

@@ -178,12 +178,6 @@ impl Shared {
 
     fn zone_warnings(&self, table: &Table) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.options.zone.is_some() && !self.all_know_zones(table) {
-            warnings.push(
-                "zones are not used until all nodes have answered with release 0.4 or later"
-                    .to_owned(),
-            );
-        }
         for node in table.members().keys().filter(|_| table.has_zones()) {
             if self
                 .monitor

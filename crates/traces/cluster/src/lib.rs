@@ -290,7 +290,7 @@ impl Shared {
         self.table.send_if_modified(|current| {
             let is_newer = table.view().version > current.view().version;
             if is_newer {
-                self.choose_features(&table);
+                self.choose_fences(&table);
                 self.cadence.note_activity();
                 let view = table.view().clone();
                 self.engine.command(quorate_ledger::Command::Observe(view));

@@ -158,7 +158,7 @@ impl Monitor {
 
     /// The latest details of a node, even if it no longer answers.
     pub(crate) fn details(&self, node: NodeId) -> Option<Arc<Details>> {
-        self.received(node)?.details
+        Some(self.received(node)?.details)
     }
 
     /// The nodes whose probes keep failing.
@@ -196,13 +196,13 @@ impl Monitor {
     fn record(
         &self,
         node: NodeId,
-        answer: Result<(Report, Option<Details>), String>,
+        answer: Result<(Report, Details), String>,
         state: Option<PeerState>,
     ) {
         let now = Instant::now();
         let (answer, received) = match answer {
             Ok((report, details)) => {
-                let details = details.map(Arc::new);
+                let details = Arc::new(details);
                 (Ok(report), Some(Received { details, at: now }))
             }
             Err(reason) => (Err(reason), None),
@@ -219,7 +219,7 @@ impl Monitor {
         let silent_since = earlier.and_then(|it| it.silent_since).unwrap_or(now);
         let silent_since = answer.is_err().then_some(silent_since);
         let mut positions = earlier.map(|it| it.positions.clone()).unwrap_or_default();
-        let details = received.as_ref().and_then(|it| it.details.as_ref());
+        let details = received.as_ref().map(|it| &it.details);
         if let Some(details) = details.filter(|it| it.start != self.start) {
             positions.retain(|(start, _)| *start != details.start);
             positions.insert(0, (details.start, details.position));
@@ -258,7 +258,7 @@ impl Shared {
     }
 
     fn observe_self(&self) {
-        let answer = (self.report(), Some(self.details()));
+        let answer = (self.report(), self.details());
         self.monitor.record(self.id, Ok(answer), None);
     }
 }
@@ -296,11 +296,10 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
         let probe = shared.peers.call::<Report>(node, &request, padding);
         let answer = match timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok((report, attachments))) if report.node == node => {
-                let details = attachments.first();
-                Ok((
-                    report,
-                    details.and_then(|json| serde_json::from_slice(json).ok()),
-                ))
+                let json = attachments.first().map_or(&[][..], |json| json);
+                serde_json::from_slice(json)
+                    .map(|details| (report, details))
+                    .map_err(|error| format!("its answer cannot be read: {error}"))
             }
             Ok(Ok((report, _))) => Err(format!(
                 "node {} answers at its address. Start it at another address, or remove it if its disk is lost",
@@ -317,7 +316,7 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
             Ok(_) if is_large => padded = Some(Instant::now()),
             Ok(_) => {}
         }
-        if let Ok((_, Some(details))) = &answer
+        if let Ok((_, details)) = &answer
             && shared.is_older_than_seen(details)
             && !shared.monitor.is_outdated.swap(true, Ordering::Relaxed)
         {
@@ -332,7 +331,7 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
         let state = shared.replica.node().peer_states().remove(&node);
         shared.monitor.record(node, answer, state);
         // The borrow keeps a newer table from being published meanwhile.
-        shared.choose_features(&shared.table.borrow());
+        shared.choose_fences(&shared.table.borrow());
         if shared.cadence.is_idle() {
             shared.choose_beat();
         }

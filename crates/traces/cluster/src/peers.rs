@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio_stream::wrappers::ReceiverStream;
@@ -44,8 +44,6 @@ pub struct CallError {
     reason: String,
     /// Whether the same call will fail again until somebody changes a setting.
     pub(crate) is_lasting: bool,
-    /// Whether the node could not decode the request.
-    pub(crate) is_unknown_request: bool,
     is_unknown_method: bool,
 }
 
@@ -54,7 +52,6 @@ impl CallError {
         CallError {
             reason: reason.to_string(),
             is_lasting: false,
-            is_unknown_request: false,
             is_unknown_method: false,
         }
     }
@@ -71,7 +68,6 @@ impl From<tonic::Status> for CallError {
         );
         CallError {
             is_lasting: is_refused || handshake.map_or(tls.is_some(), HandshakeError::is_lasting),
-            is_unknown_request: status.code() == Code::InvalidArgument,
             is_unknown_method: status.code() == Code::Unimplemented,
             reason: match (tls, root, status.code()) {
                 (Some(reason), ..) => reason,
@@ -152,7 +148,6 @@ pub(crate) struct Peers {
     node: Node,
     tls: Option<Tls>,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
-    may_exchange: AtomicBool,
     pub(crate) clock: Clock,
 }
 
@@ -163,17 +158,7 @@ impl Peers {
             node,
             tls: options.tls.clone(),
             peers: Mutex::default(),
-            may_exchange: AtomicBool::new(false),
         }
-    }
-
-    /// Sets whether spans and probes travel on lasting streams.
-    pub(crate) fn allow_exchange(&self, is_allowed: bool) {
-        self.may_exchange.store(is_allowed, Ordering::Relaxed);
-    }
-
-    pub(crate) fn may_exchange(&self) -> bool {
-        self.may_exchange.load(Ordering::Relaxed)
     }
 
     /// Returns when the lasting stream of the probes to a node has ended, as it does when that node's process ends.
@@ -276,9 +261,9 @@ impl Peers {
         let is_short = attachments.iter().map(Bytes::len).sum::<usize>() <= PAGE_BYTES;
         let envelope = self.envelope(node, encode(request), attachments);
         let is_frequent = matches!(request, Request::Probe { .. } | Request::Spans(_));
-        let reply = if is_frequent && is_short && self.may_exchange() {
+        let reply = if is_frequent && is_short {
             match connection.exchange(envelope.clone()).await {
-                // The address may have passed to a node without such streams. Its answer to a plain call tells who it is.
+                // A node that has not joined yet serves no streams, but must see the probe.
                 Err(error) if error.is_unknown_method => connection.call(envelope).await?,
                 reply => reply?,
             }

@@ -178,15 +178,12 @@ impl Shared {
         // A listing leaves out the partition that spans its limit.
         let limit = |age: u64| age.saturating_add(stock.max_age_secs / 8);
         let within_secs = stock.horizon_secs.map_or(u64::MAX, limit);
-        let (mut rest, since) = (None, LedgerId(0));
+        let mut rest = None;
         loop {
-            let request = match self.monitor.details(source) {
-                None => Request::List { slots, since, rest },
-                Some(_) => Request::ListRecent {
-                    slots,
-                    within_secs,
-                    rest,
-                },
+            let request = Request::ListRecent {
+                slots,
+                within_secs,
+                rest,
             };
             let (listing, _): (Listing, _) = self.peers.call(source, &request, Vec::new()).await?;
             let lacking = self.absent(listing.highest_revisions()).await?;
@@ -206,7 +203,8 @@ impl Shared {
         blocking(move || own.inventory.refresh()).await;
     }
 
-    /// Lets the ledger machine answer fences only where the table allows that.
+    /// Lets the ledger machine answer fences only where the table allows that. Call this before the machine learns of a
+    /// new table, and whenever details arrive.
     pub(crate) fn choose_fences(&self, table: &Table) {
         let own = self.inventory.lost_before();
         if own == LedgerId(0) {

@@ -1,4 +1,4 @@
-//! The released form of a collector's findings, in its JSON and its metrics. Code raises them as [`quorate::node::Finding`].
+//! A collector's findings, as its JSON and its metrics show them. Code raises them as [`quorate::node::Finding`].
 
 use crate::Status;
 use quorate::node::Severity;
@@ -90,10 +90,8 @@ impl Status {
 
     /// Whether nothing is wrong, apart from notices. Any one node may then be stopped.
     pub fn is_well(&self) -> bool {
-        // A node of release 0.4 or earlier has no findings.
         self.not_ready.is_none()
             && self.slots_under_replicated == 0
-            && self.warnings.is_empty()
             && self.findings.iter().all(|it| it.level == Level::Notice)
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn classify(options: &Options, probe: &Envelope) -> Prober {
         return Prober::Foreign;
     }
     let number = probe.cluster.rsplit('-').next().unwrap_or_default();
-    // Clusters of release 0.3 have no mark, and their founders join again with the same command.
+    // Clusters that release 0.3 founded have no mark, and their founders join again with the same command.
     let mark = number.get(RANDOM_DIGITS..).unwrap_or_default();
     match name {
         Some(_) => Prober::Own,
@@ -131,7 +131,6 @@ async fn ask_for(name: &str, address: &str, tls: Option<&Tls>) -> Result<Introdu
     let mut connection = Connection::new(address, tls)?;
     match timeout(TIMEOUT, connection.call(envelope)).await {
         Ok(Ok(reply)) => decode(&reply.body),
-        Ok(Err(error)) if error.is_unknown_request => Ok(Introduction::EarlierRelease),
         Ok(Err(error)) => Err(error),
         Err(_) => Err(CallError::new("the node does not answer")),
     }

@@ -155,7 +155,7 @@ async fn reply_to(
     }
     shared.peers.clock.merge(&envelope.clock);
     let (body, attachments) = match request {
-        Request::Join { token, .. } => shared.join(&envelope, token, &address).await?,
+        Request::Join { token, .. } => shared.join(token, &address).await?,
         Request::Probe { .. } if is_foreign => {
             shared.set_stage(Stage::Stopping);
             shared.superseded_by.send_replace(Some(address));
@@ -241,19 +241,8 @@ impl Shared {
         }
     }
 
-    /// Registers a new node. A member of release 0.3 names its cluster at each start, and only has that name checked.
-    async fn join(&self, request: &Envelope, token: u64, address: &str) -> Reply {
-        let (node, theirs) = (self.replica.node(), request.cluster.as_str());
-        let cluster = node.options().cluster.clone();
-        if theirs == cluster {
-            return Ok(Default::default());
-        }
-        if !theirs.is_empty() {
-            return Err(Status::failed_precondition(format!(
-                "the data directory belongs to the cluster {theirs}, and this is the cluster {cluster}; only a new \
-                 directory can join"
-            )));
-        }
+    /// Registers a new node.
+    async fn join(&self, token: u64, address: &str) -> Reply {
         self.check_started()?;
         if self.superseded_by.borrow().is_some() {
             return Err(still_starting());
@@ -266,12 +255,7 @@ impl Shared {
                 self.id.0
             )));
         }
-        if !request.attachments.is_empty() {
-            self.call_back(address, token).await?;
-        } else if self.options.zone.is_some() || self.table().has_zones() {
-            let problem = "the cluster has zones, which need release 0.4 or later";
-            return Err(Status::failed_precondition(problem));
-        }
+        self.call_back(address, token).await?;
         // A member with the same address has lost its disk, unless it starts again elsewhere.
         let replaced = members.iter().filter(|(_, peer)| *peer == address);
         let claim = |id: NodeId| Some(Claim::new(id, self.starts(id)?));
@@ -291,7 +275,7 @@ impl Shared {
             Ok(Response::Registered(node)) => {
                 tracing::info!(node = node.0, address, "a node asks to join");
                 let joined = Joined {
-                    cluster,
+                    cluster: self.replica.node().options().cluster.clone(),
                     node,
                     members,
                 };

@@ -75,13 +75,10 @@ pub struct Status {
     pub moves: Vec<MoveStatus>,
     /// For each slot, the seconds since all its complete holders last compared their copies; `None` if one has not since
     /// its start.
-    #[serde(default)]
     pub slot_compared_secs: Vec<Option<u64>>,
     /// The conditions that need an operator, such as differing settings or a damaged store.
-    #[serde(default)]
     pub warnings: Vec<String>,
     /// Everything that is wrong, including the warnings.
-    #[serde(default)]
     pub findings: Vec<Finding>,
 }
 
@@ -98,7 +95,6 @@ pub struct NodeStatus {
     pub health: Health,
     /// The verdict of the answering node's failure detector: `alive`, `suspected` or `dead`. A node that is alive but has
     /// a problem may be cut off from the answering node only. Absent for a node that has not joined yet.
-    #[serde(default)]
     pub state: Option<String>,
     /// Whether it is being removed.
     pub leaving: bool,
@@ -117,16 +113,12 @@ pub struct NodeStatus {
     /// Revisions that arrived with other spans than its store had for their number, since its start.
     pub conflicts: u64,
     /// `slow_disk`, `broken_link`, `suspended` or `damaged_store`, if it answers but should hold no ledgers.
-    #[serde(default)]
     pub impairment: Option<String>,
     /// Its zone, if it has one.
-    #[serde(default)]
     pub zone: Option<String>,
     /// The number of slots in which its store lacks traces that it was given.
-    #[serde(default)]
     pub short_slots: usize,
     /// Traces that it has found missing and has copied again, since its start.
-    #[serde(default)]
     pub repaired_traces: u64,
 }
 
@@ -308,8 +300,7 @@ impl Cluster {
     /// How long ago a node compared its copy of a slot; `None` if it has not done so since its start.
     pub(crate) fn compared_secs_at(&self, node: NodeId, slot: Slot) -> Option<u64> {
         let received = self.0.monitor.received(node)?;
-        let details = received.details?;
-        let mut compared = details.compared.iter();
+        let mut compared = received.details.compared.iter();
         let (_, secs) = compared.find(|(slots, _)| slots.contains(slot))?;
         Some(secs.saturating_add(received.at.elapsed().as_secs()))
     }

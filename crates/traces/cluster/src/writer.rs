@@ -82,12 +82,8 @@ impl Writer {
     #[doc(hidden)]
     pub async fn seal_prepared(&self, mut prepared: Prepared) -> Result<(), Closed> {
         // The store repeats a compression that fails here, and reports the error.
-        let packed = self
-            .engine()?
-            .may_pack()
-            .then(|| prepared.pack().ok())
-            .flatten();
-        let entry = packed.unwrap_or_else(|| encode_fragments(prepared.fragments()));
+        let packed = prepared.pack();
+        let entry = packed.unwrap_or_else(|_| encode_fragments(prepared.fragments()));
         let stored = self.append_revisions(Kind::Sealed, prepared, entry).await?;
         stored.await.map_err(|_| Closed)
     }

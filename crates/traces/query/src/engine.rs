@@ -59,8 +59,6 @@ const FORMAT: u8 = 1;
 pub struct Request {
     kind: Kind,
     time_limit: Duration,
-    /// Encoded after the other fields, where releases before 0.5 ignore it. Their requests have none.
-    #[serde(skip)]
     allowance: Option<Allowance>,
 }
 
@@ -209,7 +207,7 @@ impl Request {
 
     /// Encodes the request for another node.
     pub fn to_bytes(&self) -> Vec<u8> {
-        encode(&(self, self.allowance))
+        encode(self)
     }
 
     /// Decodes the result of [`Request::to_bytes`].
@@ -218,13 +216,7 @@ impl Request {
     ///
     /// [`EngineError::Format`] if the bytes are not a request of this release.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EngineError> {
-        match decode::<(Request, _)>(bytes) {
-            Ok((request, allowance)) => Ok(Request {
-                allowance,
-                ..request
-            }),
-            Err(_) => decode(bytes),
-        }
+        decode(bytes)
     }
 }
 
@@ -321,17 +313,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_understood_with_and_without_an_allowance() {
+    fn a_request_carries_its_part_of_the_allowance() {
         let request = Request {
             kind: Kind::Services,
             time_limit: Duration::from_secs(1),
             allowance: Some(QueryMemory::new(192_000).allowance(true)),
         };
-        let (released, current) = (encode(&request), request.for_one_of(2).to_bytes());
-        assert_eq!(released, [FORMAT, 3, 1, 0]);
-        assert!(Request::from_bytes(&released).unwrap().allowance.is_none());
-        // This is how release 0.4 decodes.
-        assert!(decode::<Request>(&current).is_ok());
+        let current = request.for_one_of(2).to_bytes();
+        assert_eq!(current[..5], [FORMAT, 3, 1, 0, 1]);
         let allowance = Request::from_bytes(&current).unwrap().allowance.unwrap();
         assert_eq!((allowance.result_bytes, allowance.is_trial), (500, true));
     }

@@ -47,11 +47,10 @@ pub mod proto {
     tonic::include_proto!("quorate.query.v1");
 }
 
-/// The search of Tempo's streaming interface: messages, client and server. [`router`] serves more of that interface; see
-/// `proto/tempo_streaming.proto`.
+/// Tempo's streaming interface, generated from `proto/tempo_streaming.proto`: messages, client and server.
 #[allow(clippy::all)]
 pub mod tempopb {
-    include!(concat!(env!("OUT_DIR"), "/released/tempopb.rs"));
+    tonic::include_proto!("tempopb");
 }
 
 /// Jaeger's remote storage, generated from `proto/jaeger_storage.proto`: messages, clients and servers.
@@ -88,7 +87,7 @@ use jaeger_storage::dependency_reader_server::DependencyReaderServer;
 use jaeger_storage::trace_reader_server::TraceReaderServer;
 use proto::query_server::QueryServer;
 use source::Asker;
-use tempo::proto::streaming_querier_server::StreamingQuerierServer;
+use tempopb::streaming_querier_server::StreamingQuerierServer;
 
 /// The definitions of all gRPC services of [`router`], as an encoded `FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");

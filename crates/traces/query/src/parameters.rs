@@ -1,7 +1,7 @@
 //! Parameters of a query string, parsed once at the edge.
 //!
 //! No parameter is dropped in silence. A handler honours or [refuses](Parameters::refuse) those that its API defines.
-//! Clients may send others, which earlier releases accepted, so [`track`] names them in a header of the response.
+//! Clients may send others, so [`track`] names them in a header of the response.
 
 use std::convert::Infallible;
 use std::str::FromStr;

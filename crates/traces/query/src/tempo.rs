@@ -19,12 +19,6 @@ mod streaming;
 mod tags;
 mod trace;
 
-/// Generated from `proto/tempo_streaming.proto`.
-#[allow(clippy::all, dead_code, unreachable_pub)]
-pub(crate) mod proto {
-    tonic::include_proto!("tempopb");
-}
-
 use std::ops::RangeInclusive;
 
 use axum::extract::{Path, State};
@@ -41,10 +35,10 @@ use crate::error::Error;
 use crate::own::{as_json, wants_protobuf};
 use crate::parameters::{Parameters, now_ns, scaled_ns, time_ns};
 use crate::source::{Asker, Limits, Source};
+use crate::tempopb::any_value::Value as Any;
+use crate::tempopb::{AnyValue, KeyValue, PartialStatus, SearchMetrics};
 use crate::traceql::Label;
 use crate::warnings;
-use proto::any_value::Value as Any;
-use proto::{AnyValue, KeyValue, PartialStatus, SearchMetrics};
 pub(crate) use streaming::Streaming;
 
 const SECOND_NS: u64 = 1_000_000_000;

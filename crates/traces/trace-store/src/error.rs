@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_storage::lsm;
 
-/// The advice that ends a report of damage. [`StoreError::Damaged`] is released with one field, so the advice cannot have its own.
+/// The advice that ends a report of damage.
 const ADVICE: &str = "; restore its files, or move the directory away to begin with an empty store";
 
 /// A fault of the store or of the disk under it.

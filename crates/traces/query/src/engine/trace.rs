@@ -38,14 +38,13 @@ pub(crate) struct Fetched {
     pub(crate) is_large: bool,
 }
 
-/// The sealed part of a trace. Its JSON is that of a summary with a further field, which releases before 0.7 ignore.
+/// The sealed part of a trace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Sealed {
     #[serde(flatten)]
     pub(crate) summary: Summary,
     /// The spans that sampling dropped before it kept the trace.
-    #[serde(default)]
     pub(crate) dropped_spans: u32,
 }
 

@@ -37,7 +37,7 @@ struct Keys<'a> {
     /// OTLP in an answer of Tempo's `/api/v2`.
     #[serde(borrow)]
     trace: Option<&'a RawValue>,
-    /// Of an answer of Tempo's first API. Ours has the same spans again under `resourceSpans`.
+    /// Of an answer of Tempo's first API. Files saved from releases up to 0.9 have the same spans again under `resourceSpans`.
     #[serde(borrow)]
     batches: Option<&'a RawValue>,
     /// Of a message of OTLP.

@@ -3,14 +3,14 @@
 //! The parameters are `q` (or `query`), `start`, `end`, `since` and `maxSeries`. A range query also has `step` and
 //! `exemplars`. An instant query has one value for the whole time range.
 
-use super::proto::{
-    self, Exemplar, InstantSeries, QueryInstantResponse, QueryRangeResponse, Sample,
-};
 use super::{SECOND_NS, key_values, range_ns, search_metrics, status};
 use crate::engine::{Answer, Intervals, MetricsRequest, TimeSeries};
 use crate::error::Error;
 use crate::parameters::{Parameters, duration_ns, now_ns};
 use crate::source::{Limits, Source};
+use crate::tempopb::{
+    self, Exemplar, InstantSeries, QueryInstantResponse, QueryRangeResponse, Sample,
+};
 use crate::traceql::Label;
 use crate::warnings;
 
@@ -161,7 +161,7 @@ fn steps(
     }))
 }
 
-fn time_series(series: TimeSeries, intervals: Intervals, now_ns: u64) -> proto::TimeSeries {
+fn time_series(series: TimeSeries, intervals: Intervals, now_ns: u64) -> tempopb::TimeSeries {
     let milliseconds = |time_ns: u64| (time_ns / MILLISECOND_NS).cast_signed();
     let values = series.values.iter().enumerate();
     let samples = values.filter(|(_, value)| value.is_finite());
@@ -177,7 +177,7 @@ fn time_series(series: TimeSeries, intervals: Intervals, now_ns: u64) -> proto::
             timestamp_ms: milliseconds(exemplar.start_ns),
         }
     });
-    proto::TimeSeries {
+    tempopb::TimeSeries {
         samples: samples.collect(),
         exemplars: exemplars.collect(),
         labels: key_values(series.labels),

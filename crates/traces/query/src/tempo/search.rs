@@ -3,12 +3,12 @@
 //! The parameters are `q` (TraceQL), `tags` (`key=value` pairs in logfmt), `minDuration` and `maxDuration` of the trace,
 //! `start`, `end`, `since`, `limit`, and `spss` (the spans to list for each span set).
 
-use super::proto::{SearchResponse, ServiceStats, Span, SpanSet, TraceSearchMetadata};
 use super::{key_values, range_ns, search_metrics};
 use crate::engine::{Answer, Hit, HitSet, Search, Times};
 use crate::error::Error;
 use crate::parameters::Parameters;
 use crate::source::{Limits, Source};
+use crate::tempopb::{SearchResponse, ServiceStats, Span, SpanSet, TraceSearchMetadata};
 use crate::traceql::{Field, unquote};
 
 /// Tempo's defaults.

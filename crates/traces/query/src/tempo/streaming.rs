@@ -7,17 +7,17 @@ use prost::Message;
 use tokio_stream::Iter;
 use tonic::{Request, Response, Status};
 
-use super::proto::streaming_querier_server::StreamingQuerier;
-use super::proto::{
-    QueryInstantRequest, QueryInstantResponse, QueryRangeRequest, QueryRangeResponse,
-    SearchRequest, SearchResponse, SearchTagValuesRequest, SearchTagValuesResponse,
-    SearchTagValuesV2Response, SearchTagsRequest, SearchTagsResponse, SearchTagsV2Response,
-};
 use super::{Handler, metrics, search, tags};
 use crate::engine::Answer;
 use crate::error::Error;
 use crate::parameters::Parameters;
 use crate::source::{Asker, Limits, Source};
+use crate::tempopb::streaming_querier_server::StreamingQuerier;
+use crate::tempopb::{
+    QueryInstantRequest, QueryInstantResponse, QueryRangeRequest, QueryRangeResponse,
+    SearchRequest, SearchResponse, SearchTagValuesRequest, SearchTagValuesResponse,
+    SearchTagValuesV2Response, SearchTagsRequest, SearchTagsResponse, SearchTagsV2Response,
+};
 use crate::warnings;
 
 /// The size of a message, unless a single item is larger. It is Tempo's; Grafana refuses messages above 4 MiB.

@@ -8,15 +8,15 @@
 
 use std::collections::BTreeSet;
 
-use super::proto::{
-    MetadataMetrics, SearchTagValuesResponse, SearchTagValuesV2Response, SearchTagsResponse,
-    SearchTagsV2Response, SearchTagsV2Scope, TagValue,
-};
 use super::{range_ns, search, search_metrics};
 use crate::engine::{Answer, Listed, Lists, Report, Tags};
 use crate::error::Error;
 use crate::parameters::Parameters;
 use crate::source::{Limits, Source};
+use crate::tempopb::{
+    MetadataMetrics, SearchTagValuesResponse, SearchTagValuesV2Response, SearchTagsResponse,
+    SearchTagsV2Response, SearchTagsV2Scope, TagValue,
+};
 use crate::traceql::{Field, Label, Scope};
 
 /// The number of entries in a list, by default and at most.

@@ -48,15 +48,13 @@ pub(super) async fn v1(
         if wants_protobuf(&headers) {
             return Ok(as_protobuf(trace));
         }
-        // Tempo calls the list `batches` in this version. Releases 0.1 and 0.2 called it `resourceSpans`.
+        // Tempo calls the list `batches` in this version.
         let json = otlp::to_json(trace)?;
         let list = json
             .split_once(':')
             .and_then(|(_, rest)| rest.strip_suffix('}'));
         let (list, status) = (list.unwrap_or("[]"), status_fields(loaded));
-        Ok(as_json(format!(
-            "{{\"batches\":{list},\"resourceSpans\":{list}{status}}}"
-        )))
+        Ok(as_json(format!("{{\"batches\":{list}{status}}}")))
     })
     .await
 }

@@ -328,7 +328,7 @@ async fn spans_have_a_status_a_scope_and_a_resource() {
         assert_eq!(read(&scope_spans.second[0]).status.len(), 1);
     }
     let answer = json(&router, "/tempo/api/traces/7", &[]).await;
-    assert_eq!(answer["batches"], answer["resourceSpans"]);
+    assert!(answer["resourceSpans"].is_null(), "{answer}");
     let scope_spans = &answer["batches"][0]["scopeSpans"][0];
     assert_eq!(
         (&scope_spans["scope"], &scope_spans["spans"][0]["status"]),

@@ -53,7 +53,7 @@ async fn a_trace_by_id_in_both_versions_and_encodings() {
         4
     );
     let json = get(&path).await.json();
-    assert_eq!(json["resourceSpans"].as_array().unwrap().len(), 2);
+    assert_eq!(json["batches"].as_array().unwrap().len(), 2);
 
     let path = format!("/tempo/api/v2/traces/{CHECKOUT:x}");
     let second = protobuf(&path).await.body;

@@ -9,8 +9,7 @@
 //!         for each chunk: the number of its fragments, their heads, its length, and the chunk as a block has it
 //! ```
 //!
-//! A row begins with its trace id, which is never zero. So the forms cannot be confused, and release 0.3 refuses the
-//! packed one.
+//! A row begins with its trace id, which is never zero. So the forms cannot be confused.
 
 use bytes::Bytes;
 use quorate_trace::{SpanId, SpanKey};
@@ -50,7 +49,7 @@ pub fn decode_fragments(bytes: Bytes) -> Result<Vec<Fragment>, StoreError> {
 
 impl Prepared {
     /// Encodes the fragments with their spans compressed. This store and the receiving ones keep the same chunks, so
-    /// the spans are compressed only once. Release 0.3 cannot read the result.
+    /// the spans are compressed only once.
     ///
     /// # Errors
     ///
