@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_client::Tls;
 use quorate_collector::{
-    Collector, ConfigError, DOCUMENTED, Mode, RegionPeer, Settings, StartError,
+    AccessSettings, Collector, ConfigError, DOCUMENTED, Mode, RegionPeer, Settings, StartError,
 };
 use quorate_process::signals::Signals;
 use quorate_tool_support::{Failure, Outcome, Runtime};
@@ -201,7 +201,8 @@ impl CollectorArgs {
             Some(path) => Settings::read(path)?,
             None => Settings::default(),
         };
-        settings.access_rules = self.access_rules.or(settings.access_rules);
+        let access = self.access_rules.map(|rules| AccessSettings { rules });
+        settings.access = access.or(settings.access);
         let cluster = &mut settings.cluster;
         cluster.peer = self.peer.or(cluster.peer.take());
         cluster.listen = self.peer_listen.or(cluster.listen);
@@ -222,15 +223,13 @@ impl CollectorArgs {
         if !self.region_peer.is_empty() {
             settings.region.peers = self.region_peer;
         }
-        let config = &mut settings.config;
-        let listen = &mut config.listen;
+        let listen = &mut settings.listen;
         listen.grpc = self.grpc.unwrap_or(listen.grpc);
         listen.http = self.http.unwrap_or(listen.http);
         listen.query = self.query.unwrap_or(listen.query);
         if let Some(dir) = self.data {
-            config.data.dir = dir;
+            settings.data.dir = dir;
         }
-        config.check()?;
         Ok(settings)
     }
 }
@@ -258,11 +257,10 @@ impl ConfigAction {
 async fn serve(settings: Settings, is_running: &mut bool) -> Result<Outcome, Failure> {
     quorate::process::raise_open_files_limit();
     let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
-    let config = &settings.config;
-    let data = config.data.dir.clone();
+    let data = settings.data.dir.clone();
     let scheme = |is_secured: bool| if is_secured { "https" } else { "http" };
-    let spans = scheme(config.tls.clients.is_some());
-    let queries = scheme(config.tls.query.is_some());
+    let spans = scheme(settings.tls.clients.is_some());
+    let queries = scheme(settings.tls.query.is_some());
     // A node may wait for the cluster that it joins.
     let is_interruptible = settings.cluster.peer.is_some();
     let mut collector = tokio::select! {

@@ -31,7 +31,7 @@ pub(crate) use barrier::{keep_barrier, overdue_markers};
 pub(crate) use outbox::{FOLDER as OUTBOX_FOLDER, IntakeOutbox, concatenate, deliver_outbox};
 pub(crate) use respond::Turns;
 pub(crate) use routes::{Problem, router};
-pub(crate) use settings::PeerCertificates;
+pub use settings::PeerCertificates;
 pub use settings::{ClusterSettings, Mode};
 pub(crate) use source::source;
 pub use survivors::recover_cluster;

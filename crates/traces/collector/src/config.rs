@@ -12,7 +12,11 @@ use quorate_analysis::Patterns;
 use quorate_sampling::PolicyConfig;
 use serde::Deserialize;
 
+use crate::cluster::{ClusterSettings, PeerCertificates};
+use crate::mask::MaskSettings;
 use crate::memory;
+use crate::region::RegionSettings;
+use crate::relay::RelaySettings;
 
 /// A configuration file with every key, its default and its meaning.
 pub const DOCUMENTED: &str = include_str!("collector.toml");
@@ -20,13 +24,28 @@ pub const DOCUMENTED: &str = include_str!("collector.toml");
 /// The configuration of a collector.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Config {
+#[non_exhaustive]
+pub struct Settings {
     /// The data directory and its reserve of free space.
     pub data: Data,
     /// Listen addresses.
     pub listen: Listen,
     /// TLS certificates of the ports; plain text by default.
     pub tls: Tls,
+    /// Access control. Without it, every client may do everything.
+    pub access: Option<AccessSettings>,
+    /// The tenant whose spans and queries are served.
+    pub tenant: Tenant,
+    /// Rules that remove secrets from spans.
+    pub mask: MaskSettings,
+    /// The handling of partial answers.
+    pub query: Query,
+    /// The destinations of OTLP metrics and logs.
+    pub relay: RelaySettings,
+    /// The collector's part in a cluster.
+    pub cluster: ClusterSettings,
+    /// The exchange of traces with other regions.
+    pub region: RegionSettings,
     /// Limits and acknowledgement of incoming requests.
     pub intake: Intake,
     /// Timeouts and memory limits of trace assembly.
@@ -95,6 +114,8 @@ pub struct Tls {
     pub clients: Option<ServerTls>,
     /// TLS for the query port.
     pub query: Option<ServerTls>,
+    /// Mutual TLS between the nodes of a cluster.
+    pub peers: Option<PeerCertificates>,
 }
 
 /// Certificates of a port, as PEM files that may be replaced at any time.
@@ -107,6 +128,30 @@ pub struct ServerTls {
     pub key: PathBuf,
     /// The CA for client certificates. If set, only clients with a certificate from this CA are served.
     pub ca: Option<PathBuf>,
+}
+
+/// Access control.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessSettings {
+    /// The file with the access rules.
+    pub rules: PathBuf,
+}
+
+/// The tenant whose spans and queries are served.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Tenant {
+    /// Requests with another value in the header `X-Scope-OrgID` are refused.
+    pub id: Option<String>,
+}
+
+/// The handling of partial answers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Query {
+    /// Makes a partial search or metrics answer an error in the APIs of Tempo and Jaeger.
+    pub refuse_partial: bool,
 }
 
 /// The point at which a request is acknowledged to its client.
@@ -372,7 +417,7 @@ pub enum ConfigError {
         /// The parse error, with its position.
         source: Box<toml::de::Error>,
     },
-    /// A value is invalid or conflicts with another one, or the file is not valid UTF-8 or UTF-16.
+    /// A value is invalid or conflicts with another one, or the file is not text.
     #[error("{0}")]
     Invalid(String),
 }

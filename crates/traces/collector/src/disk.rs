@@ -8,7 +8,7 @@ use bytesize::ByteSize;
 use parking_lot::Mutex;
 use quorate_trace_store::Expired;
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// The oldest traces go while this much more than the reserve is left, or half the reserve if that is more: the store's
 /// journal grows by so much at once.
@@ -137,7 +137,7 @@ pub(crate) fn queue_bytes(dir: &Path, wanted: u64) -> u64 {
 }
 
 /// Tells which sizes of the configuration the disk does not have.
-pub(crate) fn compare(config: &Config) {
+pub(crate) fn compare(config: &Settings) {
     let Some(Size { total, .. }) = size(&config.data.dir) else {
         return;
     };
@@ -146,7 +146,7 @@ pub(crate) fn compare(config: &Config) {
     }
 }
 
-pub fn problems(config: &Config, total: u64) -> Vec<String> {
+pub fn problems(config: &Settings, total: u64) -> Vec<String> {
     let disk = ByteSize(total);
     let (reserve, store) = (config.data.reserve, config.store.max_size);
     if reserve.as_u64() >= total {

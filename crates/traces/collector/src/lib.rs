@@ -84,11 +84,11 @@ mod telemetry;
 mod tenants;
 mod waits;
 
-pub use access::Settings;
-pub use cluster::{ClusterSettings, Mode, recover_cluster};
+pub use cluster::{ClusterSettings, Mode, PeerCertificates, recover_cluster};
 pub use config::{
-    Acknowledge, Archive, Assembly, Config, ConfigError, DOCUMENTED, Data, Forward,
-    ForwardProtocol, Intake, Listen, Sampling, ServerTls, Store, Telemetry, Tls,
+    AccessSettings, Acknowledge, Archive, Assembly, ConfigError, DOCUMENTED, Data, Forward,
+    ForwardProtocol, Intake, Listen, Query, Sampling, ServerTls, Settings, Store, Telemetry,
+    Tenant, Tls,
 };
 pub use http_port::serve_http;
 pub use mask::MaskSettings;

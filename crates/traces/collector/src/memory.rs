@@ -27,7 +27,7 @@ use std::sync::OnceLock;
 
 use bytesize::ByteSize;
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// The part of the total that open traces get if nothing else is set: a quarter.
 const SHARE: u64 = 4;
@@ -57,12 +57,12 @@ pub struct Budget {
 }
 
 impl Budget {
-    pub fn new(config: &Config, is_node: bool) -> Self {
+    pub fn new(config: &Settings, is_node: bool) -> Self {
         Budget::within(limit_bytes(), config, is_node)
     }
 
     /// The total is the limit of the process, or four times `assembly.memory` if that is less.
-    pub fn within(limit: Option<u64>, config: &Config, is_node: bool) -> Self {
+    pub fn within(limit: Option<u64>, config: &Settings, is_node: bool) -> Self {
         let open_traces = config.assembly.memory.as_u64();
         let total = open_traces
             .saturating_mul(SHARE)

@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 
 use crate::calls;
 use crate::cluster::{IntakeOutbox, Mode};
-use crate::config::{Acknowledge, Config};
+use crate::config::{Acknowledge, Settings};
 use crate::disk::DiskSpace;
 use crate::disk_health::{DamageWatch, Durability};
 use crate::export::Exports;
@@ -78,7 +78,7 @@ pub(crate) enum Stage {
 
 /// Everything that the parts of the collector share.
 pub struct Pipeline {
-    pub(crate) config: Config,
+    pub(crate) config: Settings,
     pub log: RecordLog,
     pub assembly: Lanes,
     pub(crate) idle: Idle,
@@ -118,8 +118,6 @@ pub struct Pipeline {
     pub(crate) mask: Option<Arc<dyn Mask>>,
     pub(crate) relays: Relays,
     pub(crate) tenants: Tenants,
-    /// See [`Settings::refuse_partial`](crate::Settings::refuse_partial).
-    pub(crate) refuses_partial: bool,
     pub(crate) intake: Arc<quorate_intake::Stats>,
     pub(crate) tracer: Tracer,
     pub(crate) started: Instant,
@@ -147,13 +145,12 @@ pub struct Parts {
 
 impl Pipeline {
     pub fn new(
-        config: Config,
+        config: Settings,
         parts: Parts,
         budget: Budget,
         mask: Option<Rules>,
         relays: Relays,
         tenants: Tenants,
-        refuses_partial: bool,
     ) -> Arc<Self> {
         let assembly = Lanes::new(quorate_assembly::Config {
             quiet_ms: millis(config.assembly.quiet),
@@ -197,7 +194,6 @@ impl Pipeline {
             mask,
             relays,
             tenants,
-            refuses_partial,
             intake: Arc::default(),
             tracer: Tracer::new(config.telemetry.traces_per_minute),
             runtime: Handle::current(),
@@ -569,7 +565,7 @@ pub fn admission_bytes(memory: u64, behind_ms: u64) -> u64 {
 }
 
 /// Memory for one trace. It is there some times over while a part of the trace is stored.
-fn trace_bytes(config: &Config) -> u64 {
+fn trace_bytes(config: &Settings) -> u64 {
     let (trace, all) = (config.assembly.trace_memory, config.assembly.memory);
     trace.as_u64().min(all.as_u64() / 8)
 }

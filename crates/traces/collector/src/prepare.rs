@@ -6,12 +6,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_access::Access;
 use quorate_export::forward;
 use quorate_intake::Cors;
 use quorate_sampling::Policies;
-use quorate_tls::{KeyPair, Tls};
+use quorate_tls::{Expiry, KeyPair, Tls};
 
-use crate::config::{Config, ConfigError, Forward, ForwardProtocol, Intake, ServerTls};
+use crate::config::{ConfigError, Forward, ForwardProtocol, Intake, ServerTls, Settings};
+use crate::relay::Relays;
+use crate::tenants::Tenants;
 
 /// The parts of a configuration that need more than their form to be right.
 pub(crate) struct Prepared {
@@ -42,15 +45,23 @@ impl PortTls {
     }
 }
 
-impl Config {
-    /// Reads and checks a file. It may be in UTF-8 or UTF-16, with a byte-order mark or without. A file with
-    /// `[access]` or `[cluster]` is refused: use [`Settings::read`](crate::Settings::read).
+impl Settings {
+    /// Reads and checks a file, and the files that it names.
     ///
     /// # Errors
     ///
     /// See [`ConfigError`].
-    pub fn read(path: &Path) -> Result<Config, ConfigError> {
-        let config: Config = parse_file(path, |text| toml::from_str(text))?;
+    pub fn read(path: &Path) -> Result<Settings, ConfigError> {
+        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
+            path: path.to_owned(),
+            source,
+        })?;
+        let text = quorate_process::text::decode(&bytes)
+            .map_err(|problem| ConfigError::Invalid(format!("{}: {problem}", path.display())))?;
+        let config: Settings = toml::from_str(&text).map_err(|source| ConfigError::Parse {
+            path: path.to_owned(),
+            source: Box::new(source),
+        })?;
         config.check()?;
         Ok(config)
     }
@@ -61,7 +72,44 @@ impl Config {
     ///
     /// If a value is invalid. The message names it and says what is allowed.
     pub fn check(&self) -> Result<(), ConfigError> {
-        self.prepare().map(drop)
+        self.prepare()?;
+        self.cluster.check(self)?;
+        self.mask.compile()?;
+        self.region.check()?;
+        self.open_access()?;
+        Relays::new(&self.relay)?;
+        Tenants::new(self.tenant.id.as_deref())?;
+        Ok(())
+    }
+
+    /// A warning for each certificate that has expired or soon will. A collector starts with such certificates.
+    ///
+    /// # Errors
+    ///
+    /// If the settings are invalid, or a file cannot be used.
+    #[doc(hidden)]
+    pub fn certificate_warnings(&self) -> Result<Vec<String>, ConfigError> {
+        let mut ports = self.prepare()?.tls;
+        ports.peers = self.cluster.open_tls(self)?;
+        let mut regions = Vec::new();
+        for peer in &self.region.peers {
+            regions.extend(peer.credentials().map_err(ConfigError::Invalid)?.tls);
+        }
+        let all = Vec::from_iter(ports.by_port().map(|(_, tls)| tls).chain(&regions));
+        let texts = Tls::expiries(&all).into_iter();
+        Ok(texts
+            .map(|(Expiry::Soon(text) | Expiry::Past(text))| text)
+            .collect())
+    }
+
+    /// Reads the access rules.
+    pub(crate) fn open_access(&self) -> Result<Option<Access>, ConfigError> {
+        let opened = self
+            .access
+            .as_ref()
+            .map(|access| Access::open(&access.rules));
+        let opened = opened.transpose();
+        opened.map_err(|error| ConfigError::Invalid(format!("access.rules: {error}")))
     }
 
     pub(crate) fn prepare(&self) -> Result<Prepared, ConfigError> {
@@ -93,22 +141,6 @@ impl Config {
             forward: self.forward.as_ref().map(forward_config).transpose()?,
         })
     }
-}
-
-pub(crate) fn parse_file<T>(
-    path: &Path,
-    parse: fn(&str) -> Result<T, toml::de::Error>,
-) -> Result<T, ConfigError> {
-    let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
-        path: path.to_owned(),
-        source,
-    })?;
-    let text = quorate_process::text::decode(&bytes)
-        .map_err(|problem| ConfigError::Invalid(format!("{}: {problem}", path.display())))?;
-    parse(&text).map_err(|source| ConfigError::Parse {
-        path: path.to_owned(),
-        source: Box::new(source),
-    })
 }
 
 /// Reads the files.
@@ -149,7 +181,7 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
 }
 
 /// Returns the first validation error.
-fn validate(config: &Config) -> Result<(), ConfigError> {
+fn validate(config: &Settings) -> Result<(), ConfigError> {
     let rules = rules(config).into_iter().chain(rules_of_forward(config));
     match rules.into_iter().find(|(broken, _)| *broken) {
         Some((_, problem)) => Err(ConfigError::Invalid(problem)),
@@ -157,7 +189,7 @@ fn validate(config: &Config) -> Result<(), ConfigError> {
     }
 }
 
-fn rules_of_forward(config: &Config) -> Vec<(bool, String)> {
+fn rules_of_forward(config: &Settings) -> Vec<(bool, String)> {
     let Some(forward) = &config.forward else {
         return Vec::new();
     };
@@ -176,8 +208,8 @@ fn rules_of_forward(config: &Config) -> Vec<(bool, String)> {
 }
 
 /// The configuration's rules: for each, whether it is broken, and the explanation.
-fn rules(config: &Config) -> Vec<(bool, String)> {
-    let Config {
+fn rules(config: &Settings) -> Vec<(bool, String)> {
+    let Settings {
         intake,
         assembly,
         listen,

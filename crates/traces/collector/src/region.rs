@@ -38,7 +38,7 @@ use quorate_trace_store::{Fragment, TraceStore};
 use tokio::runtime::Handle;
 
 use crate::cluster::concatenate;
-use crate::config::Config;
+use crate::config::Settings;
 use crate::disk;
 use crate::pipeline::Pipeline;
 use call::{Request, SPAN_BYTES_MAX};
@@ -81,7 +81,7 @@ pub struct Region {
 impl Region {
     /// Blocks. `None` if the collector is in no region.
     pub(crate) fn open(
-        config: &Config,
+        config: &Settings,
         settings: &RegionSettings,
         store: &Arc<dyn TraceStore>,
         runtime: &Handle,

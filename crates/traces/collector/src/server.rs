@@ -27,15 +27,15 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::access::{Settings, protect_queries};
+use crate::access::protect_queries;
 use crate::cluster::IntakeOutbox;
-use crate::config::{Config, ConfigError};
+use crate::config::{ConfigError, Settings};
 use crate::export::Exports;
 use crate::listen::{Listeners, Port};
 use crate::memory::Budget;
 use crate::pipeline::{Ingest, Parts, Pipeline, Stage};
 use crate::prepare::{PortTls, Prepared};
-use crate::region::{Region, RegionSettings};
+use crate::region::Region;
 use crate::relay::Relays;
 use crate::serve_http;
 use crate::tenants::{Tenants, check_query};
@@ -101,7 +101,7 @@ pub struct Addresses {
     pub query: SocketAddr,
 }
 
-/// The future returned by `Collector::start`.
+/// The future returned by [`Collector::start_with`].
 pub type Starting = Pin<Box<dyn Future<Output = Result<Collector, StartError>> + Send>>;
 
 /// A running collector.
@@ -123,15 +123,7 @@ impl Collector {
     /// Opens the data directory, replays the log, and serves. Returns once spans are accepted; queries are answered
     /// earlier. Disables huge pages for the process.
     ///
-    /// # Errors
-    ///
-    /// See [`StartError`].
-    pub fn start(config: Config) -> Starting {
-        Collector::start_with(config.into())
-    }
-
-    /// Like [`Collector::start`], for a collector that may have access rules or be a node of a cluster. A node may
-    /// not accept spans yet when this returns: see [`Collector::cluster`].
+    /// A node of a cluster may not accept spans yet when this returns: see [`Collector::cluster`].
     ///
     /// # Errors
     ///
@@ -141,14 +133,14 @@ impl Collector {
         Box::pin(Collector::begin(settings))
     }
 
-    async fn begin(settings: Settings) -> Result<Collector, StartError> {
-        let (access, config) = (settings.access()?, settings.config);
+    async fn begin(config: Settings) -> Result<Collector, StartError> {
+        let access = config.open_access()?;
         let mut prepared = config.prepare()?;
-        settings.region.check_complete()?;
-        let mask = settings.mask.compile()?;
-        let relays = Relays::new(&settings.relay)?;
-        let tenants = Tenants::new(settings.tenant.as_deref())?;
-        let node = settings.cluster.options(&config, &settings.mask)?;
+        config.region.check_complete()?;
+        let mask = config.mask.compile()?;
+        let relays = Relays::new(&config.relay)?;
+        let tenants = Tenants::new(config.tenant.id.as_deref())?;
+        let node = config.cluster.options(&config)?;
         prepared.tls.peers = node.as_ref().and_then(|node| node.tls.clone());
         let is_node = node.is_some();
         if !is_node && quorate_cluster::is_member(&config.data.dir) {
@@ -167,23 +159,13 @@ impl Collector {
         let history = config.data.dir.join("history.json");
         let opening = {
             let (config, runtime) = (config.clone(), Handle::current());
-            let (node, region) = (is_node.then_some(settings.cluster), settings.region);
-            task::spawn_blocking(move || open(&config, prepared, node.as_ref(), &region, &runtime))
+            task::spawn_blocking(move || open(&config, prepared, &runtime))
         };
         let (parts, cors, tls) = opening
             .await
             .map_err(|error| StartError::Data(error.to_string()))??;
         let budget = Budget::new(&config, is_node);
-        let refuses_partial = settings.refuse_partial;
-        let pipeline = Pipeline::new(
-            config,
-            parts,
-            budget,
-            mask,
-            relays,
-            tenants,
-            refuses_partial,
-        );
+        let pipeline = Pipeline::new(config, parts, budget, mask, relays, tenants);
         pipeline.tls.get_or_init(|| tls.clone());
         retention::expire_statistics(&pipeline);
         let others = Tasks::default();
@@ -461,12 +443,11 @@ fn warn_if_plain_text(address: &str) {
 
 /// Opens everything in the data directory; blocks.
 fn open(
-    config: &Config,
+    config: &Settings,
     prepared: Prepared,
-    node: Option<&cluster::ClusterSettings>,
-    region: &RegionSettings,
     runtime: &Handle,
 ) -> Result<(Parts, Option<Cors>, PortTls), StartError> {
+    let node = config.cluster.peer.is_some().then_some(&config.cluster);
     let dir = &config.data.dir;
     quorate_process::disk::create_private_dir(dir)
         .map_err(StartError::io(format!("creating {}", dir.display())))?;
@@ -485,7 +466,7 @@ fn open(
         quorate_cluster::open_log(dir, &options).map_err(|error| unusable_log(dir, &error))?;
     let store = quorate_cluster::open_store(dir).map_err(|error| unusable_store(dir, &error))?;
     let store: Arc<dyn TraceStore> = Arc::new(store);
-    let open_region = || Region::open(config, region, &store, runtime);
+    let open_region = || Region::open(config, &config.region, &store, runtime);
     let region = open_queue(dir, "region/outbox", open_region)
         .map_err(StartError::data("the outbox for other regions"))?;
     if node.is_none() && dir.join(cluster::OUTBOX_FOLDER).exists() {
@@ -541,7 +522,7 @@ fn unusable_store(dir: &Path, error: &StoreError) -> StartError {
 
 #[cfg_attr(not(feature = "parquet"), allow(unused_variables))]
 fn exports(
-    config: &Config,
+    config: &Settings,
     node: Option<&cluster::ClusterSettings>,
     region: Option<Arc<Region>>,
     forward: Option<forward::Config>,
@@ -680,7 +661,7 @@ async fn serve_queries(listener: TcpListener, tls: Option<Tls>, routes: Router) 
 }
 
 /// Bytes of spans in one answer. A small container has less to spare, because the store's buffers do not shrink with it.
-fn answer_bytes(config: &Config) -> usize {
+fn answer_bytes(config: &Settings) -> usize {
     let memory = config.assembly.memory.as_u64() as usize;
     memory / if memory < 512 << 20 { 12 } else { 4 }
 }

@@ -109,7 +109,7 @@ impl Source for Answers {
     }
 
     fn refuses_partial_answers(&self) -> bool {
-        self.pipeline.refuses_partial
+        self.pipeline.config.query.refuse_partial
     }
 
     fn missing_spans(&self) -> Option<String> {

@@ -16,7 +16,7 @@ use quorate_trace::wire::{Batch, Limits, encode};
 use tokio::time::{sleep, timeout};
 
 use super::{ClusterSettings, Mode};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::disk;
 use crate::pipeline::{BUSY, Pipeline, UNAVAILABLE};
 
@@ -45,7 +45,7 @@ pub struct IntakeOutbox {
 impl IntakeOutbox {
     /// Blocks. A node that has returned to CP mode still delivers what it had accepted.
     pub(crate) fn open(
-        config: &Config,
+        config: &Settings,
         settings: &ClusterSettings,
     ) -> Result<Option<Self>, OpenError> {
         let dir = config.data.dir.join(FOLDER);

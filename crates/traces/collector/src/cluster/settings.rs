@@ -11,8 +11,7 @@ use quorate_cluster::Options;
 use quorate_tls::{KeyPair, Tls, host};
 use serde::Deserialize;
 
-use crate::config::{Acknowledge, Config, ConfigError};
-use crate::mask::MaskSettings;
+use crate::config::{Acknowledge, ConfigError, Settings};
 
 /// When a node of a cluster acknowledges spans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -63,15 +62,12 @@ pub struct ClusterSettings {
     pub event_log: Option<PathBuf>,
     /// Whether the Parquet archive is partitioned by service within each hour. All nodes need the same value.
     pub archive_by_service: bool,
-    /// The section `[tls.peers]`.
-    #[serde(skip)]
-    pub(crate) tls: Option<PeerCertificates>,
 }
 
 /// The files for mutual TLS between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PeerCertificates {
+pub struct PeerCertificates {
     ca: PathBuf,
     cert: PathBuf,
     key: PathBuf,
@@ -96,26 +92,16 @@ impl Default for ClusterSettings {
             trace_hand_overs: false,
             event_log: None,
             archive_by_service: true,
-            tls: None,
         }
     }
 }
 
 impl ClusterSettings {
-    /// Uses mutual TLS between nodes, with these PEM files.
-    pub fn set_tls(&mut self, ca: PathBuf, cert: PathBuf, key: PathBuf) {
-        self.tls = Some(PeerCertificates { ca, cert, key });
-    }
-
     /// Checks the settings, and reads the certificates. `None` for a collector that runs alone.
-    pub(crate) fn options(
-        &self,
-        config: &Config,
-        mask: &MaskSettings,
-    ) -> Result<Option<Options>, ConfigError> {
+    pub(crate) fn options(&self, config: &Settings) -> Result<Option<Options>, ConfigError> {
         self.check(config)?;
         let Some(peer) = &self.peer else {
-            if *self == ClusterSettings::default() {
+            if *self == ClusterSettings::default() && config.tls.peers.is_none() {
                 return Ok(None);
             }
             return Err(invalid(
@@ -132,25 +118,25 @@ impl ClusterSettings {
         options.max_age = config.store.max_age;
         options.compare_interval = self.compare_interval;
         options.has_outbox = self.mode == Mode::Ap;
-        options.shared_settings = self.shared_settings(config, mask);
+        options.shared_settings = self.shared_settings(config);
         options.copies = self.copies;
         options.repair_delay = self.repair_delay;
         options.repair_bytes_per_second = self.repair_rate.as_u64();
         options.trace_hand_overs = self.trace_hand_overs;
         options.event_log.clone_from(&self.event_log);
-        options.tls = self.open_tls()?;
+        options.tls = self.open_tls(config)?;
         Ok(Some(options))
     }
 
     /// The settings that decide which traces the cluster has, and must therefore be the same on all nodes.
-    fn shared_settings(&self, config: &Config, mask: &MaskSettings) -> BTreeMap<String, String> {
+    fn shared_settings(&self, config: &Settings) -> BTreeMap<String, String> {
         let settings: [(&str, &dyn Debug); 8] = [
             ("store.max_age", &config.store.max_age),
             ("assembly.quiet", &config.assembly.quiet),
             ("assembly.deadline", &config.assembly.deadline),
             ("sampling", &config.sampling),
             ("analysis", &config.analysis),
-            ("mask", &mask.digest()),
+            ("mask", &config.mask.digest()),
             ("cluster.mode", &self.mode),
             ("cluster.archive_by_service", &self.archive_by_service),
         ];
@@ -160,7 +146,7 @@ impl ClusterSettings {
     }
 
     /// Checks the values that are set. A file may leave `peer` to the command line.
-    pub(crate) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+    pub(crate) fn check(&self, config: &Settings) -> Result<(), ConfigError> {
         let peer = self.peer.iter().map(|peer| ("cluster.peer (--peer)", peer));
         let seeds = self.join.iter().map(|seed| ("cluster.join (--join)", seed));
         for (key, address) in peer.chain(seeds) {
@@ -205,11 +191,11 @@ impl ClusterSettings {
                  is on disk. For an answer that does not wait for other nodes, use cluster.mode = \"ap\"",
             ));
         }
-        self.open_tls().map(drop)
+        self.open_tls(config).map(drop)
     }
 
-    pub(crate) fn open_tls(&self) -> Result<Option<Tls>, ConfigError> {
-        let Some(PeerCertificates { ca, cert, key }) = self.tls.clone() else {
+    pub(crate) fn open_tls(&self, config: &Settings) -> Result<Option<Tls>, ConfigError> {
+        let Some(PeerCertificates { ca, cert, key }) = config.tls.peers.clone() else {
             return Ok(None);
         };
         let file = cert.display().to_string();

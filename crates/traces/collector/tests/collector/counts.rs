@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_collector::internals::round;
-use quorate_collector::{Collector, Config, Settings};
+use quorate_collector::{Collector, Settings};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -53,8 +53,8 @@ impl Nodes {
         let dir = tempfile::tempdir().unwrap();
         let (mut collectors, mut seeds) = (Vec::new(), Vec::new());
         for number in 0..count {
-            let mut settings = Settings::from(toml::from_str::<Config>(CONFIG).unwrap());
-            settings.config.data.dir = dir.path().join(number.to_string());
+            let mut settings = toml::from_str::<Settings>(CONFIG).unwrap();
+            settings.data.dir = dir.path().join(number.to_string());
             if count > 1 {
                 let peer = quorate_process::ports::reserve().unwrap().to_string();
                 settings.cluster.join = seeds.iter().take(1).cloned().collect();

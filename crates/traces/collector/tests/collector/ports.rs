@@ -5,7 +5,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use quorate_collector::{Collector, Config};
+use quorate_collector::{Collector, Settings};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -14,12 +14,12 @@ async fn start() -> (Collector, TempDir, bool) {
     let dir = TempDir::new().unwrap();
     let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok();
     let [grpc, http, query] = [(); 3].map(|()| quorate_process::ports::reserve().unwrap().port());
-    let mut config = Config::default();
+    let mut config = Settings::default();
     config.data.dir = dir.path().join("data");
     config.listen.grpc.set_port(grpc);
     config.listen.http.set_port(http);
     config.listen.query.set_port(query);
-    (Collector::start(config).await.unwrap(), dir, has_ipv6)
+    (Collector::start_with(config).await.unwrap(), dir, has_ipv6)
 }
 
 /// The answer to a GET request, with its head.

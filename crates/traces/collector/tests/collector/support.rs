@@ -29,7 +29,7 @@ pub(crate) async fn start(data: &Path, sections: &str) -> Running {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, config).unwrap();
     let mut settings = Settings::read(file.path()).unwrap();
-    settings.config.data.dir = data.to_owned();
+    settings.data.dir = data.to_owned();
     let agent = ureq::Agent::config_builder()
         .proxy(None)
         .http_status_as_error(false)

@@ -1,12 +1,12 @@
 //! Defaults and validation of the configuration.
 
 use bytesize::ByteSize;
-use quorate_collector::{Config, DOCUMENTED};
+use quorate_collector::{DOCUMENTED, Settings};
 
 #[test]
 fn the_documented_file_has_every_key_with_its_default() {
-    let documented: Config = toml::from_str(DOCUMENTED).unwrap();
-    assert_eq!(documented, Config::default());
+    let documented: Settings = toml::from_str(DOCUMENTED).unwrap();
+    assert_eq!(documented, Settings::default());
 }
 
 #[test]
@@ -16,7 +16,7 @@ fn what_is_commented_out_is_a_valid_example() {
         .map(|line| line.strip_prefix("#| ").unwrap_or(line))
         .map(|line| format!("{line}\n"))
         .collect();
-    let mut config: Config = toml::from_str(&examples).unwrap();
+    let mut config: Settings = toml::from_str(&examples).unwrap();
     // The files of the example are not there.
     let tls = std::mem::take(&mut config.tls);
     assert!(tls.clients.is_some() && tls.query.is_some());
@@ -29,7 +29,7 @@ fn what_is_commented_out_is_a_valid_example() {
 
 #[test]
 fn an_unknown_key_is_named() {
-    let error = toml::from_str::<Config>("[assembly]\nquite = \"3s\"").unwrap_err();
+    let error = toml::from_str::<Settings>("[assembly]\nquite = \"3s\"").unwrap_err();
     assert!(error.to_string().contains("quite"), "{error}");
 }
 
@@ -42,7 +42,7 @@ fn limits_on_messages_give_way_to_what_was_configured() {
         ("[intake]\ndecompressed = \"8 MiB\"", 8, 8),
         ("[intake]\nmessage = \"4 MiB\"", 4, 64),
     ] {
-        let config: Config = toml::from_str(text).unwrap();
+        let config: Settings = toml::from_str(text).unwrap();
         assert!(config.check().is_ok(), "{text}");
         let fitted = config.intake.fitted(&config.assembly);
         let limits = (fitted.message, fitted.decompressed);
@@ -72,7 +72,7 @@ fn values_that_do_not_fit_are_refused() {
         "[archive]\nurl = \"ftp://host/dir\"",
         "[tls.query]\ncert = \"missing.crt\"\nkey = \"missing.key\"",
     ] {
-        let config: Config = toml::from_str(text).unwrap();
+        let config: Settings = toml::from_str(text).unwrap();
         assert!(config.check().is_err(), "{text}");
     }
 }

@@ -1,7 +1,7 @@
 //! How much of the disk the store may use.
 
 use bytesize::ByteSize;
-use quorate_collector::Config;
+use quorate_collector::Settings;
 use quorate_collector::internals::{DiskSpace, problems, room};
 use quorate_trace_store::Expired;
 use std::sync::atomic::Ordering;
@@ -32,7 +32,7 @@ fn what_is_being_removed_is_not_missed_twice() {
 
 #[test]
 fn sizes_that_the_disk_does_not_have_are_told() {
-    let mut config = Config::default();
+    let mut config = Settings::default();
     assert!(problems(&config, 100 << 30).is_empty());
     assert!(problems(&config, 1 << 30)[0].contains("store.max_size"));
     config.data.reserve = ByteSize::gib(1);

@@ -1,7 +1,7 @@
 //! How the memory is divided.
 
 use bytesize::ByteSize;
-use quorate_collector::Config;
+use quorate_collector::Settings;
 use quorate_collector::internals::{Budget, admission_bytes, share_of};
 
 #[test]
@@ -15,7 +15,7 @@ fn open_traces_get_a_quarter() {
 #[test]
 fn queries_get_what_the_other_parts_leave_of_the_limit() {
     let mib = |limit: u64, open_traces, is_node| {
-        let mut config = Config::default();
+        let mut config = Settings::default();
         config.assembly.memory = ByteSize::mib(open_traces);
         let budget = Budget::within(Some(limit << 20), &config, is_node);
         [budget.requests, budget.cache, budget.queries].map(|bytes| bytes >> 20)

@@ -8,7 +8,7 @@ use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status, TracesData};
 use prost::Message;
-use quorate_collector::Config;
+use quorate_collector::Settings;
 use quorate_collector::internals::{Pipeline, round};
 use quorate_trace::wire::{Batch, Limits};
 use quorate_trace::{TraceId, Verdict};
@@ -101,7 +101,7 @@ struct Node {
 
 impl Node {
     fn start(dir: TempDir, policies: &'static str) -> Node {
-        let mut config = Config::default();
+        let mut config = Settings::default();
         config.data.dir = dir.path().to_owned();
         config.assembly.quiet = Duration::from_millis(1);
         config.assembly.deadline = Duration::from_millis(1);

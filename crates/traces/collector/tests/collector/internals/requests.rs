@@ -2,7 +2,7 @@
 
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, TracesData};
 use prost::Message;
-use quorate_collector::Config;
+use quorate_collector::Settings;
 use quorate_collector::internals::{Budget, Parts, Pipeline, Relays, Tenants, round};
 use quorate_storage::{Disk, RecordLog};
 use quorate_trace::wire::{Batch, Limits};
@@ -16,7 +16,7 @@ const TRACES: u64 = 64;
 
 /// A collector without ports, whose traces wait for what is missing as long as the test runs.
 fn pipeline(dir: &Path) -> Arc<Pipeline> {
-    let mut config = Config::default();
+    let mut config = Settings::default();
     config.data.dir = dir.to_owned();
     config.assembly.quiet = Duration::from_millis(1);
     config.assembly.deadline = Duration::from_secs(3600);
@@ -24,7 +24,7 @@ fn pipeline(dir: &Path) -> Arc<Pipeline> {
 }
 
 /// A collector without ports.
-pub(super) fn pipeline_with(config: Config) -> Arc<Pipeline> {
+pub(super) fn pipeline_with(config: Settings) -> Arc<Pipeline> {
     let dir = &config.data.dir;
     let options = quorate_storage::Options::default();
     let parts = Parts {
@@ -47,7 +47,6 @@ pub(super) fn pipeline_with(config: Config) -> Arc<Pipeline> {
         None,
         relays.unwrap(),
         Tenants::new(None).unwrap(),
-        false,
     )
 }
 
