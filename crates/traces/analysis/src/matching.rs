@@ -6,6 +6,7 @@ use std::fmt;
 
 use quorate_trace::wire::{SpanKind, StatusCode};
 use serde::{Deserialize, Serialize};
+use wildmatch::WildMatch;
 
 /// An invalid configuration value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,77 +28,42 @@ pub enum InvalidPattern {
 }
 
 /// A pattern with `*` for any characters and `?` for one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-pub struct Glob(String);
+pub struct Glob(WildMatch);
+
+impl Eq for Glob {}
 
 impl Default for Glob {
     /// Matches everything.
     fn default() -> Self {
-        Glob("*".to_owned())
+        Glob::from("*")
     }
 }
 
 impl From<String> for Glob {
     fn from(text: String) -> Self {
-        Glob(text)
+        Glob::from(text.as_str())
     }
 }
 
 impl From<&str> for Glob {
     fn from(text: &str) -> Self {
-        Glob(text.to_owned())
+        Glob(WildMatch::new(text))
     }
 }
 
 impl From<Glob> for String {
     fn from(glob: Glob) -> Self {
-        glob.0
+        glob.0.to_string()
     }
 }
 
 impl Glob {
     /// Whether all of the text matches.
     pub fn matches(&self, text: &str) -> bool {
-        self.0 == "*" || matches(self.0.as_bytes(), text.as_bytes())
-    }
-}
-
-/// Only the last star needs to be tried again: what an earlier one could give up, the later one has.
-fn matches(glob: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut in_text) = (0, 0);
-    let mut star = None;
-    while in_text < text.len() {
-        match glob.get(at) {
-            Some(b'*') => {
-                star = Some((at, in_text));
-                at += 1;
-            }
-            Some(b'?') => {
-                at += 1;
-                in_text += character(text[in_text]);
-            }
-            Some(byte) if *byte == text[in_text] => {
-                at += 1;
-                in_text += 1;
-            }
-            _ => {
-                let Some((star_at, from)) = star else {
-                    return false;
-                };
-                star = Some((star_at, from + 1));
-                (at, in_text) = (star_at + 1, from + 1);
-            }
-        }
-    }
-    glob[at..].iter().all(|byte| *byte == b'*')
-}
-
-/// Bytes of the UTF-8 character that begins so.
-fn character(first: u8) -> usize {
-    match first.leading_ones() {
-        0 | 1 => 1,
-        ones => ones as usize,
+        // The default pattern is tried on every span, and need not read the text.
+        self.0.pattern_chars() == ['*'] || self.0.matches(text)
     }
 }
 
