@@ -3,7 +3,7 @@
 //! A request is one record of the log, the bytes as received. When they are durable its spans enter assembly, and the
 //! client is answered. Both happen in a task of their own: a client that disconnects does not cancel them.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -128,8 +128,6 @@ pub struct Pipeline {
     pub(crate) serving_since: OnceLock<Millis>,
     /// Set before any port is served.
     pub(crate) tls: OnceLock<crate::prepare::PortTls>,
-    /// Whether searches leave out the open traces from before the start. See [`crate::recover`].
-    pub(crate) hides_recovered: AtomicBool,
 }
 
 /// The components of a pipeline, besides the configuration.
@@ -202,7 +200,6 @@ impl Pipeline {
             stage: AtomicU8::new(Stage::Recovering as u8),
             serving_since: OnceLock::new(),
             tls: OnceLock::new(),
-            hides_recovered: AtomicBool::new(false),
             config,
         })
     }

@@ -1,10 +1,6 @@
 //! Recovery at startup: accepted requests that may not be in the store are replayed into assembly.
-//!
-//! Releases up to 0.5 left recovered traces out of searches until they were sealed, and their data must give the answers that
-//! `tests/released` has recorded. So the first start on such data does the same, and logs it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_storage::{AppendError, ReadError};
@@ -13,9 +9,6 @@ use quorate_trace::wire::{Batch, Limits};
 use crate::lane::Lane;
 use crate::pipeline::{Pipeline, REQUESTS};
 
-/// An empty file in the data directory, which shows that a release after 0.5 has run on it.
-const MARK: &str = "lists-recovered";
-
 /// Reads the log back; returns how many requests there were. Sealers run at the same time: when the open
 /// traces do not fit into memory, reading waits for them.
 pub(crate) fn recover(pipeline: &Arc<Pipeline>) -> Result<u64, RecoverError> {
@@ -23,17 +16,6 @@ pub(crate) fn recover(pipeline: &Arc<Pipeline>) -> Result<u64, RecoverError> {
     let (requests, begun) = read_back(pipeline, &lane)?;
     if !begun {
         begin_positions(pipeline, &lane)?;
-    }
-    let mark = pipeline.config.data.dir.join(MARK);
-    if !mark.exists() {
-        if requests > 0 {
-            pipeline.hides_recovered.store(true, Ordering::Relaxed);
-            tracing::warn!(
-                "after this upgrade, searches find the traces that were open only when they are sealed"
-            );
-        }
-        // A full disk must not keep the collector from starting. The next start logs the warning again.
-        let _ = std::fs::write(mark, []);
     }
     Ok(requests)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, ReentrantMutexGuard};
 use quorate_analysis::{History, Patterns};
@@ -58,13 +57,8 @@ impl Answers {
         is_outgrown.then(|| self.pipeline.outgrown_reader.lock())
     }
 
-    /// Visits the traces that have been open for at least `age`. Those from before the start are optional, and count as old enough.
-    fn each_older(
-        &self,
-        age: Duration,
-        with_recovered: bool,
-        each: &mut dyn FnMut(TraceId, &[Span<'_>]),
-    ) {
+    /// Visits the traces that have been open for at least `age`. Those from before the start count as old enough.
+    fn each_older(&self, age: Duration, each: &mut dyn FnMut(TraceId, &[Span<'_>])) {
         let pipeline = &self.pipeline;
         let Some(&since) = pipeline.serving_since.get() else {
             return;
@@ -73,8 +67,7 @@ impl Answers {
         let waiting = pipeline.assembly.waiting(before, usize::MAX);
         for trace in &waiting {
             let _turn = self.turn_for(trace);
-            let open = pipeline.assembly.open(trace);
-            if let Some(open) = open.filter(|open| with_recovered || open.began > since) {
+            if let Some(open) = pipeline.assembly.open(trace) {
                 let spans = open.spans.iter().map(|span| span.payload.span());
                 each(*trace, &spans.collect::<Vec<_>>());
             }
@@ -132,15 +125,14 @@ impl Source for Answers {
 
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
         let settling = self.pipeline.config.assembly.quiet.min(SETTLING_MAX) + SEALING;
-        let with_recovered = !self.pipeline.hides_recovered.load(Ordering::Relaxed);
-        self.each_older(settling, with_recovered, each);
+        self.each_older(settling, each);
         true
     }
 
     fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
         let keeps_all = self.pipeline.config.sampling.policy.is_empty();
         if keeps_all {
-            self.each_older(Duration::ZERO, true, each);
+            self.each_older(Duration::ZERO, each);
         }
         keeps_all
     }

@@ -38,8 +38,7 @@ async fn late_spans_and_spans_from_before_a_restart_are_counted_once_and_found()
     // The stopped collector may still hold the lock of its directory. Its log has all three spans.
     let copy = tempfile::tempdir().unwrap();
     let mut cp = std::process::Command::new("cp");
-    let files = ["log", "lists-recovered"].map(|name| dir.path().join(name));
-    cp.arg("-R").args(files).arg(copy.path());
+    cp.arg("-R").arg(dir.path().join("log")).arg(copy.path());
     assert!(cp.status().unwrap().success());
     let collector = start(copy.path(), PATIENT).await;
     until("the log is recovered", || collector.get("/readyz").0 == 200).await;
