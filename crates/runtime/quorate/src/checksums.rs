@@ -30,6 +30,7 @@ mod findings;
 
 pub use findings::Comparison;
 
+use crate::node::SideChannel;
 use crate::replica::{Idle, RoleName};
 use crate::{Bytes, GroupId, Malformed, NodeId, Replica, StateMachine, Wire};
 use findings::Findings;
@@ -44,9 +45,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout_at};
-
-/// The bits that distinguish these messages from those of the group whose data is compared.
-const CHECKSUMS: u64 = 0b101 << 61;
 
 /// The protocol version of the members that take part.
 pub(crate) const VERSION: u32 = 3;
@@ -207,7 +205,7 @@ impl Checksums {
         }));
         let (sender, inbox) = mpsc::channel(WAITING_MAX);
         let inbound = Arc::new(Inbox(checksums.clone(), sender));
-        transport.register(GroupId(group.0 ^ CHECKSUMS), inbound);
+        transport.register(SideChannel::Checksums.of(group), inbound);
         let rounds = Rounds {
             checksums: checksums.clone(),
             transport: transport.clone(),
@@ -477,7 +475,10 @@ impl Rounds {
     }
 
     fn send(&self, receivers: &[NodeId], round: u64, step: Step) {
-        let (group, step) = (GroupId(self.checksums.0.group.0 ^ CHECKSUMS), Some(step));
+        let (group, step) = (
+            SideChannel::Checksums.of(self.checksums.0.group),
+            Some(step),
+        );
         let bytes = Bytes::from(Message { round, step }.encode_to_vec());
         for to in receivers {
             self.transport.send(*to, group, bytes.clone());

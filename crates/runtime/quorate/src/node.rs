@@ -35,6 +35,7 @@ mod reserved;
 mod restart;
 mod running;
 mod second_cluster;
+mod side_channels;
 mod space;
 mod stopped;
 mod upkeep;
@@ -59,9 +60,11 @@ pub use quorate_transport::{
 pub use recovery::damage::DamageStats;
 pub use recovery::repair::RepairError;
 pub use recovery::restore::RestoreError;
+pub(crate) use removal::GroupFile;
 pub use removal::RemoveError;
-pub(crate) use removal::{GroupFile, HELPER_BITS};
 pub use running::Running;
+pub(crate) use side_channels::SIDE_CHANNEL_BITS;
+pub use side_channels::SideChannel;
 pub use space::{DiskFull, NoRoom};
 pub(crate) use space::{Select, ShortageReport};
 pub use stopped::StoppedMember;
@@ -434,6 +437,7 @@ impl Node {
         if groups.stops.contains_key(&group) {
             return Err(GroupError::Runs(group));
         }
+        groups.check_no_collision(group)?;
         self.learn::<M>(group, &config, admit)?;
         let driver = DriverConfig {
             tick: options.tick,

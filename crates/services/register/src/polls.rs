@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
+use quorate::node::SideChannel;
 use quorate::protocol::driver::Handle;
 use quorate::protocol::transport::{Inbound, Transport};
 use quorate::protocol::{View, majority};
@@ -29,9 +30,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::registers::WAITING_MAX;
 use crate::{Key, Member, RegisterError, Value};
-
-/// The bit that turns the registers' group into the group of their polls.
-const POLLS: u64 = 1 << 63;
 
 /// The first protocol version whose members reply to polls.
 const POLLS_SINCE: u32 = 2;
@@ -138,7 +136,7 @@ impl Polls {
         let (questions, received) = mpsc::channel(WAITING_MAX);
         let polls = Arc::new(Polls {
             transport: node.transport().clone(),
-            group: GroupId(group.0 | POLLS),
+            group: SideChannel::Requests.of(group),
             handle,
             questions,
             open: Mutex::default(),

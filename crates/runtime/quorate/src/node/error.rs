@@ -32,6 +32,16 @@ pub enum GroupError {
     /// The group already runs on this node.
     #[error("{0} runs on this node already")]
     Runs(GroupId),
+    /// A running group has a number with the same lower 60 bits. The highest four bits select among the kinds of a group's messages.
+    #[error(
+        "{group} cannot run beside {running}: the numbers of two groups must differ in their lower 60 bits"
+    )]
+    Collides {
+        /// The group that was to start.
+        group: GroupId,
+        /// The group that runs.
+        running: GroupId,
+    },
     /// The node was shut down.
     #[error("the node has stopped")]
     Stopped,

@@ -18,9 +18,6 @@ use std::{fs, io};
 
 const FILE: &str = "removed-groups";
 
-/// The messages of a replica's helpers use the number of their group with other values in so many of the highest bits.
-pub(crate) const HELPER_BITS: u32 = 4;
-
 /// The files and directories `NAME-GROUP` that a data directory may have for a group.
 #[derive(Clone, Copy)]
 pub(crate) enum GroupFile {

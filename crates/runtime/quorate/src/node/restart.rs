@@ -1,9 +1,20 @@
 //! Stopping one group of a node, so that it can start again while the others run.
 
-use super::{Groups, HELPER_BITS, Node};
+use super::side_channels::reserved_by;
+use super::{Groups, Node};
 use crate::GroupId;
 use crate::node::GroupError;
 use quorate_process::task;
+
+impl Groups {
+    /// Fails if the side channels of `group` could take the messages of a running group.
+    pub(super) fn check_no_collision(&self, group: GroupId) -> Result<(), GroupError> {
+        match reserved_by(group).find(|other| self.stops.contains_key(other)) {
+            Some(running) => Err(GroupError::Collides { group, running }),
+            None => Ok(()),
+        }
+    }
+}
 
 impl Node {
     /// Stops `group` on this node if it runs, and keeps its data. The group can then be started again, as after the
@@ -48,6 +59,10 @@ impl Node {
         }
     }
 
+    pub(crate) fn check_no_collision(&self, group: GroupId) -> Result<(), GroupError> {
+        self.0.groups.lock().check_no_collision(group)
+    }
+
     pub(crate) fn is_shutting_down(&self) -> bool {
         self.0.groups.lock().stopped
     }
@@ -64,10 +79,10 @@ impl Node {
         groups.drivers.remove(&group);
         groups.finishes.retain(|(of, _)| *of != group);
         let unlinks = groups.unlinks.remove(&group).unwrap_or_default();
-        for bits in 0..1 << HELPER_BITS {
-            let helper = GroupId(group.0 ^ (bits << (u64::BITS - HELPER_BITS)));
-            if !groups.stops.contains_key(&helper) {
-                self.0.transport.unregister(helper);
+        // After a refused start, the reserved numbers belong to the group that runs.
+        if groups.check_no_collision(group).is_ok() {
+            for number in reserved_by(group).chain([group]) {
+                self.0.transport.unregister(number);
             }
         }
         drop(groups);

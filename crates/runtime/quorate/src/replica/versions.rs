@@ -13,7 +13,7 @@ pub(super) use in_memory::{admit_record, filter};
 
 use super::members::Known;
 use super::outputs::Leadership;
-use crate::node::{Finding, GroupFile, Severity};
+use crate::node::{Finding, GroupFile, Severity, SideChannel};
 use crate::replica::{RoleName, StartError};
 use crate::{Bytes, GroupId, Malformed, Node, NodeId, RequestError};
 use prost::Message;
@@ -31,9 +31,6 @@ use std::{fs, io};
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout};
 use trial::Trial;
-
-/// The bits that distinguish these messages from those of their group.
-const VERSIONS: u64 = 0b1011 << 60;
 
 /// The time for which a round waits for answers.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -145,7 +142,7 @@ impl Versions {
 
     /// Begins to answer other members.
     pub(super) fn listen(self: &Arc<Self>) {
-        (self.transport).register(GroupId(self.group.0 ^ VERSIONS), self.clone());
+        (self.transport).register(SideChannel::Versions.of(self.group), self.clone());
     }
 
     /// Changes the negotiator, and wakes the tasks that wait for it if that has had an effect.
@@ -275,7 +272,7 @@ impl Versions {
             promise: promise.into(),
             supported: supported.map(u32::from),
         };
-        let group = GroupId(self.group.0 ^ VERSIONS);
+        let group = SideChannel::Versions.of(self.group);
         (self.transport).send(to, group, envelope.encode_to_vec().into());
     }
 

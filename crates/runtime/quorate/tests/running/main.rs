@@ -13,6 +13,7 @@ mod fence;
 mod fitness;
 mod following;
 mod founding;
+mod group_numbers;
 mod groups;
 mod internals;
 mod lifecycle;

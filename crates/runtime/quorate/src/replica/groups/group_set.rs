@@ -4,7 +4,7 @@ mod catalog;
 mod keeper;
 mod local;
 
-use crate::node::{GroupFile, HELPER_BITS};
+use crate::node::{GroupFile, SIDE_CHANNEL_BITS};
 use crate::replica::members::Known;
 use crate::replica::{Replica, RequestError, StartError, Tuning};
 use crate::{GroupId, Node, StateMachine};
@@ -403,7 +403,7 @@ fn reserve(node: &Node, numbers: &Range<u64>) -> Result<(), &'static str> {
         return Err("it needs one for its catalog and one for each group");
     }
     // The last numbers below the limit would share their messages with those of the node itself.
-    if numbers.end > 1 << (u64::BITS - HELPER_BITS - 1) {
+    if numbers.end > 1 << (u64::BITS - SIDE_CHANNEL_BITS - 1) {
         return Err("they must be below 2^59");
     }
     node.reserve_groups(numbers.clone())

@@ -4,7 +4,7 @@
 //! incoming messages, carries a leader's statement to its follower, and keeps the commit index across restarts in the
 //! file `committed-GROUP`.
 
-use crate::node::{DataLoss, GroupFile};
+use crate::node::{DataLoss, GroupFile, SideChannel};
 use crate::replica::{Idle, Term};
 use crate::{Bytes, GroupId, Index, Malformed, Node, NodeId, StateMachine};
 use quorate_driver::{Closed, Handle};
@@ -18,9 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
-
-/// The bits that distinguish a leader's statements from the messages of its group.
-const STATEMENTS: u64 = 0b11 << 62;
 
 /// Statements that may wait for the follower's check. More are dropped; the leader repeats them at each heartbeat.
 const WAITING_MAX: usize = 16;
@@ -41,7 +38,7 @@ pub(in crate::replica) fn watch<S: StateMachine>(
 ) -> io::Result<()> {
     let file = CommitFile::of(node, group);
     let earlier = file.read()?;
-    let statements = GroupId(group.0 ^ STATEMENTS);
+    let statements = SideChannel::Statements.of(group);
     let (diverge, diverged) = watch::channel(None);
     let transport = node.transport().clone();
     let filter = raft.add_filter(move |raft, from, message| {

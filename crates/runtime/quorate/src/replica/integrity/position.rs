@@ -7,7 +7,7 @@
 //! The answer also names the version of the state machine that is in effect. A program that is too old learns it in this way
 //! even if it cannot decode the message with the change.
 
-use crate::node::{DataLoss, OVERDUE, ReplicaState, StateOf};
+use crate::node::{DataLoss, OVERDUE, ReplicaState, SideChannel, StateOf};
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Shared;
 use crate::replica::versions::{self, Versions};
@@ -21,9 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-
-/// The bits that distinguish these messages from those of their group.
-const POSITIONS: u64 = 0b111 << 61;
 
 /// The interval between two questions, and the shorter one of a member that catches up or seems to be ahead.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -144,7 +141,7 @@ pub(in crate::replica) fn watch<S: StateMachine>(
 ) -> Arc<Distance> {
     let (sender, inbox) = mpsc::channel(WAITING_MAX);
     let transport = node.transport().clone();
-    transport.register(GroupId(group.0 ^ POSITIONS), Arc::new(Inbox(sender)));
+    transport.register(SideChannel::Positions.of(group), Arc::new(Inbox(sender)));
     let distance = Arc::<Distance>::default();
     let watch = Watch {
         group,
@@ -297,7 +294,7 @@ impl<S: StateMachine> Watch<S> {
     }
 
     fn send(&self, to: NodeId, position: Position) {
-        let group = GroupId(self.group.0 ^ POSITIONS);
+        let group = SideChannel::Positions.of(self.group);
         (self.transport).send(to, group, position.encode_to_vec().into());
     }
 }

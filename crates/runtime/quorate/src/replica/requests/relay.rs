@@ -27,6 +27,7 @@ mod format;
 mod reservations;
 
 use super::reminders::{Timer, timeout};
+use crate::node::SideChannel;
 use crate::pending::Full;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
@@ -45,9 +46,6 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
-
-/// The bit that tells a group's relayed requests from its machine's messages.
-const RELAYED: u64 = 1 << 63;
 
 /// The pause before a request is handed over again that was refused.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -122,7 +120,7 @@ where
 {
     /// The group of the replica.
     pub(in crate::replica) fn group(&self) -> GroupId {
-        GroupId(self.0.group.0 ^ RELAYED)
+        SideChannel::Requests.of(self.0.group)
     }
 
     /// Begins to take requests of other members for `group`.
@@ -141,7 +139,7 @@ where
         });
         shared.backlog.connect(&engine, attempt_timeout);
         let relay = Relay(Arc::new(Inner {
-            group: GroupId(group.0 ^ RELAYED),
+            group: SideChannel::Requests.of(group),
             transport,
             shared,
             engine,

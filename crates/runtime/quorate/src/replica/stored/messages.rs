@@ -4,6 +4,7 @@
 //! for one chunk at a time and repeats a question that gets no answer, so the source keeps no state for a transfer.
 
 use super::image::Manifest;
+use crate::node::SideChannel;
 use crate::{Bytes, GroupId, Malformed, NodeId};
 use prost::{Message, Oneof};
 use quorate_stored::origin::Origin;
@@ -11,9 +12,6 @@ use quorate_stored::rejection::Stance;
 use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
 use tokio::sync::mpsc;
-
-/// The bits that distinguish these messages from those of their group.
-const IMAGES: u64 = 0b1001 << 60;
 
 /// The messages that may wait for a task. More are dropped, and their questions are repeated.
 pub(super) const WAITING_MAX: usize = 32;
@@ -177,7 +175,7 @@ impl Channel {
     ) -> (Self, Received<Question>, Received<Reply>) {
         let (questions, asked) = mpsc::channel(WAITING_MAX);
         let (replies, replied) = mpsc::channel(WAITING_MAX);
-        let group = GroupId(group.0 ^ IMAGES);
+        let group = SideChannel::Images.of(group);
         transport.register(group, Arc::new(Inbox { questions, replies }));
         (Channel { transport, group }, asked, replied)
     }
