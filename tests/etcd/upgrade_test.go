@@ -182,7 +182,7 @@ func TestARollingUpgradeLosesNothingAndKeepsUsers(t *testing.T) {
 		m.Args[0] = Ours()
 		m.Start()
 		c.AwaitReady(m)
-		upgraded, old := c.Members[:i+1], c.Members[i+1:]
+		old := c.Members[i+1:]
 		if len(old) == 0 {
 			break
 		}

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | records | a state machine with `to_commands`, or other data that implements `export` and `import` | saved and restored through one gRPC service, which does not know the type |
 //! | image | a store | its files are saved through the same service, and a restore checks that the cluster has begun with them |
-//! | built in | the key-value store, AP key spaces, registers, the feed | uses the service's own calls, which members of earlier releases answer too |
+//! | built in | the key-value store, AP key spaces, registers, the feed | uses the service's own calls |
 //! | left out | the stores for transactions, other state machines | named on standard error |
 
 pub(crate) mod image;

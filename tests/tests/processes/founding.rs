@@ -6,7 +6,6 @@ use quorate_tests::load::{Load, all_there};
 use quorate_tests::process::move_data;
 use quorate_tests::programs;
 use quorate_tests::simulated;
-use quorate_tests::wait::eventually;
 use std::fs;
 use std::path::Path;
 
@@ -294,49 +293,46 @@ async fn directories_of_other_members_and_clusters_are_refused() {
     cluster.finish().await;
 }
 
-/// How often a value of one MiB is written: enough to fill a file of the log, and for a snapshot.
-const PUTS: u64 = 100;
-
-/// How long a member's log is.
-fn log_mib(cluster: &Cluster, member: u32) -> u64 {
-    let segments = fs::read_dir(cluster.data(member).join("segments")).unwrap();
-    // A segment that is gone by now has no length.
-    let bytes = segments.flatten().filter_map(|file| file.metadata().ok());
-    bytes.map(|file| file.len()).sum::<u64>() >> 20
-}
-
-/// Without their identities, data directories are those of release 0.1.
-#[simulated]
-async fn members_of_release_0_1_are_bound_to_their_directories_when_all_are_upgraded() {
+/// Returns a stopped cluster with one key. Without their identities, its data directories are those of release 0.1.
+async fn cluster_without_identities() -> Cluster {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.retrying_client();
-    client.put("key", "value").await.unwrap();
+    cluster.retrying_client().put("key", "value").await.unwrap();
     for id in cluster.ids() {
         cluster.kill(id);
         fs::remove_file(cluster.data(id).join("identity")).unwrap();
         fs::remove_dir_all(cluster.data(id).join("copies")).unwrap();
     }
+    cluster
+}
+
+#[simulated]
+async fn directories_of_release_0_1_serve_once_all_members_have_started() {
+    let mut cluster = cluster_without_identities().await;
     cluster.start_member(1);
     cluster.start_member(2);
-    let held = client.get("key").await.unwrap();
-    assert_eq!(held.unwrap().value, "value", "a majority serves meanwhile");
-    // The third one may still be of release 0.1, which knows no snapshots.
-    for _ in 0..PUTS {
-        client.put("long", vec![b'x'; 1 << 20]).await.unwrap();
-    }
-    assert!(log_mib(&cluster, 1) >= PUTS, "the log stays whole");
-    // The third one must not come with an empty directory now, either.
+    cluster
+        .says(1, "not founded yet: waiting for member 3")
+        .await;
+    // The third member must not come with an empty directory.
     let aside = cluster.dir().join("aside");
     move_data(&cluster.data(3), &aside);
     cluster.start_member(3);
     assert_eq!(cluster.ended(3).await, NO_PART);
+    assert_eq!(cluster.status(1).await.unwrap().leader, 0);
     fs::remove_dir_all(cluster.data(3)).unwrap();
     move_data(&aside, &cluster.data(3));
     cluster.start_member(3);
-    for id in cluster.ids() {
-        cluster.says(id, "the cluster is founded").await;
-    }
-    let ends = || async { (log_mib(&cluster, 1) < PUTS).then_some(()) };
-    eventually("the log is cut", ends).await;
+    let held = cluster.retrying_client().get("key").await.unwrap();
+    assert_eq!(held.unwrap().value, "value");
     cluster.finish().await;
+}
+
+#[simulated(or_real_time)]
+async fn directories_of_release_0_1_serve_without_a_member_that_the_operator_gives_up() {
+    let mut cluster = cluster_without_identities().await;
+    for id in [1, 2] {
+        cluster.start_member_under(id, &["sh", "-c", r#"exec "$0" "$@" --found-without 3"#]);
+    }
+    let held = cluster.retrying_client().get("key").await.unwrap();
+    assert_eq!(held.unwrap().value, "value");
 }

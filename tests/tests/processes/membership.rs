@@ -9,9 +9,6 @@ use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use std::fs;
 use std::time::Duration;
-use tonic::client::Grpc;
-use tonic::transport::Endpoint;
-use tonic_prost::ProstCodec;
 
 /// Runs `quorate member …` as an operator who knows the founders' addresses: its exit status, and what it says.
 async fn member(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
@@ -187,68 +184,6 @@ async fn a_member_that_joins_again_publishes_nothing_in_its_earlier_view() {
         first.retained().await.ok()?.pop()
     })
     .await;
-}
-
-/// The fields of `Introduction` in `peer.proto` with which a node of release 0.2 asks to join.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Introduction {
-    #[prost(message, required, tag = "1")]
-    sender: Identity,
-    #[prost(uint32, tag = "2")]
-    to: u32,
-    #[prost(bool, tag = "5")]
-    joins: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Identity {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(uint32, tag = "2")]
-    member: u32,
-    #[prost(fixed64, tag = "3")]
-    incarnation: u64,
-    #[prost(int32, tag = "4")]
-    stage: i32,
-}
-
-#[simulated]
-async fn a_node_whose_release_cannot_read_the_log_is_not_added() {
-    let cluster = Cluster::start(Setup::default());
-    let client = cluster.retrying_client();
-    eventually("the log has a command of release 0.3", || async {
-        client.delete_prefix("none").await.ok()
-    })
-    .await;
-    cluster.caught_up(1, cluster.applied().await).await;
-    let introduction = Introduction {
-        sender: Identity {
-            cluster: "test".to_owned(),
-            member: 4,
-            incarnation: 7,
-            stage: 1,
-        },
-        to: 1,
-        joins: true,
-    };
-    let peer = Endpoint::from_shared(format!("http://{}", cluster.peer_address(1)));
-    let mut peer = Grpc::new(peer.unwrap().connect_lazy());
-    // A member forgets a node that stops asking.
-    let asks = async {
-        loop {
-            peer.ready().await.unwrap();
-            let request = tonic::Request::new(introduction.clone());
-            let path = "/quorate.peer.v1.Peer/Meet".parse().unwrap();
-            let codec = ProstCodec::<Introduction, ()>::default();
-            peer.unary(request, path, codec).await.unwrap();
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        }
-    };
-    tokio::select! {
-        () = refused(&cluster, "add 4 --timeout 120", "runs an older release") => {}
-        () = asks => {}
-    }
-    assert_eq!(members(&cluster, 1, 3).await, [1, 2, 3]);
 }
 
 #[simulated]

@@ -166,13 +166,8 @@ async fn sagas_wait_until_an_interrupted_restore_is_complete() {
 }
 
 #[simulated(or_real_time)]
-async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
+async fn a_backup_is_restored_into_a_cluster_of_which_a_member_has_never_connected() {
     let old = Cluster::start(Setup::default());
-    let client = old.retrying_client();
-    eventually("all members are connected", || async {
-        client.delete_prefix("none").await.ok()
-    })
-    .await;
     done(&old, "kv space define carts/ --kind ap");
     done(&old, "kv put key value");
     done(&old, "backup save file");
@@ -183,8 +178,9 @@ async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
     }
     new.leader().await;
     let (code, _, errors) = run(&new, &old, "backup restore file --timeout 120");
-    assert!(code == 3 && errors.contains("not upgraded"), "{errors}");
-    assert_eq!(done(&new, "kv range"), "");
+    assert_eq!(code, 0, "{errors}");
+    assert!(done(&new, "kv get key").contains("value"));
+    assert!(done(&new, "kv space list").contains("carts/"));
 }
 
 #[simulated(or_real_time)]

@@ -1,8 +1,9 @@
 //! Deleting a prefix, times to live across changes of leader, and barriers whose parties are killed.
 
+use crate::backups::run;
 use quorate_coordination::{Barrier, Passed, Session};
 use quorate_kv::client::is_not_held;
-use quorate_kv::{Client, Guard, WriteOptions};
+use quorate_kv::{Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
@@ -48,6 +49,57 @@ async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
     let left = store.range("", "", 0).await.unwrap().items;
     assert!(left.iter().map(|item| &item.key).eq(["old", "old0"]));
     cluster.finish().await;
+}
+
+/// Returns a cluster whose three members were stopped, and of which two have started again.
+async fn restarted_without_a_member() -> Cluster {
+    let mut cluster = Cluster::start(Setup::default());
+    cluster.retrying_client().put("old/1", "x").await.unwrap();
+    for id in cluster.ids() {
+        cluster.says(id, "the cluster is founded").await;
+    }
+    cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+    cluster.start_member(1);
+    cluster.start_member(2);
+    cluster.leader().await;
+    cluster
+}
+
+#[simulated(or_real_time)]
+async fn a_prefix_is_deleted_after_a_restart_without_a_member() {
+    let cluster = restarted_without_a_member().await;
+    let (code, _, errors) = run(&cluster, &cluster, "kv delete --prefix old/ --timeout 120");
+    assert_eq!(code, 0, "{errors}");
+    assert_eq!(cluster.retrying_client().get("old/1").await.unwrap(), None);
+}
+
+#[simulated(or_real_time)]
+async fn a_token_is_above_those_of_an_earlier_cluster_after_a_restart_without_a_member() {
+    let token = async |cluster: Cluster| {
+        let store = cluster.retrying_client();
+        let session = Session::open(&store, TTL).await.unwrap();
+        session.lock("lock").await.unwrap().token()
+    };
+    let earlier = token(Cluster::start(Setup::default())).await;
+    let later = token(restarted_without_a_member().await).await;
+    assert!(later > earlier, "{later} follows {earlier}");
+}
+
+#[simulated(or_real_time)]
+async fn a_new_leader_continues_a_time_to_live_after_a_restart_without_a_member() {
+    const BRIEF: Duration = Duration::from_secs(6);
+    let cluster = restarted_without_a_member().await;
+    let store = cluster.retrying_client();
+    let brief = store.ending_after(BRIEF).await.unwrap();
+    brief.put("online", "yes").await.unwrap();
+    eventually("the key has expired", || async {
+        // Without checkpoints, each leader would grant the whole time again.
+        tokio::time::sleep(BRIEF / 3).await;
+        let leader = cluster.leader().await.id;
+        store.hand_over(leader, Some(3 - leader)).await.unwrap();
+        store.get("online").await.unwrap().is_none().then_some(())
+    })
+    .await;
 }
 
 #[simulated]

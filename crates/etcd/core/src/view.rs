@@ -55,11 +55,6 @@ impl<'a> View<'a> {
         View { table, summary }
     }
 
-    /// Whether the table has had a command that release 0.4 lacks.
-    pub fn needs_later_release(&self) -> bool {
-        self.summary.format != layout::FORMAT
-    }
-
     /// Checks that a new read at `revision` is allowed.
     pub(crate) fn check_revision(&self, revision: Revision) -> Result<()> {
         if revision > self.summary.revision {

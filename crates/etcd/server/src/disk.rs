@@ -113,7 +113,6 @@ impl Disk {
             accounts: Arc::new(view.accounts()?),
             members: view.members()?.into(),
             alarms: view.alarms()?.into(),
-            needs_later_release: view.needs_later_release(),
         };
         self.shared.replace(reader, state);
         self.tree = Some(tree);
@@ -251,7 +250,6 @@ impl Store for Disk {
             state.alarms = writer.view().alarms().map_err(for_library)?.into();
         }
         state.accounts = writer.accounts().clone();
-        state.needs_later_release = writer.view().needs_later_release();
         let changes = writer.take_changes();
         let compacted_before = state.summary.compacted;
         state.summary = writer.finish();

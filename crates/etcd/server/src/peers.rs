@@ -43,7 +43,7 @@ fn parse_alarm(error: &str) -> Option<AlarmMember> {
 #[derive(Default)]
 pub(crate) struct Peer {
     pub(crate) channel: Option<(String, Channel)>,
-    /// The answer to the latest probe. It is empty for a member of release 0.4.
+    /// The answer to the latest probe.
     pub(crate) status: Option<pb::StatusResponse>,
     pub(crate) round_trips: Durations,
     pub(crate) connected_since: Option<Instant>,

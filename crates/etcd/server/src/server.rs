@@ -41,9 +41,6 @@ use tonic::{Code, Status};
 pub(crate) const READS_MAX: u32 = 32;
 const SCANS_MAX: usize = 16;
 
-/// The protocol version of the members that know accounts, alarms, learners and `MemberUpdate`.
-const LATER_RELEASE: u32 = 5;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Starting,
@@ -253,17 +250,6 @@ impl Server {
         match request_bytes > self.config.request_bytes_max {
             true => Err(etcd_error(Code::InvalidArgument, "request is too large")),
             false => Ok(()),
-        }
-    }
-
-    /// Checks that no member runs release 0.4, which would stop at a command that it does not know.
-    pub(crate) fn check_upgraded(&self) -> Reply<()> {
-        let older = self.replica()?.node().members_below(LATER_RELEASE);
-        match older.first().filter(|_| !self.state().needs_later_release) {
-            None => Ok(()),
-            Some(NodeId(id)) => Err(Status::unavailable(format!(
-                "this needs release 0.5 on all members, but member {id} runs an older one, or has not connected yet"
-            ))),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The reasons for refusals that a status code does not tell apart. `docs/services/grpc.md` lists them.
 //!
 //! A member names the reason in the metadata of the status. Its message also begins with fixed words, which must never
-//! change: earlier releases send and read only those, and neither a failure on a `Pipeline` nor a [`ClientError`] has a field
+//! change: neither a failure on a `Pipeline` nor a [`ClientError`] has a field
 //! for the reason. Only this file compares a message with them.
 
 use crate::{ClientError, ErrorKind};

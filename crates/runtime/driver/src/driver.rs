@@ -513,7 +513,7 @@ where
 
     /// The new deadline of a timer that is due, if it waits for a slow link.
     fn restart(&self, timer: M::Timer) -> Option<Instant> {
-        let slow = || self.network.slow_links_for(self.config.group);
+        let slow = || self.network.slow_links(self.config.group);
         let waits_for = |mut delayed: Vec<NodeId>| {
             delayed.extend(self.network.delayed(self.delays.valid()));
             let machine = &self.host.machine;

@@ -182,28 +182,19 @@ pub trait Network: Clone + Send + 'static {
     /// Notifies `to` that messages for it wait for this node's slow disk. May do nothing, which is the default.
     fn notify_delay(&self, _to: NodeId) {}
 
-    /// Notifies `to` that messages for it wait for a long turn, so that it counts this node among its
-    /// [slow links](Network::slow_links). Called on a thread outside the runtime. Does nothing by default.
-    fn notify_busy(&self, _to: NodeId) {}
-
-    /// As [`Network::notify_busy`], which is the default, but [only for `group`](Network::slow_links_for).
-    fn notify_busy_in(&self, to: NodeId, _group: GroupId) {
-        self.notify_busy(to);
-    }
+    /// Notifies `to` that messages for it wait for a long turn of `group`, so that it counts this node among the
+    /// [slow links](Network::slow_links) of that group. Called on a thread outside the runtime. Does nothing by default.
+    fn notify_busy(&self, _to: NodeId, _group: GroupId) {}
 
     /// The peers that have sent a delay notice within the last `valid`.
     fn delayed(&self, _valid: Duration) -> Vec<NodeId> {
         Vec::new()
     }
 
-    /// The peers to or from which a long message is on its way over a slow link. None by default.
-    fn slow_links(&self) -> Vec<NodeId> {
+    /// The peers to or from which a long message is on its way over a slow link, and those that have reported a long turn
+    /// of `group`. None by default.
+    fn slow_links(&self, _group: GroupId) -> Vec<NodeId> {
         Vec::new()
-    }
-
-    /// As [`Network::slow_links`], which is the default, without the peers that have only reported long turns of other groups.
-    fn slow_links_for(&self, _group: GroupId) -> Vec<NodeId> {
-        self.slow_links()
     }
 }
 
@@ -231,20 +222,14 @@ impl Network for Transport {
     fn notify_delay(&self, to: NodeId) {
         Transport::notify_delay(self, to);
     }
-    fn notify_busy(&self, to: NodeId) {
-        Transport::notify_busy(self, to);
-    }
-    fn notify_busy_in(&self, to: NodeId, group: GroupId) {
-        Transport::notify_busy_in(self, to, group);
+    fn notify_busy(&self, to: NodeId, group: GroupId) {
+        Transport::notify_busy(self, to, group);
     }
     fn delayed(&self, valid: Duration) -> Vec<NodeId> {
         Transport::delayed(self, valid)
     }
-    fn slow_links(&self) -> Vec<NodeId> {
-        Transport::slow_links(self)
-    }
-    fn slow_links_for(&self, group: GroupId) -> Vec<NodeId> {
-        Transport::slow_links_for(self, group)
+    fn slow_links(&self, group: GroupId) -> Vec<NodeId> {
+        Transport::slow_links(self, Some(group))
     }
 }
 

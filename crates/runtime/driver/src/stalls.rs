@@ -57,7 +57,7 @@ impl Stalls {
             phase: AtomicU64::new(0),
             peers: Mutex::new(Peers {
                 all: BTreeSet::new(),
-                notify: Box::new(move |peer| network.notify_busy_in(peer, group)),
+                notify: Box::new(move |peer| network.notify_busy(peer, group)),
             }),
         });
         let mut drivers = lock(&DRIVERS);

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Each member judges the checksums that it receives by itself. Nothing is written to a log, and a round that loses a
-//! message only compares fewer members. Releases before 0.4 drop these messages.
+//! message only compares fewer members.
 //!
 //! | data | what is compared |
 //! |---|---|
@@ -46,9 +46,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The protocol version of the members that take part.
-pub(crate) const VERSION: u32 = 3;
-
 /// The bounds on the pause between two rounds.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -75,9 +72,6 @@ pub type Crc32 = crc32fast::Hasher;
 pub struct MembersOf<S: StateMachine>(pub Replica<S>);
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> MembersOf<S> {
-    /// The protocol version of the members that compare registers and the feed.
-    const VERSION: u32 = 5;
-
     /// See [`Compared::members`].
     pub fn members(&self) -> Vec<NodeId> {
         self.0.voters()
@@ -86,7 +80,6 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> MembersOf<S> {
     /// See [`Compared::is_coordinator`].
     pub fn is_coordinator(&self) -> bool {
         self.0.status().role == RoleName::Leader
-            && self.0.node().members_below(Self::VERSION).is_empty()
     }
 }
 
@@ -463,14 +456,11 @@ impl Rounds {
         Some(())
     }
 
-    /// The other members that are connected and know these messages.
+    /// The other members that are connected.
     fn others(&self, data: &impl Compared) -> Vec<NodeId> {
-        let (peers, older) = (
-            self.transport.stats(),
-            self.transport.members_below(VERSION),
-        );
+        let peers = self.transport.stats();
         let mut members = data.members();
-        members.retain(|id| peers.get(id).is_some_and(|it| it.connected) && !older.contains(id));
+        members.retain(|id| peers.get(id).is_some_and(|it| it.connected));
         members
     }
 

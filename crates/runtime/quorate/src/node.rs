@@ -568,7 +568,7 @@ impl Node {
     /// The node's status, which names the members that it waits for or the reason why it cannot take part.
     pub fn check_founded(&self) -> Result<(), MembershipStatus> {
         match &*self.membership_status().borrow() {
-            MembershipStatus::Founded | MembershipStatus::Upgrading(_) => Ok(()),
+            MembershipStatus::Founded => Ok(()),
             missing => Err(missing.clone()),
         }
     }

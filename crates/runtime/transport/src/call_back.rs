@@ -26,8 +26,8 @@ const CALL_BACK_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The metadata of a refusal that has the number in [`Refusal::Separate`].
 pub(crate) const HIGHEST_START: &str = "quorate-highest-start";
 
-/// `introduction` of a founded member as a question, which the receiver only answers. Releases up to 0.7 ignore `only_asks`, but
-/// no release up to 0.8 reads the roster of a fresh directory.
+/// `introduction` of a founded member as a question, which the receiver only answers. It has the stage of a fresh directory,
+/// so that a rehearsal of release 0.8 ignores its roster.
 fn question(mut introduction: proto::Introduction) -> proto::Introduction {
     introduction.only_asks = true;
     if let Some(sender) = &mut introduction.sender {
@@ -62,8 +62,7 @@ pub(crate) async fn check_callee(
         return Ok(());
     }
     let answer = client.meet(question(introduction.clone())).await?;
-    let theirs = Introduced::try_from(answer.into_inner());
-    let theirs = theirs.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let theirs = Introduced::try_from(answer.into_inner())?;
     check_side(own, &theirs.identity).map_err(crate::serve::refused)
 }
 
@@ -110,8 +109,8 @@ pub(crate) async fn check_caller(
 
 /// Checks a caller that wants to exchange packets.
 pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), Refusal> {
-    let Some((members, roster)) = (shared.members.as_ref()).and_then(|it| Some((it, it.roster()?)))
-    else {
+    let members = &shared.members;
+    let Some(roster) = members.roster() else {
         return Ok(());
     };
     let (peer, me) = (theirs.from, shared.config.me);
@@ -121,7 +120,7 @@ pub(crate) async fn check_hello(shared: &Shared, theirs: &Hello) -> Result<(), R
     {
         return Err(Refusal::NotIntroduced { peer, me });
     }
-    let Some(restart) = roster.restart(peer, theirs.incarnation, theirs.start) else {
+    let Some(restart) = roster.restart(peer, Some(theirs.incarnation), theirs.start) else {
         return Ok(());
     };
     match call_back(shared, members, restart).await.0 {

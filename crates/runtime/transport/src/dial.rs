@@ -59,9 +59,7 @@ pub(crate) async fn keep_connected(shared: Arc<Shared>, link: Arc<Link>) {
     let mut failures = 0;
     let mut logged = Vec::new();
     loop {
-        if let Some(members) = &shared.members {
-            members.exchanging().await;
-        }
+        shared.members.exchanging().await;
         let began = Instant::now();
         let mut errors = Vec::new();
         // A peer may have moved.
@@ -99,16 +97,12 @@ async fn connection(
 ) -> Result<std::convert::Infallible, Ended> {
     let way = Way::new(place, shared.tls.as_ref())?;
     let channel = way.connect().await?;
-    if let Some(members) = &shared.members {
-        let (own, introduction) = (members.identity(), members.introduction(link.peer));
-        let mut client = PeerClient::new(channel.clone());
-        let checked = timeout(
-            HELLO_TIMEOUT,
-            check_callee(&mut client, &own, &introduction),
-        )
-        .await;
-        (checked.map_err(|_| Ended::Silent)?).map_err(Ended::RefusedByPeer)?;
-    }
+    let own = shared.members.identity();
+    let introduction = shared.members.introduction(link.peer);
+    let mut client = PeerClient::new(channel.clone());
+    let checked = check_callee(&mut client, &own, &introduction);
+    let checked = timeout(HELLO_TIMEOUT, checked).await;
+    (checked.map_err(|_| Ended::Silent)?).map_err(Ended::RefusedByPeer)?;
     let longest = shared.config.limits.longest_frame();
     let mut client = PeerClient::new(ObservedChannel(channel))
         .max_decoding_message_size(longest)

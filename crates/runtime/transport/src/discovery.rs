@@ -23,6 +23,10 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+/// The reason for the status `Unimplemented`.
+pub(crate) const NO_PEER_SERVICE: &str =
+    "its address is not that for peers, or its release is too old";
+
 /// How long a peer may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most times that a removed member is notified, a second apart, until one attempt succeeds.
@@ -174,7 +178,7 @@ impl Caller {
         members: &Members,
         peer: NodeId,
     ) -> Met {
-        let (mut is_earlier, mut failures) = (false, Vec::new());
+        let mut failures = Vec::new();
         for place in places.iter().filter(|it| !it.address.is_empty()) {
             let mut client = match self.0.take_if(|(kept, _)| kept == place) {
                 Some((_, client)) => client,
@@ -187,18 +191,13 @@ impl Caller {
                 },
             };
             let met = exchange_identities(shared, members, &mut client, peer).await;
-            if !matches!(met, Met::Unreachable(_)) {
+            let Met::Unreachable(reason) = met else {
                 self.0 = Some((place.clone(), client));
-            }
-            match met {
-                Met::Member(_) | Met::KnowsOriginal => return met,
-                // Any other gRPC server answers as release 0.1 does, so only the most likely place counts.
-                Met::Earlier => is_earlier |= failures.is_empty(),
-                Met::Unreachable(reason) => failures.push((&place.address, reason)),
-            }
+                return met;
+            };
+            failures.push((&place.address, reason));
         }
         match &failures[..] {
-            _ if is_earlier => Met::Earlier,
             [] => Met::Unreachable("the configuration has no address for it".to_owned()),
             [(_, reason)] => Met::Unreachable(reason.clone()),
             all => {
@@ -233,7 +232,7 @@ async fn exchange_identities(
         Ok(Err(status)) => {
             return match status.code() {
                 _ if let Some(reason) = quorate_tls::reason(&status) => Met::Unreachable(reason),
-                Code::Unimplemented => Met::Earlier,
+                Code::Unimplemented => Met::Unreachable(NO_PEER_SERVICE.to_owned()),
                 Code::AlreadyExists => Met::KnowsOriginal,
                 Code::Unavailable => Met::Unreachable("it cannot be reached".to_owned()),
                 _ => Met::Unreachable(format!("it refuses: {}", status.message())),
@@ -258,14 +257,13 @@ pub(crate) fn introduced(
 ) -> Result<Introduced, Status> {
     let to = NodeId(introduction.to);
     let protocols = introduction.protocols.clone().into();
-    let theirs = Introduced::try_from(introduction)
-        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let theirs = Introduced::try_from(introduction)?;
     let hello = Hello {
         cluster: theirs.identity.cluster.clone(),
         from: theirs.identity.member,
         to,
         versions: PROTOCOL_VERSIONS,
-        incarnation: None,
+        incarnation: theirs.identity.incarnation,
         cluster_id: None,
         start: Start::default(),
         highest_start: 0,

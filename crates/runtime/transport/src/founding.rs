@@ -9,8 +9,8 @@
 //!         that has this incarnation         that has this incarnation
 //! ```
 //!
-//! Data directories of release 0.1 go the same way among themselves, from `Existing`. Members that join later go from `Fresh`
-//! to `Founded` once the others have added them to the roster.
+//! Data directories of release 0.1 have no identity. They go the same way among themselves, from `Existing`, and take no part
+//! until then. Members that join later go from `Fresh` to `Founded` once the others have added them to the roster.
 //!
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
@@ -74,17 +74,6 @@ pub enum FoundingError {
         /// The operating system's error.
         reason: String,
     },
-    /// The member has founded a cluster alone with a new data directory, but an earlier cluster has its id and its address.
-    /// Only releases up to 0.8 return this. Such a member is now [waiting](crate::MembershipStatus::Waiting).
-    #[error(
-        "member {} has founded a second cluster with a new data directory: member {} knows it with another one, whose volume may not be mounted",
-        member.0, peer.0
-    )]
-    SecondCluster {
-        member: NodeId,
-        /// The member of the earlier cluster.
-        peer: NodeId,
-    },
     /// This member already runs elsewhere, and this data directory is a copy of its own. The refusal is not stored.
     #[error(
         "member {} runs already, and this data directory is a copy of its own: member {} reaches the original. To move the \
@@ -130,8 +119,6 @@ impl fmt::Display for Missing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Met {
     Unreachable(String),
-    /// A member of release 0.1, which does not introduce itself.
-    Earlier,
     /// A member that reaches another process with this member's data directory.
     KnowsOriginal,
     Member(Introduced),
@@ -230,7 +217,7 @@ impl View<'_> {
         }
         if recorded != Some(incarnation) {
             // New directories that are bound may never found their cluster: only one that exists refuses.
-            let exists = theirs.stage.exchanges();
+            let exists = theirs.stage.has_cluster();
             return match roster.has(member) {
                 true => exists.then(|| Next::Refuse(no_memory(recorded))),
                 // The cluster will add this member.
@@ -283,7 +270,9 @@ impl View<'_> {
         let mut missing = Vec::new();
         for member in others {
             match self.introduced(member) {
-                Ok(theirs) if theirs.identity.stage.exchanges() => return Next::Apply(Vec::new()),
+                Ok(theirs) if matches!(theirs.identity.stage, Stage::Founded(_)) => {
+                    return Next::Apply(Vec::new());
+                }
                 Ok(_) => missing.push(Missing {
                     member,
                     reason: "its cluster is not founded yet".to_owned(),
@@ -294,7 +283,7 @@ impl View<'_> {
         Next::Apply(missing)
     }
 
-    /// Proposes a roster once all members are there, all of them new or all of release 0.1.
+    /// Proposes a roster once all members are there, all of them `Fresh` or all `Existing`.
     fn bind(&self) -> Next {
         let entry = |incarnation: Option<Incarnation>, address: Option<&Address>| RosterEntry {
             incarnation,
@@ -392,10 +381,6 @@ impl View<'_> {
     fn introduced(&self, member: NodeId) -> Result<&Introduced, String> {
         match self.met.get(&member) {
             Some(Met::Member(theirs)) => Ok(theirs),
-            Some(Met::Earlier) => Err(
-                "it runs release 0.1, or its address in the configuration is not that for peers"
-                    .to_owned(),
-            ),
             Some(Met::KnowsOriginal) => Err("it refuses this copy of the directory".to_owned()),
             Some(Met::Unreachable(reason)) => Err(reason.clone()),
             None => Err("it has not answered yet".to_owned()),

@@ -58,13 +58,12 @@ pub(crate) struct Hello {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) versions: RangeInclusive<u32>,
-    /// `None` from a member of release 0.1.
-    pub(crate) incarnation: Option<Incarnation>,
+    pub(crate) incarnation: Incarnation,
     /// `None` before the sender has a roster.
     pub(crate) cluster_id: Option<u64>,
     /// The sender's latest.
     pub(crate) start: Start,
-    /// The highest start number on the sender's roster; 0 from releases up to 0.7.
+    /// The highest start number on the sender's roster.
     pub(crate) highest_start: u32,
     pub(crate) protocols: Protocols,
 }
@@ -82,7 +81,8 @@ impl TryFrom<proto::Hello> for Hello {
             from: NodeId(hello.from),
             to: NodeId(hello.to),
             versions,
-            incarnation: Incarnation::new(hello.incarnation),
+            incarnation: Incarnation::new(hello.incarnation)
+                .ok_or_else(|| Malformed::new("a hello without an incarnation"))?,
             cluster_id: (hello.cluster_id != 0).then_some(hello.cluster_id),
             start: hello.start.map(Start::from).unwrap_or_default(),
             highest_start: hello.highest_start,
@@ -99,7 +99,7 @@ impl From<Hello> for proto::Hello {
             cluster: hello.cluster,
             from: hello.from.0,
             to: hello.to.0,
-            incarnation: hello.incarnation.map_or(0, Incarnation::get),
+            incarnation: hello.incarnation.get(),
             cluster_id: hello.cluster_id.unwrap_or(0),
             start: Some(hello.start.into()),
             highest_start: hello.highest_start,
@@ -157,8 +157,6 @@ pub(crate) enum Refusal {
     NotFounded { me: NodeId, waits_for: String },
     #[error("this member takes no part: {0}")]
     Excluded(FoundingError),
-    #[error("{peer} runs release 0.1, and the upgraded cluster of {me} cannot go back to it")]
-    NoIdentity { peer: NodeId, me: NodeId },
     #[error(
         "{peer} has a data directory with incarnation {theirs}, the one that belongs to the cluster has {recorded}"
     )]
@@ -256,7 +254,7 @@ mod tests {
             from: NodeId(from),
             to: NodeId(to),
             versions: 2..=4,
-            incarnation: None,
+            incarnation: Incarnation::new(1).unwrap(),
             cluster_id: None,
             protocols: Protocols::default(),
             start: Start::default(),
@@ -329,7 +327,7 @@ mod tests {
             to: u32,
             oldest: u32,
             more in 0..9u32,
-            incarnation: u64,
+            incarnation in 1..=u64::MAX,
             cluster_id: u64,
             highest_start: u32,
         ) -> Frame {
@@ -338,9 +336,9 @@ mod tests {
                 from: NodeId(from),
                 to: NodeId(to),
                 versions: oldest..=oldest.saturating_add(more),
-                incarnation: Incarnation::new(incarnation),
+                incarnation: Incarnation::new(incarnation).unwrap(),
                 cluster_id: (cluster_id != 0).then_some(cluster_id),
-                protocols: Protocols::empty(),
+                protocols: Protocols::default(),
                 start: Start { number: 7, nonce: cluster_id },
                 highest_start,
             })

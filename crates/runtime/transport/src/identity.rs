@@ -276,9 +276,8 @@ impl Stage {
         }
     }
 
-    /// Whether the member takes part in protocols. A new one must not before the cluster is founded: it could be
-    /// one that has lost its records.
-    pub(crate) fn exchanges(&self) -> bool {
+    /// Whether the data directory belongs to a cluster that has run.
+    pub(crate) fn has_cluster(&self) -> bool {
         match self {
             Stage::Fresh => false,
             Stage::Bound { existing, .. } => *existing,

@@ -28,10 +28,10 @@
 //!
 //! # Members
 //!
-//! A node with an [`Identity`] exchanges packets only with the data directories that belong to its cluster. Members
+//! A node has an [`Identity`], and exchanges packets only with the data directories that belong to its cluster. Members
 //! introduce themselves to each other first, until the cluster is founded: `founding.rs` has the rules. Hellos carry
-//! the sender's [`Incarnation`] and the cluster's unique id; those of release 0.1 have neither, and are accepted while
-//! a cluster of that release is upgraded. `versions.rs` has the rules for members of two versions, `starts.rs` those
+//! the sender's [`Incarnation`] and the cluster's unique id.
+//! `versions.rs` has the rules for members of two versions, `starts.rs` those
 //! for older copies of a data directory, and `copies.rs` those for copies that run beside their originals.
 //!
 //! # Slow disks

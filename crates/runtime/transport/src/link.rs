@@ -76,15 +76,12 @@ pub(crate) struct Link {
 /// The group number of notices that messages are delayed. A notice without a payload is about a slow disk.
 pub(crate) const DELAYED: GroupId = GroupId(u64::MAX);
 
-/// The payload of a notice that a frame of its receiver is arriving slowly. Release 0.2 ignores the payload, and waits
-/// as for a slow disk.
+/// The payload of a notice that a frame of its receiver is arriving slowly. Release 0.9 also sends it for a long
+/// step, until it has learned the receiver's version.
 pub(crate) const SLOW_LINK: Bytes = Bytes::from_static(&[1]);
 
 /// The first byte of a notice that a machine is in a long step. Its group follows, as eight bytes in little-endian order.
 const BUSY: u8 = 2;
-
-/// The protocol version of the members that know [`BUSY`]. Older ones would take it for a notice of a slow disk.
-pub(crate) const BUSY_SINCE: u32 = 6;
 
 /// The payload of a notice that the machine of `group` is in a long step.
 pub(crate) fn busy_notice(group: GroupId) -> Bytes {
@@ -471,7 +468,7 @@ mod tests {
             from: NodeId(1),
             to: NodeId(2),
             versions: 1..=1,
-            incarnation: None,
+            incarnation: crate::Incarnation::new(1).unwrap(),
             cluster_id: None,
             protocols: Default::default(),
             start: Default::default(),

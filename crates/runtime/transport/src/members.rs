@@ -8,6 +8,7 @@ use crate::link::Links;
 use crate::proto;
 use crate::protocols::Protocols;
 use crate::starts::Start;
+use crate::versions::check_not_too_old;
 use parking_lot::Mutex;
 use quorate_machine::NodeId;
 use quorate_process::task;
@@ -19,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
+use tonic::Status;
 
 /// How often a member that waits for others introduces itself: a first start takes no noticeable time.
 const DISCOVER_EVERY: Duration = Duration::from_millis(75);
@@ -66,9 +68,6 @@ pub enum MembershipStatus {
     /// The cluster is not founded, because of these members. Until then the member takes no part. A member returns
     /// to this status while it has the finding `second_cluster`.
     Waiting(Vec<Missing>),
-    /// A cluster of release 0.1 is being upgraded and waits for these members. It keeps working, and its members are
-    /// bound to their data directories once all of them run this release.
-    Upgrading(Vec<Missing>),
     /// The member is to join a cluster that exists, which has not added it yet. If no member of that cluster can be
     /// reached, the list has the reasons.
     Joining(Vec<Missing>),
@@ -82,7 +81,6 @@ impl fmt::Display for MembershipStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (state, missing) = match self {
             MembershipStatus::Waiting(missing) => ("the cluster is not founded yet", missing),
-            MembershipStatus::Upgrading(missing) => ("the cluster is being upgraded", missing),
             MembershipStatus::Joining(missing) if missing.is_empty() => {
                 return f.write_str("the cluster has not added this member yet");
             }
@@ -132,8 +130,8 @@ pub(crate) struct Members {
     met: Mutex<BTreeMap<NodeId, Met>>,
     /// The roster entries according to the replicated log. They take effect at once, and are written with the identity later.
     decided: Mutex<BTreeMap<NodeId, RosterEntry>>,
-    /// Each with the time of its latest request, and its newest protocol version.
-    joiners: Mutex<BTreeMap<NodeId, (Joiner, Instant, u32)>>,
+    /// Each with the time of its latest request.
+    joiners: Mutex<BTreeMap<NodeId, (Joiner, Instant)>>,
     /// Something was learned since the last [`Members::advance`].
     news: Notify,
     /// Whether the last [`Members::advance`] has ended at a full disk.
@@ -163,7 +161,7 @@ impl Members {
             warned: Mutex::default(),
             has_written: AtomicBool::new(false),
             links,
-            protocols: Mutex::new(Protocols::empty()),
+            protocols: Mutex::default(),
             met: Mutex::default(),
             decided: Mutex::default(),
             joiners: Mutex::default(),
@@ -247,7 +245,7 @@ impl Members {
             entry.is_some_and(|entry| entry.incarnation == Some(joiner.incarnation))
         };
         let mut joiners = self.joiners.lock();
-        joiners.retain(|_, (joiner, ..)| !has_entry(joiner));
+        joiners.retain(|_, (joiner, _)| !has_entry(joiner));
         drop(joiners);
         let mut decided = self.decided.lock();
         // The logs of several replicas report the same entries, and one of them may lag.
@@ -286,7 +284,7 @@ impl Members {
     }
 
     /// Remembers a node that is no member, if it asks to become one.
-    pub(crate) fn hear(&self, theirs: Introduced, version: u32) {
+    pub(crate) fn hear(&self, theirs: Introduced) {
         let Introduced {
             identity,
             address,
@@ -303,9 +301,9 @@ impl Members {
         };
         let now = Instant::now();
         let mut joiners = self.joiners.lock();
-        joiners.retain(|_, (_, heard, _)| now < *heard + JOINER_AGE_MAX);
+        joiners.retain(|_, (_, heard)| now < *heard + JOINER_AGE_MAX);
         if joiners.len() < JOINERS_MAX || joiners.contains_key(&joiner.member) {
-            joiners.insert(joiner.member, (joiner, now, version));
+            joiners.insert(joiner.member, (joiner, now));
         }
     }
 
@@ -314,19 +312,13 @@ impl Members {
         let now = Instant::now();
         let roster = self.roster();
         let joiners = self.joiners.lock();
-        let recent = joiners.values().filter(|(joiner, heard, _)| {
+        let recent = joiners.values().filter(|(joiner, heard)| {
             let is_member = roster
                 .as_ref()
                 .is_some_and(|roster| roster.has(joiner.member));
             now < *heard + JOINER_AGE_MAX && !is_member
         });
-        recent.map(|(joiner, ..)| joiner.clone()).collect()
-    }
-
-    pub(crate) fn joiner_version(&self, joiner: &Joiner) -> Option<u32> {
-        let joiners = self.joiners.lock();
-        let (heard, _, version) = joiners.get(&joiner.member)?;
-        (heard.incarnation == joiner.incarnation).then_some(*version)
+        recent.map(|(joiner, _)| joiner.clone()).collect()
     }
 
     pub(crate) fn identity_changes(&self) -> watch::Receiver<Identity> {
@@ -501,9 +493,6 @@ impl Members {
                         });
                     }
                 }
-                Next::Wait(missing) if own.stage.exchanges() && self.cluster_id().is_none() => {
-                    return self.set_status(MembershipStatus::Upgrading(missing));
-                }
                 Next::Wait(missing) => return self.set_status(MembershipStatus::Waiting(missing)),
                 Next::Apply(missing) => return self.set_status(MembershipStatus::Joining(missing)),
                 Next::Done => {
@@ -644,9 +633,9 @@ impl Members {
         *self.closed.lock() = true;
     }
 
-    /// Whether this member takes part in protocols.
+    /// Whether this member takes part in protocols. Before the cluster is founded it must not, because it may have lost its records.
     pub(crate) fn exchanges(&self) -> bool {
-        takes_part(&self.status.borrow()) && self.identity.borrow().stage.exchanges()
+        takes_part(&self.status.borrow()) && self.cluster_id().is_some()
     }
 
     /// Waits until this member takes part in protocols.
@@ -654,7 +643,7 @@ impl Members {
         let mut identity = self.identity.subscribe();
         // An error is impossible while `self` has the sender.
         let _ = identity
-            .wait_for(|identity| identity.stage.exchanges())
+            .wait_for(|identity| matches!(identity.stage, Stage::Founded(_)))
             .await;
         let mut status = self.status.subscribe();
         let _ = status.wait_for(takes_part).await;
@@ -664,9 +653,10 @@ impl Members {
     pub(crate) fn admit(&self, theirs: &Hello) -> Result<(), Refusal> {
         let (peer, own) = (theirs.from, self.identity());
         let me = own.member;
-        if !self.exchanges() || self.rival().is_some() {
+        let is_open = self.exchanges() && self.rival().is_none();
+        let Some(roster) = own.stage.roster().filter(|_| is_open) else {
             let waits_for = match &*self.status.borrow() {
-                MembershipStatus::Waiting(missing) | MembershipStatus::Upgrading(missing) => {
+                MembershipStatus::Waiting(missing) => {
                     list(missing.iter().map(|missing| &missing.member))
                 }
                 MembershipStatus::Joining(_) => list([&me]),
@@ -674,25 +664,18 @@ impl Members {
                 MembershipStatus::Refused(error) => return Err(Refusal::Excluded(error.clone())),
             };
             return Err(Refusal::NotFounded { me, waits_for });
-        }
-        let Some(roster) = own.stage.roster() else {
-            return Ok(());
         };
         // A rehearsal of release 0.8 dials and answers without asking who is there.
         if roster.lacks_rehearsal(theirs.highest_start.max(theirs.start.number)) {
             return Err(separate(&own, peer, theirs.highest_start));
         }
         let recorded = roster.incarnation(peer);
-        match (theirs.incarnation, recorded) {
-            (None, _) => return Err(Refusal::NoIdentity { peer, me }),
-            (Some(theirs), Some(recorded)) if theirs == recorded => {}
-            (Some(theirs), recorded) => {
-                return Err(Refusal::Incarnation {
-                    peer,
-                    theirs,
-                    recorded: recorded.map_or("none".to_owned(), |recorded| recorded.to_string()),
-                });
-            }
+        if recorded != Some(theirs.incarnation) {
+            return Err(Refusal::Incarnation {
+                peer,
+                theirs: theirs.incarnation,
+                recorded: recorded.map_or("none".to_owned(), |recorded| recorded.to_string()),
+            });
         }
         let known = roster.seats.get(&peer).map(|entry| entry.start);
         if theirs.start.is_outdated(known.unwrap_or_default()) {
@@ -718,15 +701,17 @@ fn takes_part(status: &MembershipStatus) -> bool {
 }
 
 impl TryFrom<proto::Introduction> for Introduced {
-    type Error = crate::Malformed;
+    type Error = Status;
 
-    fn try_from(introduction: proto::Introduction) -> Result<Self, crate::Malformed> {
+    fn try_from(introduction: proto::Introduction) -> Result<Self, Status> {
         let sender = introduction
             .sender
-            .ok_or_else(|| crate::Malformed::new("an introduction without a sender"))?;
+            .ok_or_else(|| Status::invalid_argument("an introduction without a sender"))?;
+        check_not_too_old(NodeId(sender.member), introduction.version)?;
+        let identity = Identity::try_from(sender);
         Ok(Introduced {
             joins: introduction.joins,
-            identity: sender.try_into()?,
+            identity: identity.map_err(|error| Status::invalid_argument(error.to_string()))?,
             listed: introduction.listed.into_iter().map(NodeId).collect(),
             address: introduction.address.map(Address::from).unwrap_or_default(),
         })

@@ -1,10 +1,10 @@
 //! Requests of observers: nodes that read a group's committed log without being members.
 //!
 //! An observer calls a member's peer port on a connection of its own, and is in no roster. So it cannot delay a founding
-//! or a restore, and a member of release 0.3 only answers that it does not know the request.
-//! Such a member would count a roster entry without a vote as a member.
+//! or a restore.
 
 use crate::config::{Limits, Place};
+use crate::discovery::NO_PEER_SERVICE;
 use crate::identity::Address;
 use crate::members::MembershipStatus;
 use crate::net::Way;
@@ -48,7 +48,7 @@ pub(crate) async fn serve(
         return refuse(format!("it belongs to the cluster {cluster:?}"));
     }
     let service = shared.observers.lock().get(&group).cloned();
-    let (Some(service), Some(members)) = (service, &shared.members) else {
+    let Some(service) = service else {
         return refuse(format!(
             "it does not allow observers of {group}, or does not run that group"
         ));
@@ -58,6 +58,7 @@ pub(crate) async fn serve(
     if shared.tls.is_some() && !service.certificate_names().iter().any(is_named) {
         return refuse("the certificate has none of the names that it allows for observers".into());
     }
+    let members = &shared.members;
     let status = members.membership_status().borrow().clone();
     let (MembershipStatus::Founded, Some(cluster_id)) = (&status, members.cluster_id()) else {
         return refuse(status.to_string());
@@ -97,7 +98,7 @@ impl From<Status> for ObserveError {
         match status.code() {
             _ if let Some(reason) = quorate_tls::reason(&status) => Self::Unreachable(reason),
             Code::FailedPrecondition => Self::Refused(status.message().to_owned()),
-            Code::Unimplemented => Self::Refused("its release has no observers".to_owned()),
+            Code::Unimplemented => Self::Refused(NO_PEER_SERVICE.to_owned()),
             _ => Self::Unreachable(status.message().to_owned()),
         }
     }

@@ -50,7 +50,6 @@ pub struct Hello {
     pub oldest_version: u32,
     #[prost(uint32, tag = "5")]
     pub newest_version: u32,
-    /// Absent in release 0.1.
     #[prost(fixed64, tag = "6")]
     pub incarnation: u64,
     /// Absent until the sender has a roster.
@@ -59,10 +58,9 @@ pub struct Hello {
     /// Of the sender, as in its seat.
     #[prost(message, optional, tag = "8")]
     pub start: ::core::option::Option<Start>,
-    /// Absent in releases 0.1 and 0.2, which have only Raft.
     #[prost(message, optional, tag = "9")]
     pub protocols: ::core::option::Option<Protocols>,
-    /// The highest start number on the sender's roster, which shows whether it is part of a rehearsal. Absent in releases up to 0.7.
+    /// The highest start number on the sender's roster, which shows whether it is part of a rehearsal.
     #[prost(uint32, tag = "10")]
     pub highest_start: u32,
 }
@@ -92,13 +90,13 @@ pub struct Introduction {
     /// As in Hello.
     #[prost(message, optional, tag = "6")]
     pub protocols: ::core::option::Option<Protocols>,
-    /// The newest protocol version of the sender; 0 from releases up to 0.3.
+    /// The newest protocol version of the sender.
     #[prost(uint32, tag = "7")]
     pub version: u32,
-    /// In Readmit and Recall. A sender that sets it understands gaps; releases up to 0.4 neither set nor read it.
+    /// In Readmit and Recall. A sender that sets it understands gaps.
     #[prost(message, optional, tag = "8")]
     pub wanted: ::core::option::Option<Wanted>,
-    /// In Meet: the receiver only answers, and does not call the sender back. Releases up to 0.7 neither set nor read it.
+    /// In Meet: the receiver only answers, and does not call the sender back.
     #[prost(bool, tag = "9")]
     pub only_asks: bool,
 }
@@ -179,7 +177,7 @@ pub struct Seats {
 /// One start of a member. An older copy of its data directory has an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Start {
-    /// Rises at a restart, and since release 0.7 also while the member writes records.
+    /// Rises at a restart, and also while the member writes records.
     #[prost(uint32, tag = "1")]
     pub number: u32,
     /// Random: two copies of a directory have starts of the same number. If the lowest 16 bits are zero, a restart keeps the start.
@@ -203,8 +201,8 @@ pub struct Recollection {
     pub outline: ::prost::alloc::vec::Vec<u64>,
 }
 /// One message of one protocol group. The highest group number is no group's: such a packet, without a payload, says that messages
-/// for the receiver wait for the sender's slow disk. Release 0.1 does not know it. With the payload 0x01 it says that a long frame
-/// of the receiver is arriving slowly; release 0.2 takes that for a slow disk.
+/// for the receiver wait for the sender's slow disk. With the payload 0x01 it says that a long frame
+/// of the receiver is arriving slowly.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Packet {
     #[prost(uint64, tag = "1")]
@@ -407,7 +405,7 @@ pub mod peer_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Members introduce themselves until the cluster is founded, after each change of their identities, and while a peer is
-        /// not connected. Release 0.1 does not implement it.
+        /// not connected.
         pub async fn meet(
             &mut self,
             request: impl tonic::IntoRequest<super::Introduction>,
@@ -477,7 +475,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Peer", "Recall"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// A request of an observer, which is no member. Releases up to 0.3 do not implement it.
+        /// A request of an observer, which is no member.
         pub async fn observe(
             &mut self,
             request: impl tonic::IntoRequest<super::ObserverRequest>,
@@ -530,7 +528,7 @@ pub mod peer_server {
             request: tonic::Request<tonic::Streaming<super::Frame>>,
         ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
         /// Members introduce themselves until the cluster is founded, after each change of their identities, and while a peer is
-        /// not connected. Release 0.1 does not implement it.
+        /// not connected.
         async fn meet(
             &self,
             request: tonic::Request<super::Introduction>,
@@ -553,7 +551,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::Introduction>,
         ) -> std::result::Result<tonic::Response<Self::RecallStream>, tonic::Status>;
-        /// A request of an observer, which is no member. Releases up to 0.3 do not implement it.
+        /// A request of an observer, which is no member.
         async fn observe(
             &self,
             request: tonic::Request<super::ObserverRequest>,

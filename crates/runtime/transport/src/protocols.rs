@@ -5,38 +5,27 @@ use crate::proto;
 use quorate_machine::GroupId;
 use std::collections::BTreeMap;
 
-/// The only protocol of the releases that announce none.
-const EARLIER: &str = "raft";
-
-/// The protocols that a member announces, by group. `None` for a member of release 0.2 or earlier.
+/// The protocols that a member announces, by group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Protocols(Option<BTreeMap<GroupId, String>>);
+pub(crate) struct Protocols(BTreeMap<GroupId, String>);
 
 impl Protocols {
-    /// The announcement of a member that runs no replicated group yet.
-    pub(crate) fn empty() -> Self {
-        Protocols(Some(BTreeMap::new()))
-    }
-
     pub(crate) fn insert(&mut self, group: GroupId, name: &str) {
-        self.0.get_or_insert_default().insert(group, name.into());
+        self.0.insert(group, name.into());
     }
 
     pub(crate) fn remove(&mut self, group: GroupId) {
-        self.0.get_or_insert_default().remove(&group);
+        self.0.remove(&group);
     }
 
     /// The protocol of `group`; `None` if the member does not run that group.
     pub(crate) fn of(&self, group: GroupId) -> Option<&str> {
-        match &self.0 {
-            Some(groups) => groups.get(&group).map(String::as_str),
-            None => Some(EARLIER),
-        }
+        self.0.get(&group).map(String::as_str)
     }
 
     /// This member's protocol and the peer's, for the first group that the two run with different protocols.
     pub(crate) fn conflict<'a>(&'a self, peer: &'a Self) -> Option<(&'a str, &'a str)> {
-        self.0.iter().flatten().find_map(|(group, ours)| {
+        self.0.iter().find_map(|(group, ours)| {
             let theirs = peer.of(*group).filter(|theirs| theirs != ours)?;
             Some((ours.as_str(), theirs))
         })
@@ -45,16 +34,14 @@ impl Protocols {
 
 impl From<Option<proto::Protocols>> for Protocols {
     fn from(protocols: Option<proto::Protocols>) -> Self {
-        Protocols(protocols.map(|protocols| {
-            let groups = protocols.groups.into_iter();
-            groups.map(|(group, name)| (GroupId(group), name)).collect()
-        }))
+        let groups = protocols.unwrap_or_default().groups.into_iter();
+        Protocols(groups.map(|(group, name)| (GroupId(group), name)).collect())
     }
 }
 
 impl From<Protocols> for Option<proto::Protocols> {
     fn from(protocols: Protocols) -> Self {
-        let groups = protocols.0?.into_iter();
+        let groups = protocols.0.into_iter();
         let groups = groups.map(|(group, name)| (group.0, name)).collect();
         Some(proto::Protocols { groups })
     }
@@ -65,7 +52,7 @@ mod tests {
     use super::*;
 
     fn running(groups: &[(u64, &str)]) -> Protocols {
-        let mut protocols = Protocols::empty();
+        let mut protocols = Protocols::default();
         for (group, name) in groups {
             protocols.insert(GroupId(*group), name);
         }
@@ -80,13 +67,5 @@ mod tests {
         let theirs = running(&[(1, "raft"), (7, "multi-paxos")]);
         let expected = ("zab", "multi-paxos");
         assert_eq!(ours.conflict(&theirs), Some(expected));
-    }
-
-    #[test]
-    fn a_member_of_an_earlier_release_runs_raft() {
-        let earlier = Protocols::from(None);
-        assert_eq!(running(&[(1, "raft")]).conflict(&earlier), None);
-        let expected = ("zab", "raft");
-        assert_eq!(running(&[(1, "zab")]).conflict(&earlier), Some(expected));
     }
 }

@@ -8,6 +8,8 @@
 
 use crate::call_back::{check_callee, check_side};
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
+use crate::discovery::NO_PEER_SERVICE;
+use crate::founding::Introduced;
 use crate::identity::{Address, Identity, Incarnation};
 use crate::net::Way;
 use crate::proto;
@@ -94,12 +96,7 @@ impl Answer {
         self.wanted.as_ref().is_some_and(|wanted| wanted.is_repair)
     }
 
-    /// Whether the requesting member understands gaps, which releases up to 0.4 do not.
-    pub fn accepts_gaps(&self) -> bool {
-        self.wanted.is_some()
-    }
-
-    /// Sends the next piece of `group`, which may be a gap only if the requesting member [accepts](Answer::accepts_gaps) that.
+    /// Sends the next piece of `group`.
     ///
     /// # Errors
     ///
@@ -172,9 +169,9 @@ pub enum FetchError {
     /// The TLS handshake with the peer failed.
     #[error("no secure connection: {0}")]
     Insecure(HandshakeError),
-    /// The peer runs a release that cannot restore members.
-    #[error("it runs a release that cannot restore members; upgrade it first")]
-    Earlier,
+    /// The server at the peer's address does not have the service for members.
+    #[error("{NO_PEER_SERVICE}")]
+    NoPeerService,
     /// The peer refused the request, or failed.
     #[error("it refuses: {0}")]
     Refused(String),
@@ -184,7 +181,7 @@ impl From<Status> for FetchError {
     fn from(status: Status) -> Self {
         match status.code() {
             Code::Unavailable => FetchError::Unreachable,
-            Code::Unimplemented => FetchError::Earlier,
+            Code::Unimplemented => FetchError::NoPeerService,
             _ => FetchError::Refused(status.message().to_owned()),
         }
     }
@@ -232,12 +229,12 @@ impl Witness {
                 listed: config.peers.keys().map(|id| id.0).collect(),
                 address: None,
                 joins: false,
-                protocols: Protocols::empty().into(),
+                protocols: Protocols::default().into(),
                 version: *crate::PROTOCOL_VERSIONS.end(),
                 wanted: None,
                 only_asks: false,
             },
-            protocols: Protocols::empty(),
+            protocols: Protocols::default(),
         })
     }
 
@@ -252,9 +249,8 @@ impl Witness {
         let answer = self.client.meet(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await.map_err(silent)??;
         let answer = answer.into_inner();
-        self.protocols = answer.protocols.into();
-        let sender = answer.sender.unwrap_or_default();
-        let theirs = Identity::try_from(sender).map_err(|error| refused(error.to_string()))?;
+        self.protocols = answer.protocols.clone().into();
+        let theirs = Introduced::try_from(answer)?.identity;
         check_side(&self.own, &theirs).map_err(|refusal| refused(refusal.to_string()))?;
         Ok(theirs)
     }
@@ -283,21 +279,8 @@ impl Witness {
         Ok(())
     }
 
-    /// Hands the peer's records to `each`, and returns its identity. All peers must have readmitted this member.
-    ///
-    /// # Errors
-    ///
-    /// See [`FetchError`].
-    pub async fn fetch_records(
-        &mut self,
-        mut each: impl FnMut(GroupId, Vec<Bytes>),
-    ) -> Result<Identity, FetchError> {
-        self.introduction.wanted = None;
-        self.fetch(|part| each(GroupId(part.group), part.records))
-            .await
-    }
-
-    /// Like [`Witness::fetch_records`], but a peer with damaged records sends the rest, and says where the gaps are.
+    /// Hands the peer's records to `each`, and returns its identity. All peers must have readmitted this member. A peer with
+    /// damaged records sends the rest, and marks the gaps.
     ///
     /// # Errors
     ///
@@ -306,6 +289,7 @@ impl Witness {
         &mut self,
         mut each: impl FnMut(GroupId, Piece<Bytes>),
     ) -> Result<Identity, FetchError> {
+        // Release 0.9 sends gaps only if this is set.
         self.introduction.wanted.get_or_insert_default();
         self.fetch(|part| {
             let records = part.records.into_iter().map(Piece::Record);

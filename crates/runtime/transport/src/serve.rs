@@ -10,8 +10,10 @@ use crate::link::Outgoing;
 use crate::pieces::{ObservedServer, Pieces};
 use crate::proto;
 use crate::proto::peer_server::{Peer, PeerServer};
-use crate::restore::{Answer, longest_part};
+use crate::restore::{Answer, RestoreSource, longest_part};
 use crate::transport::Shared;
+use crate::versions::check_not_too_old;
+use quorate_machine::NodeId;
 use quorate_process::task;
 use quorate_tls::CertificateDer;
 use std::sync::Arc;
@@ -67,7 +69,7 @@ impl Acceptor {
         certificates: Option<&[CertificateDer<'_>]>,
     ) -> Result<(), Status> {
         let Shared { config, tls, .. } = &*self.0;
-        let roster = self.0.members.as_ref().and_then(|it| it.roster());
+        let roster = self.0.members.roster();
         let peer = theirs.identity.member;
         let has_left = roster
             .as_ref()
@@ -95,6 +97,11 @@ impl Acceptor {
             return Err(Status::failed_precondition(why));
         }
         (self.0.check_certificate(peer, &places, certificates)).map_err(refused)
+    }
+
+    fn restore_source(&self) -> Result<&dyn RestoreSource, Status> {
+        let source = self.0.memory.get().map(Box::as_ref);
+        source.ok_or_else(|| Status::failed_precondition("this node has no records"))
     }
 
     /// The caller's identity, if the caller is a member.
@@ -168,11 +175,7 @@ impl Peer for Acceptor {
         &self,
         mut request: Request<proto::Introduction>,
     ) -> Result<Response<proto::Introduction>, Status> {
-        let shared = &self.0;
-        let Some(members) = &shared.members else {
-            return Err(Status::unimplemented("this node has no identity"));
-        };
-        let version = crate::versions::newest_of(request.get_ref());
+        let (shared, members) = (&self.0, &self.0.members);
         let certificates = request.peer_certs();
         let only_asks = open_question(request.get_mut());
         let theirs = self.caller(request)?;
@@ -203,7 +206,7 @@ impl Peer for Acceptor {
                 return Err(Status::unavailable("the member is updating its roster"));
             }
             // A node outside of the cluster learns from the answer that it is none of its members.
-            Err(_) if members.is_founded() => members.hear(theirs, version),
+            Err(_) if members.is_founded() => members.hear(theirs),
             Err(refusal) => return Err(refused(refusal)),
         }
         Ok(Response::new(members.introduction(peer)))
@@ -220,9 +223,7 @@ impl Peer for Acceptor {
             .as_ref()
             .is_some_and(|it| it.is_repair);
         let theirs = self.member(request)?;
-        let (Some(members), Some(memory)) = (&shared.members, shared.memory.get()) else {
-            return Err(Status::unimplemented("this node has no records"));
-        };
+        let (members, memory) = (&shared.members, self.restore_source()?);
         if is_repair {
             // The member keeps its incarnation, so only the connection of its earlier process is ended.
             let own = members.identity();
@@ -258,8 +259,7 @@ impl Peer for Acceptor {
     ) -> Result<Response<Self::RecallStream>, Status> {
         let wanted = request.get_ref().wanted.clone();
         let theirs = self.member(request)?;
-        let memory = self.0.memory.get();
-        let memory = memory.ok_or_else(|| Status::unimplemented("this node has no records"))?;
+        let memory = self.restore_source()?;
         let (parts, answer) = mpsc::channel(PARTS_MAX);
         let told = memory.recall(
             theirs.member,
@@ -296,6 +296,9 @@ pub(crate) async fn hello(frames: &mut Streaming<proto::Frame>) -> Result<Hello,
         .await
         .map_err(|_| Status::deadline_exceeded("no hello"))??
         .ok_or_else(|| Status::invalid_argument("the stream ended before a hello"))?;
+    if let Some(hello) = &frame.hello {
+        check_not_too_old(NodeId(hello.from), hello.newest_version)?;
+    }
     match Frame::try_from(frame) {
         Ok(Frame::Hello(hello)) => Ok(hello),
         Ok(Frame::Packets(_)) => Err(Status::invalid_argument("packets before a hello")),
@@ -305,9 +308,7 @@ pub(crate) async fn hello(frames: &mut Streaming<proto::Frame>) -> Result<Hello,
 
 /// A peer that has founded the cluster may connect a moment before this member has learned of it.
 async fn soon_founded(shared: &Shared, theirs: &Hello) {
-    let Some(members) = &shared.members else {
-        return;
-    };
+    let members = &shared.members;
     let expects = match members.identity().stage.roster() {
         Some(roster) => theirs.cluster_id == Some(roster.cluster_id),
         None => members.is_joining(),

@@ -8,6 +8,7 @@ use crate::net::Way;
 use crate::proto::peer_client::PeerClient;
 use crate::proto::{self, Packet};
 use crate::{Backoff, Inbound, Limits, Malformed, PeerConfig, PeerStats, PeerTls, Transport};
+use crate::{Identity, Incarnation, Membership, Roster, RosterEntry, Stage};
 use bytes::Bytes;
 use quorate_certificates::Authority;
 use quorate_machine::{GroupId, NodeId};
@@ -44,6 +45,33 @@ impl Inbound for Mailbox {
     }
 }
 
+/// A member of a founded cluster of the nodes in `config`. The incarnation of each is its id.
+fn founded(config: &PeerConfig) -> Membership {
+    let incarnation = |id: NodeId| Incarnation::new(id.0.into());
+    let seat = |&id: &NodeId| {
+        let entry = RosterEntry {
+            incarnation: incarnation(id),
+            ..RosterEntry::default()
+        };
+        (id, entry)
+    };
+    let roster = Roster {
+        cluster_id: 1,
+        seats: config.peers.keys().chain([&config.me]).map(seat).collect(),
+    };
+    Membership {
+        identity: Identity {
+            cluster: config.cluster.clone(),
+            member: config.me,
+            incarnation: incarnation(config.me).unwrap(),
+            stage: Stage::Founded(roster),
+        },
+        keep: Box::new(|_| Ok(())),
+        address: Default::default(),
+        joins: false,
+    }
+}
+
 /// A running node.
 struct Node {
     config: PeerConfig,
@@ -60,7 +88,7 @@ impl Node {
 
     fn start_by(tls: Option<PeerTls>, config: PeerConfig, listener: TcpListener) -> Node {
         let own = tls.as_ref().map(|peers| peers.tls.clone());
-        let transport = Transport::create(config.clone(), None, tls);
+        let transport = Transport::of_member(config.clone(), founded(&config), tls);
         let (sender, mail) = unbounded_channel();
         transport.register(GROUP, Arc::new(Mailbox(sender)));
         let (stop, stopped) = oneshot::channel();
@@ -234,8 +262,10 @@ fn n1_to_n2() -> proto::Hello {
         cluster: "test".into(),
         from: 1,
         to: 2,
+        // Release 0.9 announces these versions.
         oldest_version: 1,
-        newest_version: 1,
+        newest_version: 6,
+        incarnation: 1,
         ..proto::Hello::default()
     }
 }
@@ -256,7 +286,7 @@ async fn hellos_that_do_not_fit_are_refused_with_both_values() {
                 newest_version: 9,
                 ..n1_to_n2()
             },
-            "n1 speaks protocol versions 8..=9, n2 speaks 1..=6",
+            "n1 speaks protocol versions 8..=9, n2 speaks 6..=6",
         ),
         (
             proto::Hello {
@@ -279,10 +309,42 @@ async fn hellos_that_do_not_fit_are_refused_with_both_values() {
         assert_eq!(status.message(), expected);
     }
     let backwards = proto::Hello {
-        newest_version: 0,
+        oldest_version: 7,
         ..n1_to_n2()
     };
     assert_eq!(answer_to(backwards).await.code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn a_peer_or_a_joiner_below_version_6_is_refused() {
+    let expected = "runs a release before 0.8";
+    for (newest_version, incarnation) in [(5, 1), (1, 0)] {
+        let hello = proto::Hello {
+            newest_version,
+            incarnation,
+            ..n1_to_n2()
+        };
+        let refused = answer_to(hello).await;
+        assert!(refused.message().contains(expected), "{refused}");
+    }
+
+    let [n1] = cluster(|_| ()).await;
+    let mut joiner = founded(&config(N2, &BTreeMap::new())).identity;
+    joiner.stage = Stage::Fresh;
+    let introduction = |version| proto::Introduction {
+        sender: Some(joiner.clone().into()),
+        to: N1.0,
+        joins: true,
+        version,
+        ..Default::default()
+    };
+    let address = format!("http://{}", n1.config.peers[&N1]);
+    let mut client = PeerClient::connect(address).await.unwrap();
+    let refused = client.meet(introduction(5)).await.unwrap_err();
+    assert!(refused.message().contains(expected), "{refused}");
+    assert_eq!(n1.transport.joiners(), []);
+    client.meet(introduction(6)).await.unwrap();
+    assert_eq!(n1.transport.joiners().len(), 1);
 }
 
 #[tokio::test]
@@ -521,7 +583,7 @@ async fn a_member_in_plain_text_learns_that_it_needs_tls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_delays_a_change_of_the_identity_and_other_errors_refuse_it() {
-    use crate::{Identity, Incarnation, Membership, MembershipStatus, Stage};
+    use crate::MembershipStatus;
     use std::io::ErrorKind;
     use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -555,7 +617,7 @@ async fn a_full_disk_delays_a_change_of_the_identity_and_other_errors_refuse_it(
 #[tokio::test]
 async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
     use crate::members::Members;
-    use crate::{Address, Identity, Incarnation, Joiner, Membership, Roster, Stage};
+    use crate::{Address, Joiner};
 
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ca");
@@ -634,7 +696,7 @@ async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
 #[tokio::test]
 async fn a_member_that_does_not_dial_learns_the_address_of_a_peer_on_its_roster() {
     use crate::members::Members;
-    use crate::{Address, Identity, Incarnation, Joiner, Membership, Roster, Stage};
+    use crate::{Address, Joiner};
 
     let mut roster = Roster::default();
     for member in [N1, N2] {

@@ -4,14 +4,13 @@ use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::{Identity, Incarnation, Joiner, Roster, RosterEntry};
 use crate::link::{
-    BUSY_SINCE, DELAYED, Link, Links, PeerStats, SLOW_LINK, Traffic, busy_notice, payload_bytes,
+    DELAYED, Link, Links, PeerStats, SLOW_LINK, Traffic, busy_notice, payload_bytes,
 };
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
 use crate::observe::ObserverService;
 use crate::pieces::Pieces;
 use crate::places::Directions;
 use crate::proto::peer_client::PeerClient;
-use crate::protocols::Protocols;
 use crate::restore::RestoreSource;
 use crate::versions::{Announced, PROTOCOL_VERSIONS};
 use crate::{Malformed, dial, discovery, proto, serve};
@@ -52,8 +51,7 @@ pub(crate) struct Shared {
     /// `None` for plain text.
     pub(crate) tls: Option<PeerTls>,
     links: Arc<Links>,
-    /// `None` for a node without an identity.
-    pub(crate) members: Option<Arc<Members>>,
+    pub(crate) members: Arc<Members>,
     /// The source of the state sent to a member being restored.
     pub(crate) memory: OnceLock<Box<dyn RestoreSource>>,
     /// Copied if a group comes or goes while a reader has it, so that a reader locks once a frame.
@@ -86,33 +84,18 @@ impl Drop for Dialers {
 }
 
 impl Transport {
-    /// A transport without connections: [`Transport::dial`] makes some, [`Transport::service`]
-    /// accepts the others.
-    ///
-    /// Its node has no identity, as in release 0.1: it exchanges packets with any node that claims to be a peer.
-    pub fn new(config: PeerConfig) -> Self {
-        Self::create(config, None, None)
-    }
-
-    /// The transport of a member that has an identity: it exchanges packets with the data directories that
-    /// belong to its cluster, once that is founded. With `tls` it speaks to them by TLS only.
+    /// A transport without connections: [`Transport::dial`] makes some, [`Transport::service`] accepts the others. It
+    /// exchanges packets with the data directories that belong to its cluster, once that is founded. With `tls` it speaks
+    /// to them by TLS only.
     ///
     /// Blocks on the disk if it founds a cluster of one.
     pub fn of_member(config: PeerConfig, membership: Membership, tls: Option<PeerTls>) -> Self {
-        Self::create(config, Some(membership), tls)
-    }
-
-    pub(crate) fn create(
-        config: PeerConfig,
-        membership: Option<Membership>,
-        tls: Option<PeerTls>,
-    ) -> Self {
         let links = Arc::<Links>::default();
         for peer in config.peers.keys().filter(|peer| **peer != config.me) {
             links.make(*peer, config.limits);
         }
         let listed = config.peers.keys().copied().collect();
-        let members = membership.map(|it| Arc::new(Members::new(it, listed, links.clone())));
+        let members = Arc::new(Members::new(membership, listed, links.clone()));
         let shared = Shared {
             config,
             tls,
@@ -192,31 +175,16 @@ impl Transport {
         }
     }
 
-    /// Notifies `to` that messages for it wait for this node's slow disk. Members of release 0.1 do not know such
-    /// notices, so none are sent before all members are upgraded.
+    /// Notifies `to` that messages for it wait for this node's slow disk.
     pub fn notify_delay(&self, to: NodeId) {
-        if self.0.sends_notices() {
-            self.send(to, DELAYED, Bytes::new());
-        }
+        self.send(to, DELAYED, Bytes::new());
     }
 
-    /// Notifies `to` that messages for it wait for a long step of a machine. For the next second it counts this node
-    /// among its [slow links](Transport::slow_links).
+    /// Notifies `to` that messages for it wait for a long step of the machine of `group`. For the next second it counts
+    /// this node among the [slow links](Transport::slow_links) of that group.
     #[doc(hidden)]
-    pub fn notify_busy(&self, to: NodeId) {
-        if self.0.sends_notices() {
-            self.send(to, DELAYED, SLOW_LINK);
-        }
-    }
-
-    /// As [`Transport::notify_busy`], but [only for `group`](Transport::slow_links_for). A member of release 0.7 or earlier
-    /// applies the notice to all groups.
-    #[doc(hidden)]
-    pub fn notify_busy_in(&self, to: NodeId, group: GroupId) {
-        match self.0.announced.below(BUSY_SINCE, [to]).is_empty() {
-            true => self.send(to, DELAYED, busy_notice(group)),
-            false => self.notify_busy(to),
-        }
+    pub fn notify_busy(&self, to: NodeId, group: GroupId) {
+        self.send(to, DELAYED, busy_notice(group));
     }
 
     /// The peers that have sent a delay notice within the last `valid`.
@@ -227,18 +195,8 @@ impl Transport {
     }
 
     /// The peers to or from which a long message is on its way, and has made progress within the last second. Other
-    /// messages wait behind it.
-    pub fn slow_links(&self) -> Vec<NodeId> {
-        self.slow_peers(None)
-    }
-
-    /// As [`Transport::slow_links`], without the peers that have only reported long steps of other groups.
-    #[doc(hidden)]
-    pub fn slow_links_for(&self, group: GroupId) -> Vec<NodeId> {
-        self.slow_peers(Some(group))
-    }
-
-    fn slow_peers(&self, group: Option<GroupId>) -> Vec<NodeId> {
+    /// messages wait behind it. The list includes the peers that have reported a long step of `group`, or of any for `None`.
+    pub fn slow_links(&self, group: Option<GroupId>) -> Vec<NodeId> {
         let (links, now) = (self.0.links.all(), Instant::now());
         let slow = links.iter().filter(|link| link.is_slow(group, now));
         slow.map(|link| link.peer).collect()
@@ -264,9 +222,7 @@ impl Transport {
     /// [`Transport::shutdown`]. Must be called within a tokio runtime; a second call changes nothing.
     pub fn dial(&self) {
         self.0.follow();
-        let Some(members) = self.0.members.clone() else {
-            return;
-        };
+        let members = self.0.members.clone();
         let mut dialers = self.0.dialers();
         if !dialers.common.is_empty() || self.0.stopped.load(Ordering::SeqCst) {
             return;
@@ -292,40 +248,28 @@ impl Transport {
 
     /// The members of the cluster, those included that have left. `None` before it is founded.
     pub fn roster(&self) -> Option<Roster> {
-        self.0.members.as_ref()?.roster()
+        self.0.members.roster()
     }
 
     /// The cluster's unique id, without the cost of copying the roster. `None` before the cluster is founded.
     pub fn cluster_id(&self) -> Option<u64> {
-        self.0.members.as_ref()?.cluster_id()
+        self.0.members.cluster_id()
     }
 
     /// The nodes that have recently asked this one to add them to the cluster.
     pub fn joiners(&self) -> Vec<Joiner> {
-        let members = self.0.members.as_ref();
-        members.map_or_else(Vec::new, |members| members.joiners())
-    }
-
-    /// The newest protocol version of a node that asks to join; `None` if it has not asked this member.
-    #[doc(hidden)]
-    pub fn joiner_version(&self, joiner: &Joiner) -> Option<u32> {
-        self.0.members.as_ref()?.joiner_version(joiner)
+        self.0.members.joiners()
     }
 
     /// Applies the membership that a replicated log has decided. It is in effect when this returns, without waiting for
     /// the disk: call it for each change in the order of the log, and for the last one after a start.
     pub fn decide(&self, entries: BTreeMap<NodeId, RosterEntry>) {
-        if let Some(members) = &self.0.members {
-            members.decide(entries);
-        }
+        self.0.members.decide(entries);
     }
 
-    /// A watch of whether this member takes part in its cluster. A node without an identity always does.
+    /// A watch of whether this member takes part in its cluster.
     pub fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
-        match &self.0.members {
-            Some(members) => members.membership_status(),
-            None => watch::channel(MembershipStatus::Founded).1,
-        }
+        self.0.members.membership_status()
     }
 
     /// The other members that are not known to speak protocol `version`: they run an older release, or have not
@@ -335,32 +279,26 @@ impl Transport {
     }
 
     /// Announces that this member runs `group` by the consensus protocol `name`. From now on, peers that announce
-    /// another protocol for that group are refused. Has no effect on a transport without a [`Membership`].
+    /// another protocol for that group are refused.
     pub fn announce_protocol(&self, group: GroupId, name: &str) {
-        if let Some(members) = &self.0.members {
-            members.protocols.lock().insert(group, name);
-        }
+        self.0.members.protocols.lock().insert(group, name);
     }
 
     /// Takes back [`Transport::announce_protocol`], for a group that was removed.
     #[doc(hidden)]
     pub fn withdraw_protocol(&self, group: GroupId) {
-        if let Some(members) = &self.0.members {
-            members.protocols.lock().remove(group);
-        }
+        self.0.members.protocols.lock().remove(group);
     }
 
     /// Founds the cluster without `members`, which then count as members that have lost their data directories.
     /// Changes nothing once the cluster is founded.
     pub fn found_without(&self, members: impl IntoIterator<Item = NodeId>) {
-        if let Some(own) = &self.0.members {
-            own.found_without(members.into_iter().collect());
-        }
+        self.0.members.found_without(members.into_iter().collect());
     }
 
-    /// The identity stored in the member's data directory. `None` for a node without an identity.
-    pub fn identity(&self) -> Option<Identity> {
-        Some(self.0.members.as_ref()?.identity())
+    /// The identity stored in the member's data directory.
+    pub fn identity(&self) -> Identity {
+        self.0.members.identity()
     }
 
     /// Sets the handler that answers members that have lost their data directories. Only the first call has an effect.
@@ -373,7 +311,7 @@ impl Transport {
     /// [`Transport::dial`].
     #[doc(hidden)]
     pub fn latest_address(&self, member: NodeId) -> Option<crate::Address> {
-        self.0.members.as_ref()?.latest_address(member)
+        self.0.members.latest_address(member)
     }
 
     /// Sets whether the [service](Transport::service) refuses the streams of messages, while it answers all other requests.
@@ -392,16 +330,13 @@ impl Transport {
         member: NodeId,
         incarnation: Option<Incarnation>,
     ) -> Result<(), ReadmitError> {
-        let members = self.0.members.as_ref().ok_or(ReadmitError::NotFounded)?;
-        members.set_incarnation(member, incarnation)
+        self.0.members.set_incarnation(member, incarnation)
     }
 
     /// Waits until the identity is no longer written: after [`Transport::shutdown`], before the data directory is
     /// opened again. Blocks on the disk.
     pub fn release_identity(&self) {
-        if let Some(members) = &self.0.members {
-            members.close();
-        }
+        self.0.members.close();
     }
 
     /// Ends all connections and makes no more. Queued messages are lost.
@@ -458,16 +393,14 @@ impl Transport {
     /// calls of an earlier one.
     #[doc(hidden)]
     pub fn note_restore(&self) {
-        if let Some(members) = &self.0.members {
-            members.note_restore();
-        }
+        self.0.members.note_restore();
     }
 
     /// Like [`Transport::note_restore`], and returns whether the calls are ignored from now on. Blocks on the disk.
     #[doc(hidden)]
     pub fn accept_cluster(&self) -> bool {
         self.note_restore();
-        self.0.members.iter().for_each(|members| members.advance());
+        self.0.members.advance();
         self.rival().is_none()
     }
 
@@ -475,16 +408,14 @@ impl Transport {
     /// earlier cluster calls, or the cluster was recovered and this member may have a directory from before that. Cheap.
     #[doc(hidden)]
     pub fn rival(&self) -> Option<NodeId> {
-        self.0.members.as_ref()?.rival()
+        self.0.members.rival()
     }
 
     /// Reports that `member` was the [rival](Transport::rival) when this member stopped. Blocks on the disk.
     #[doc(hidden)]
     pub fn note_rival(&self, member: NodeId) {
-        if let Some(members) = &self.0.members {
-            members.note_rival(member);
-            members.advance();
-        }
+        self.0.members.note_rival(member);
+        self.0.members.advance();
     }
 
     /// Sends this member's roster to `peer` at the other end of `channel`, which then connects to the addresses in it.
@@ -494,9 +425,7 @@ impl Transport {
     /// If the peer cannot be reached, or refuses this member.
     #[doc(hidden)]
     pub async fn introduce(&self, peer: NodeId, channel: Channel) -> Result<(), Status> {
-        if let Some(members) = &self.0.members {
-            discovery::introduce(members, &mut PeerClient::new(channel), peer).await?;
-        }
+        discovery::introduce(&self.0.members, &mut PeerClient::new(channel), peer).await?;
         Ok(())
     }
 
@@ -504,9 +433,7 @@ impl Transport {
     /// copy of its directory without these records. That costs every member a write of its identity.
     #[doc(hidden)]
     pub fn note_writes(&self) {
-        if let Some(members) = &self.0.members {
-            members.note_writes();
-        }
+        self.0.members.note_writes();
     }
 }
 
@@ -519,15 +446,9 @@ impl Shared {
         self.is_cut.get().is_some_and(|is_cut| is_cut(peer))
     }
 
-    /// Whether all peers know notices of delays.
-    fn sends_notices(&self) -> bool {
-        let upgraded = |members: &Arc<Members>| members.membership_status().borrow().all_upgraded();
-        self.members.as_ref().map_or(Some(true), upgraded) == Some(true)
-    }
-
     /// The others that this node is to be connected to.
     fn peers(&self) -> BTreeSet<NodeId> {
-        let roster = self.members.as_ref().and_then(|members| members.roster());
+        let roster = self.members.roster();
         let mut peers: BTreeSet<NodeId> = match roster {
             Some(roster) => roster.present().map(|(member, _)| member).collect(),
             None => self.config.peers.keys().copied().collect(),
@@ -547,13 +468,10 @@ impl Shared {
         for peer in left.into_iter().filter(|peer| !peers.contains(peer)) {
             let tasks = dialers.peers.remove(&peer);
             tasks.iter().flatten().for_each(AbortHandle::abort);
-            if let Some(members) = self.members.clone() {
-                let notice = self.tasks.spawn(
-                    "notice of removal",
-                    discovery::notify_removed(self.clone(), members, peer),
-                );
-                dialers.common.push(notice);
-            }
+            let notice = discovery::notify_removed(self.clone(), self.members.clone(), peer);
+            dialers
+                .common
+                .push(self.tasks.spawn("notice of removal", notice));
         }
         self.links.keep(|peer| peers.contains(&peer));
         for peer in peers {
@@ -572,10 +490,8 @@ impl Shared {
             let connected = dial::keep_connected(self.clone(), link.clone());
             tasks.push(self.tasks.spawn("dialing", connected));
         }
-        if let Some(members) = self.members.clone() {
-            let discovering = discovery::keep_discovering(self.clone(), members, link);
-            tasks.push(self.tasks.spawn("peer discovery", discovering));
-        }
+        let discovering = discovery::keep_discovering(self.clone(), self.members.clone(), link);
+        tasks.push(self.tasks.spawn("peer discovery", discovering));
         tasks
     }
 
@@ -591,7 +507,7 @@ impl Shared {
 
     /// The places whose names the certificate of `peer` may have. An accepted copy has forgotten the addresses of some.
     pub(crate) fn named_places(&self, peer: NodeId) -> Vec<Place> {
-        let roster = self.members.as_ref().and_then(|members| members.roster());
+        let roster = self.members.roster();
         self.places_by(roster.as_ref(), peer)
     }
 
@@ -604,19 +520,16 @@ impl Shared {
 
     /// This node's handshake for `peer`.
     pub(crate) fn hello(&self, peer: NodeId) -> Hello {
-        let identity = self.members.as_ref().map(|members| members.identity());
-        let roster = identity.as_ref().and_then(|own| own.stage.roster());
+        let identity = self.members.identity();
+        let roster = identity.stage.roster();
         Hello {
             cluster: self.config.cluster.clone(),
             from: self.config.me,
             to: peer,
             versions: PROTOCOL_VERSIONS,
-            protocols: match &self.members {
-                Some(members) => members.protocols.lock().clone(),
-                None => Protocols::empty(),
-            },
-            incarnation: identity.as_ref().map(|own| own.incarnation),
-            start: identity.as_ref().map(Identity::start).unwrap_or_default(),
+            protocols: self.members.protocols.lock().clone(),
+            incarnation: identity.incarnation,
+            start: identity.start(),
             highest_start: roster.map_or(0, Roster::highest_start),
             cluster_id: roster.map(|it| it.cluster_id),
         }
@@ -659,9 +572,7 @@ impl Shared {
     /// Whether the peer's data directory belongs to the cluster, as far as this node knows. The versions of an
     /// admitted peer are remembered.
     pub(crate) fn admit(&self, theirs: &Hello) -> Result<(), Refusal> {
-        if let Some(members) = &self.members {
-            members.admit(theirs)?;
-        }
+        self.members.admit(theirs)?;
         self.announced.record(theirs.from, &theirs.versions);
         Ok(())
     }
@@ -680,7 +591,7 @@ impl Shared {
             let frame = pieces.next_frame(&mut frames, || {
                 in_pieces = true;
                 let is_due = link.pace.lock().piece(Instant::now());
-                if is_due && self.sends_notices() {
+                if is_due {
                     link.send(DELAYED, SLOW_LINK);
                 }
             });

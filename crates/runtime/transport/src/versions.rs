@@ -1,27 +1,28 @@
-//! Members of two versions in one cluster: which of them exchange packets, and what is held back from the older ones.
+//! The versions of the protocol between members.
 //!
-//! A cluster is upgraded one member after the other, so members of this release work with those of release 0.1:
-//!
-//! - Each hello names the protocol versions that its sender speaks. Two members need one in common.
-//! - Whatever members of release 0.1 cannot read is held back until all have left that release. Each sender asks
-//!   [`MembershipStatus::all_upgraded`].
-//!
-//! Members of release 0.1 have no identity. So their cluster is founded once all have left it (`founding.rs`), and that answers the
-//! question.
-//!
-//! Later additions are held back by protocol version: the sender asks
-//! [`Transport::members_below`](crate::Transport::members_below).
+//! Each hello names the versions that its sender speaks, and two members need one in common. A message that a new version
+//! adds is held back until [`Transport::members_below`](crate::Transport::members_below) is empty.
 
-use crate::members::MembershipStatus;
 use parking_lot::Mutex;
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use tonic::Status;
 
-/// The protocol versions that this node speaks. Releases 0.1 and 0.2 speak only version 1, and release 0.3 up to 2.
-/// Version 3 adds checksums of states, and version 4 requests for a read index without a query. Release 0.5 adds
-/// version 5, with probes of links. Release 0.8 adds version 6, whose notices of a long step name their group.
-pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=6;
+/// The protocol versions that this node speaks.
+pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 6..=6;
+
+/// Refuses a `peer` whose `newest` version this node no longer speaks. Call it before the rest of a hello or an introduction
+/// is parsed, because such a peer may omit fields.
+pub(crate) fn check_not_too_old(peer: NodeId, newest: u32) -> Result<(), Status> {
+    match newest < *PROTOCOL_VERSIONS.start() {
+        true => Err(Status::failed_precondition(format!(
+            "{peer} runs a release before 0.8, which cannot work with 0.10 or later: upgrade all members to 0.9 first, \
+             or stop them all and upgrade them together"
+        ))),
+        false => Ok(()),
+    }
+}
 
 /// The newest protocol version that each peer has announced since this node started.
 #[derive(Default)]
@@ -44,33 +45,9 @@ impl Announced {
     }
 }
 
-/// The newest protocol version of the node that sent `introduction`. Releases 0.2 and 0.3 do not state it, but only
-/// the latter lists its consensus protocols.
-pub(crate) fn newest_of(introduction: &crate::proto::Introduction) -> u32 {
-    match introduction.version {
-        0 if introduction.protocols.is_some() => 2,
-        0 => 1,
-        version => version,
-    }
-}
-
 /// Whether two members that speak these versions have one in common.
 pub(crate) fn overlap(ours: &RangeInclusive<u32>, theirs: &RangeInclusive<u32>) -> bool {
     ours.start() <= theirs.end() && theirs.start() <= ours.end()
-}
-
-impl MembershipStatus {
-    /// Whether all members run a release that reads everything that this one writes: check it before anything is sent
-    /// or written that release 0.1 does not know. `None` if this member takes no part in a cluster, now or at all.
-    pub fn all_upgraded(&self) -> Option<bool> {
-        match self {
-            MembershipStatus::Founded => Some(true),
-            MembershipStatus::Upgrading(_) => Some(false),
-            MembershipStatus::Waiting(_)
-            | MembershipStatus::Joining(_)
-            | MembershipStatus::Refused(_) => None,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -88,16 +65,6 @@ mod tests {
         announced.record(peers[1], &(1..=2));
         announced.record(peers[2], &(2..=3));
         assert_eq!(announced.below(2, peers), peers[..1]);
-    }
-
-    #[test]
-    fn the_version_of_an_earlier_release_is_inferred_from_its_introduction() {
-        let mut introduction = crate::proto::Introduction::default();
-        assert_eq!(newest_of(&introduction), 1);
-        introduction.protocols = Some(Default::default());
-        assert_eq!(newest_of(&introduction), 2);
-        introduction.version = 3;
-        assert_eq!(newest_of(&introduction), 3);
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl Contents {
     /// members give to the data that backups leave out.
     pub fn left_out_of(&self, survey: &Survey) -> Vec<String> {
         let mut left_out = self.left_out();
-        // Members of release 0.3 and earlier do not list their data.
+        // A program that serves only the key-value store does not list its data.
         let mut answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
         if self.scope == Scope::All && answering.all(|seen| !seen.data().is_empty()) {
             let named = survey.data_with(Backup::LeftOut).into_keys();

@@ -57,13 +57,7 @@ pub struct MemberStatus {
 impl MemberStatus {
     /// The name of the member's consensus protocol; `None` if the member did not answer.
     pub fn consensus(&self) -> Option<&str> {
-        self.answer
-            .is_ok()
-            .then_some(match self.details.consensus.as_str() {
-                // Releases 0.1 and 0.2 report none.
-                "" => "raft",
-                name => name,
-            })
+        self.answer.is_ok().then_some(&self.details.consensus)
     }
 }
 
@@ -239,10 +233,9 @@ impl Survey {
     /// The status of the most up-to-date member. A member that was removed, or is not added yet, may list other
     /// members.
     fn latest(&self) -> Option<&StatusResponse> {
-        // Members of release 0.1 name no members.
         let founded = self
             .statuses()
-            .filter(|status| status.not_founded.is_empty() && !status.members.is_empty());
+            .filter(|status| status.not_founded.is_empty());
         founded.max_by_key(|status| (status.term, status.applied))
     }
 

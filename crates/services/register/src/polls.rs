@@ -9,7 +9,7 @@
 //! that enters a view takes over all earlier decisions, and a later view begins only when every majority of this one
 //! has a stopped member.
 //!
-//! Polls do not step the machine. They travel in a group of their own, which earlier releases ignore.
+//! Polls do not step the machine. They travel in a group of their own.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -30,9 +30,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::registers::WAITING_MAX;
 use crate::{Key, Member, RegisterError, Value};
-
-/// The first protocol version whose members reply to polls.
-const POLLS_SINCE: u32 = 2;
 
 /// The time after which a poll without a result is sent again.
 const RETRY: Duration = Duration::from_millis(200);
@@ -200,21 +197,10 @@ impl Polls {
             ..Packet::default()
         };
         loop {
-            // Members of an older release do not reply, so Paxos must answer if the others are not a majority.
-            let older = self.transport.members_below(POLLS_SINCE);
-            let peers = view
-                .members
-                .iter()
-                .filter(|peer| **peer != me && !older.contains(peer));
-            if peers.clone().count() + 1 < majority(view.members.len()) {
-                return Some(Polled::Inconclusive);
-            }
+            let peers = view.members.iter().filter(|peer| **peer != me);
             peers.for_each(|peer| self.send(*peer, &question));
             if let Ok(result) = timeout(RETRY, &mut result).await {
                 return result.ok();
-            }
-            if !older.is_empty() {
-                return Some(Polled::Inconclusive);
             }
             let now = self.handle.look(|member| member.view().number).await;
             if now.ok() != Some(view.number) {

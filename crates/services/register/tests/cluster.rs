@@ -215,9 +215,6 @@ async fn reads_of_unknown_registers_store_nothing() {
     let cluster = cluster(3).await;
     for member in &cluster {
         member.node.founded().await.unwrap();
-        while !member.node.members_below(2).is_empty() {
-            tokio::task::yield_now().await;
-        }
     }
     let syncs = || cluster.iter().map(|it| it.node.log().rounds()).sum::<u64>();
     let before = syncs();

@@ -294,12 +294,12 @@ async fn restore(
                     tracing::warn!("the Raft node is restored from the other nodes");
                     return Ok(node);
                 }
-                // A node that waits to join gives the same answer as an earlier release.
+                // A node that waits to join does not serve members yet.
                 Err(RestoreError::NoAnswer {
                     member,
-                    reason: FetchError::Earlier,
+                    reason: FetchError::NoPeerService,
                 }) => format!(
-                    "all other members have to answer, and member {} does not: it has an empty disk, or runs an earlier release",
+                    "all other members have to answer, and member {} does not: it has an empty disk",
                     member.0
                 ),
                 Err(error) => error.to_string(),

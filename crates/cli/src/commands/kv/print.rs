@@ -67,8 +67,7 @@ impl Printer {
             }
             Some(_) => {}
             None if wanted => {
-                let why =
-                    "the range is in an AP space, or the member runs an older release that does not report revisions".to_owned();
+                let why = "the range is in an AP space, which has no revisions".to_owned();
                 return Err(Failure::Cluster(why));
             }
             None => {}

@@ -51,12 +51,6 @@ fn describe(change: &Change) -> String {
 
 impl Server {
     async fn change_for(&self, caller: &Caller, change: Change) -> Answer<pb::Done> {
-        let is_futile = change == Change::Enable(false) && !self.state().needs_later_release;
-        // Start scripts disable authentication just in case, also during an upgrade.
-        if is_futile && self.latest_accounts().await? == Arc::default() {
-            return Ok(self.done());
-        }
-        self.check_upgraded()?;
         self.check_length(change.encoded_len())?;
         let description = describe(&change);
         let outcome = self.apply_for(caller, command(change)).await?;

@@ -207,11 +207,9 @@ impl Cluster for Server {
         }
         let mut members = self.latest_members().await?;
         check_urls(&add.peer_urls, 0, &members)?;
-        if add.is_learner {
-            self.check_upgraded()?;
-            if members.iter().filter(|it| it.is_learner).count() >= self.config.learners_max {
-                return Err(refused("too many learner members in cluster"));
-            }
+        let learners = members.iter().filter(|it| it.is_learner).count();
+        if add.is_learner && learners >= self.config.learners_max {
+            return Err(refused("too many learner members in cluster"));
         }
         let member = pb::Member {
             // The founders have the low numbers, and no number may be used twice.
@@ -279,7 +277,6 @@ impl Cluster for Server {
         let members = self.latest_members().await?;
         if find(&members, id)?.peer_urls != peer_urls {
             check_urls(&peer_urls, id, &members)?;
-            self.check_upgraded()?;
             let update = pb::Member {
                 id,
                 peer_urls,

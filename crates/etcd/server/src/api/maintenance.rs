@@ -104,7 +104,6 @@ impl Maintenance for Server {
                 alarms.retain(|it| self.disarm(*it))
             }
             Action::Activate | Action::Deactivate => {
-                self.check_upgraded()?;
                 self.apply_for(&caller, Kind::Alarm(request)).await?;
             }
         }

@@ -18,7 +18,6 @@ pub(crate) struct State {
     pub(crate) accounts: Arc<Accounts>,
     pub(crate) members: Arc<[pb::Member]>,
     pub(crate) alarms: Arc<[pb::AlarmMember]>,
-    pub(crate) needs_later_release: bool,
 }
 
 /// The store's work since the start.

@@ -110,12 +110,11 @@ impl Server {
         let (mut client, began) = (MaintenanceClient::new(channel), Instant::now());
         let status = match timeout(PROBE_INTERVAL, client.status(pb::Empty {})).await {
             Ok(Ok(status)) => Some(status.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Some(Default::default()),
             _ => None,
         };
         // Another member, or another cluster, may have taken over the address.
         let status = status.filter(|status| {
-            status.header.is_none_or(|it| {
+            status.header.is_some_and(|it| {
                 let own = self.peers.cluster_id(self.role.voter());
                 it.member_id == member && it.cluster_id != 0 && [0, it.cluster_id].contains(&own)
             })

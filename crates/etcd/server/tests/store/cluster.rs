@@ -70,6 +70,23 @@ fn a_learner_has_no_vote_until_it_is_promoted_with_its_store() {
     });
 }
 
+#[uses_simulation]
+#[test]
+fn a_user_is_added_after_a_restart_without_a_member() {
+    simulate(1, async || {
+        let mut members = [1, 2, 3].map(|member| start(member, 3, &[]));
+        for member in 1..=3 {
+            Client(member, "").put("key", "value").await;
+        }
+        members.iter_mut().for_each(kill);
+        let mut members = [1, 2].map(|member| start(member, 3, &[]));
+        Client(1, "").put("key", "value").await;
+        let user = json!({ "name": "app", "password": "secret" });
+        Client(1, "").call("auth/user/add", user).await;
+        members.iter_mut().for_each(kill);
+    });
+}
+
 /// The clock is that of the simulation.
 #[uses_simulation]
 #[test]

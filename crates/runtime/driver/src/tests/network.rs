@@ -3,7 +3,7 @@
 use super::toy::{Command, Output};
 use super::*;
 use quorate_process::task;
-use quorate_transport::{PeerConfig, Transport};
+use quorate_transport::{Identity, Incarnation, Membership, PeerConfig, Stage, Transport};
 use tokio::net::TcpListener;
 
 #[tokio::test]
@@ -21,7 +21,19 @@ async fn three_drivers_talk_over_loopback() {
 
     let mut nodes = Vec::new();
     for (id, listener) in listeners {
-        let transport = Transport::new(PeerConfig::new("toys", id, peers.clone()));
+        let membership = Membership {
+            identity: Identity {
+                cluster: "toys".to_owned(),
+                member: id,
+                incarnation: Incarnation::random(),
+                stage: Stage::Fresh,
+            },
+            keep: Box::new(|_| Ok(())),
+            address: Default::default(),
+            joins: false,
+        };
+        let transport =
+            Transport::of_member(PeerConfig::new("toys", id, peers.clone()), membership, None);
         let (sender, outputs) = unbounded_channel();
         let told = move |output| drop(sender.send(output));
         let handle = spawn::<Toy>(config(), id, Disk::automatic(), transport.clone(), told);

@@ -1,9 +1,6 @@
 //! Failure detection: runs SWIM as a group of the node, and keeps its roster in line with the cluster's.
 //!
-//! Members of releases without SWIM must not get its messages. They are left out of the machine's roster, and judged by
-//! their connection instead.
-//!
-//! A peer that has not connected within two seconds is probed like any other, until it announces its version.
+//! A peer is probed once it has connected, or after two seconds without a connection.
 //!
 //! The period is one second, and is not configurable. The verdicts appear in the status, in the metrics and in
 //! `Node::peer_states`, and a collector cluster places its copies by them. A dead member keeps its vote, and elections
@@ -21,21 +18,18 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// The protocol version from which members run SWIM.
-const SWIM_SINCE: u32 = 2;
-
 /// The time from one probe to the next. All timeouts are multiples of it.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// How often the roster and the peers' versions are read.
+/// How often the roster is read.
 const ROSTER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Once the roster has not changed for [`SETTLED_AFTER`], they are read less often, so that an idle node sleeps longer.
+/// Once the roster has not changed for [`SETTLED_AFTER`], it is read less often, so that an idle node sleeps longer.
 const SETTLED_INTERVAL: Duration = Duration::from_millis(500);
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
-/// The time that a peer has to connect and announce its version. After it, the peer is assumed to run SWIM.
-const VERSION_WAIT: Duration = Duration::from_secs(2);
+/// The time that a peer has to connect before it is probed, so that members which start together do not suspect each other.
+const CONNECT_WAIT: Duration = Duration::from_secs(2);
 
 /// A node's verdict on one of its peers. It is a hint: a peer that is slow or cut off looks like one that has crashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,14 +60,8 @@ impl fmt::Display for PeerState {
     }
 }
 
-/// The verdicts of a node's failure detector.
-#[derive(Default)]
-pub(super) struct Verdicts {
-    /// The machine's latest output for each peer.
-    states: BTreeMap<NodeId, PeerState>,
-    /// The peers that have announced a version without SWIM.
-    older: BTreeSet<NodeId>,
-}
+/// The failure detector's latest output for each peer.
+pub(super) type Verdicts = BTreeMap<NodeId, PeerState>;
 
 impl NodeOptions {
     /// The configuration of the machine that [`Node::detect_failures`] runs, for replaying its event logs.
@@ -110,17 +98,16 @@ impl Node {
     /// The failure detector's verdict on each other member. A peer is missing until it has connected or two seconds have
     /// passed, and all are missing until this node takes part in its cluster.
     ///
-    /// A peer of release 0.2 or earlier is alive while it is connected, and dead otherwise. So are all peers of a node
-    /// that has not called [`Node::detect_failures`].
+    /// Without [`Node::detect_failures`], a peer is alive while it is connected, and dead otherwise.
     pub fn peer_states(&self) -> BTreeMap<NodeId, PeerState> {
         let verdicts = self.0.verdicts.lock().clone();
         let links = self.transport().stats();
         let verdicts = verdicts.as_ref().map(|verdicts| verdicts.lock());
         let states = links.into_iter().filter_map(|(peer, link)| {
             let state = match &verdicts {
-                Some(it) if !it.older.contains(&peer) => *it.states.get(&peer)?,
-                _ if link.connected => PeerState::Alive,
-                _ => PeerState::Dead,
+                Some(verdicts) => *verdicts.get(&peer)?,
+                None if link.connected => PeerState::Alive,
+                None => PeerState::Dead,
             };
             Some((peer, state))
         });
@@ -141,7 +128,7 @@ fn record(verdicts: &Mutex<Verdicts>, change: Changed) {
         Status::Dead => PeerState::Dead,
         _ => PeerState::Suspected,
     };
-    let before = verdicts.lock().states.insert(change.member, state);
+    let before = verdicts.lock().insert(change.member, state);
     if before.is_some_and(|before| before != state) {
         tracing::info!(peer = change.member.0, %state, "the state of a peer has changed");
     }
@@ -164,7 +151,8 @@ async fn follow_roster(node: Weak<Inner>, handle: Handle<Swim>, verdicts: Arc<Mu
         let Some(node) = node.upgrade().map(Node) else {
             return;
         };
-        let next = participants(&node, &mut listed_since, &verdicts);
+        let next = participants(&node, &roster, &mut listed_since);
+        verdicts.lock().retain(|peer, _| next.contains(peer));
         if next != roster {
             (roster, changed) = (next, Instant::now());
             if handle
@@ -178,34 +166,20 @@ async fn follow_roster(node: Weak<Inner>, handle: Handle<Swim>, verdicts: Arc<Mu
     }
 }
 
-/// Returns the peers that SWIM is to probe, and updates the list of those that run an older release.
+/// Returns the peers that SWIM is to probe. `probed` are those that it probes already.
 fn participants(
     node: &Node,
+    probed: &BTreeSet<NodeId>,
     listed_since: &mut BTreeMap<NodeId, Instant>,
-    verdicts: &Mutex<Verdicts>,
 ) -> BTreeSet<NodeId> {
-    // The links are read first, because a peer's version is recorded before it counts as connected.
-    let links = match node.check_founded() {
+    let mut links = match node.check_founded() {
         Ok(()) => node.transport().stats(),
         Err(_) => BTreeMap::new(),
     };
-    let below = node.members_below(SWIM_SINCE);
     listed_since.retain(|peer, _| links.contains_key(peer));
-    let mut verdicts = verdicts.lock();
-    verdicts.older.retain(|peer| below.contains(peer));
-    let mut participants = BTreeSet::new();
-    for (peer, link) in links {
-        let since = listed_since.entry(peer).or_insert_with(Instant::now);
-        if !below.contains(&peer) {
-            participants.insert(peer);
-        } else if link.connected {
-            verdicts.older.insert(peer);
-        } else if since.elapsed() >= VERSION_WAIT && !verdicts.older.contains(&peer) {
-            participants.insert(peer);
-        }
-    }
-    verdicts
-        .states
-        .retain(|peer, _| participants.contains(peer));
-    participants
+    links.retain(|peer, link| {
+        let since = listed_since.entry(*peer).or_insert_with(Instant::now);
+        link.connected || probed.contains(peer) || since.elapsed() >= CONNECT_WAIT
+    });
+    links.into_keys().collect()
 }

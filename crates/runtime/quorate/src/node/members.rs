@@ -53,11 +53,11 @@ impl Node {
     /// [added](crate::replica::AsLeader::change_members). It has no part in groups whose members do not change, and none in those
     /// that [follow](crate::replica::MembersListener) before it was added.
     pub fn has_joined(&self) -> bool {
-        let identity = self.0.transport.identity();
-        identity.is_some_and(|own| match own.stage {
+        let own = self.0.transport.identity();
+        match own.stage {
             Stage::Fresh => self.0.joins,
             _ => own.has_joined(),
-        })
+        }
     }
 
     /// The nodes that have recently asked this one to add them to the cluster.

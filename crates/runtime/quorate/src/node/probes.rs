@@ -35,9 +35,6 @@ pub(crate) const OVERDUE: Duration = Duration::from_secs(5);
 /// The group number of these messages.
 const PROBES: GroupId = GroupId(u64::MAX - 3);
 
-/// The protocol version from which members answer probes. The link to an older member counts while it is connected.
-const PROBES_SINCE: u32 = 5;
-
 /// The interval between two probes of a link.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
@@ -73,13 +70,11 @@ struct Answer {
     /// The peers from which the sender has a fresh answer.
     #[prost(uint32, repeated, tag = "2")]
     reaches: Vec<u32>,
-    /// Releases before 0.8 do not send this.
     #[prost(enumeration = "Fitness", optional, tag = "3")]
     fitness: Option<i32>,
-    /// Releases before 0.9 send neither this nor `is_behind`.
     #[prost(message, optional, tag = "4")]
     shortage: Option<ShortageReport>,
-    /// Whether a replica of the sender has yet to catch up with its leader.
+    /// Whether a replica of the sender has yet to catch up with its leader. Release 0.9 needs this field even if it is false.
     #[prost(bool, optional, tag = "5")]
     is_behind: Option<bool>,
 }
@@ -115,8 +110,7 @@ struct Link {
     /// The time of the latest probe, and the number of the connection that carried it.
     probed: Option<(Instant, u64)>,
     is_connected: bool,
-    /// `None` for a release before 0.9.
-    is_behind: Option<bool>,
+    is_behind: bool,
     is_unready: bool,
     fitness: Option<Fitness>,
     shortage: Option<NoRoom>,
@@ -130,7 +124,7 @@ impl Link {
             answered_at: now,
             probed: None,
             is_connected: false,
-            is_behind: None,
+            is_behind: false,
             is_unready: false,
             fitness: None,
             shortage: None,
@@ -139,7 +133,8 @@ impl Link {
     }
 
     fn record(&mut self, answer: Answer, now: Instant) {
-        (self.shortage, self.is_behind) = (answer.shortage.map(Into::into), answer.is_behind);
+        self.is_behind = answer.is_behind();
+        self.shortage = answer.shortage.map(Into::into);
         let since = |id| (id, self.reaches.get(&id).copied().unwrap_or(now));
         self.reaches = answer.reaches.into_iter().map(NodeId).map(since).collect();
         (self.answered_at, self.is_unready) = (now, answer.is_unready);
@@ -152,10 +147,8 @@ impl Link {
 
     /// Whether the peer works, apart from a shortage, and the shortage that it has reported. The report outlasts a brief silence.
     fn room(&self) -> (bool, Option<NoRoom>) {
-        // Release 0.8 reports a shortage only through its fitness.
-        let is_impaired = self.fitness == Some(Fitness::Unfit) && self.is_behind.is_none();
-        let keeps_up = self.is_connected && self.is_fresh() && self.is_behind != Some(true);
-        let is_working = keeps_up && !self.is_unready && !is_impaired;
+        let keeps_up = self.is_connected && self.is_fresh() && !self.is_behind;
+        let is_working = keeps_up && !self.is_unready;
         let is_silent = self.answered_at.elapsed() >= OVERDUE;
         (is_working, self.shortage.filter(|_| !is_silent))
     }
@@ -334,7 +327,7 @@ impl Node {
             Ok(()) => self.0.transport.stats(),
             Err(_) => BTreeMap::new(),
         };
-        let (older, now) = (self.members_below(PROBES_SINCE), Instant::now());
+        let now = Instant::now();
         // During a shortage a late answer refuses writes, so the answers must be recent.
         let is_short = self.is_any_member_short();
         let interval = PROBE_EVERY / if is_short { 4 } else { 1 };
@@ -346,9 +339,7 @@ impl Node {
             let link = links.entry(*id).or_insert_with(|| Link::new(now));
             link.is_connected = peer.connected;
             let is_recent = |(at, connection)| connection == peer.reconnects && now < at + interval;
-            if peer.connected && older.contains(id) {
-                link.record(Answer::default(), now);
-            } else if peer.connected && !link.probed.is_some_and(is_recent) {
+            if peer.connected && !link.probed.is_some_and(is_recent) {
                 link.probed = Some((now, peer.reconnects));
                 due.push(*id);
             }
@@ -367,32 +358,5 @@ impl Node {
             answer,
         };
         (self.0.transport).send(to, PROBES, probe.encode_to_vec().into());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_unfit_peer_lacks_room_only_if_its_release_reports_no_shortages() {
-        for (fitness, is_behind, has_room) in [
-            (None, None, true),
-            (Some(Fitness::Fit), None, true),
-            (Some(Fitness::Doubtful), None, true),
-            (Some(Fitness::Unfit), None, false),
-            (Some(Fitness::Unfit), Some(false), true),
-        ] {
-            let answer = Answer {
-                fitness: fitness.map(Into::into),
-                is_behind,
-                ..Answer::default()
-            };
-            let mut link = Link::new(Instant::now());
-            link.is_connected = true;
-            // A time in the future keeps the answer fresh on a busy machine.
-            link.record(answer, Instant::now() + 100 * FRESH);
-            assert_eq!(link.room(), (has_room, None), "{fitness:?}, {is_behind:?}");
-        }
     }
 }

@@ -70,7 +70,7 @@ fn abandoned_commands_do_not_pile_up_at_any_member_and_timers_fire() {
     });
 }
 
-/// Like a member of release 0.8, one that has crashed does not withdraw its commands.
+/// A member that has crashed does not withdraw its commands.
 #[uses_simulation]
 #[test]
 fn forwarded_commands_leave_the_queue_when_they_are_no_longer_repeated() {

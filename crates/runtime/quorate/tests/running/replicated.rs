@@ -1,8 +1,8 @@
 //! Three members on loopback that take commands and queries, whichever of them leads.
 
 use quorate::node::{MembershipStatus, NodeError};
-use quorate::protocol::storage::{Disk, OpenError, Options, RecordLog};
-use quorate::replica::{NotReady, Outcome, RoleName, Status};
+use quorate::protocol::storage::OpenError;
+use quorate::replica::{NotReady, Outcome};
 use quorate::task::SpawnBoxed;
 use quorate::{
     GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, StateMachine, Tuning,

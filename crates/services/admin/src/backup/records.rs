@@ -118,7 +118,7 @@ impl Owners {
         }
     }
 
-    /// Errors are ignored: members of release 0.6 and earlier cannot pause, and the end of a restore notices a job's writes.
+    /// Errors are ignored, because the end of a restore notices a job's writes.
     async fn pause_jobs(&self) {
         let ask =
             |mut stub: RecordsClient<_>| async move { stub.pause_jobs(PauseJobsRequest {}).await };

@@ -21,7 +21,7 @@ pub(super) fn clock_offset_ms(details: &StatusDetails) -> Option<i64> {
 }
 
 impl MemberStatus {
-    /// The state of each kind of data on the member. Members of release 0.3 and earlier report none.
+    /// The state of each kind of data on the member.
     pub fn data(&self) -> &[DataStatus] {
         &self.details.data
     }

@@ -199,15 +199,10 @@ impl Survey {
     /// A replica that a program has added needs a majority of its own.
     fn leaderless_group(&self) -> Option<String> {
         let mut followers = BTreeMap::<u64, BTreeMap<u32, BTreeSet<u32>>>::new();
-        let mut unknown = BTreeSet::new();
         for seen in &self.members {
             let Some(status) = seen.answer.as_ref().ok().filter(|it| self.counts(it.id)) else {
                 continue;
             };
-            // A member of an earlier release reports no details, and may run any group.
-            if seen.details.voters.is_empty() {
-                unknown.insert(status.id);
-            }
             for (group, leader) in &seen.details.leaders {
                 let group = followers.entry(*group).or_default();
                 group.entry(*leader).or_default().insert(status.id);
@@ -216,7 +211,7 @@ impl Survey {
         followers.into_iter().find_map(|(group, by_leader)| {
             let running: usize = by_leader.values().map(BTreeSet::len).sum();
             let has_majority = |(leader, ids): (&u32, &BTreeSet<u32>)| {
-                *leader > 0 && ids.len() + unknown.len() >= self.needed()
+                *leader > 0 && ids.len() >= self.needed()
             };
             (!by_leader.iter().any(has_majority)).then(|| {
                 format!(
@@ -244,7 +239,7 @@ async fn is_unready(address: String, cluster: Cluster, deadline: Deadline) -> bo
             .await
             {
                 Ok(Ok(answer)) => answer.get_ref().status() == ServingStatus::Serving,
-                // Members of earlier releases, and programs with a server of their own, have no health service.
+                // Programs with a server of their own have no health service.
                 Ok(Err(status)) => status.code() != Code::Unavailable,
                 Err(_) => false,
             }

@@ -5,7 +5,7 @@ use quorate_client::FindingStatus;
 
 use super::{MemberStatus, Survey};
 
-/// The kinds that a member's line or the verdict already describes, from facts that earlier releases report too.
+/// The kinds that a member's line or the verdict already describes.
 const DESCRIBED_ELSEWHERE: &[&str] = &[
     "no_leader",
     "copy_unusable",
@@ -23,7 +23,7 @@ fn severity(finding: &FindingStatus) -> Severity {
 }
 
 impl MemberStatus {
-    /// The member's findings, the most severe first. Members of release 0.4 and earlier report none.
+    /// The member's findings, the most severe first.
     pub fn findings(&self) -> &[FindingStatus] {
         &self.details.findings
     }

@@ -7,7 +7,7 @@ use quorate::node::PeerState;
 use super::Survey;
 
 impl Survey {
-    /// The verdict of each answering member on `member`. Members of release 0.2 and earlier have none.
+    /// The verdict of each answering member on `member`.
     pub fn verdicts_on(&self, member: u32) -> BTreeMap<u32, PeerState> {
         let verdicts = self.members.iter().filter_map(|seen| {
             let judge = seen.answer.as_ref().ok().filter(|it| self.counts(it.id))?;

@@ -1,7 +1,6 @@
 //! The fields of a stored saga that [`StoredSaga`] cannot get.
 //!
-//! Earlier releases ignore the fields that they do not know, and omit them when they write. Every change of the progress
-//! omits the wait too, so a stored wait always belongs to the current step.
+//! Every change of the progress omits the wait, so a stored wait always belongs to the current step.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

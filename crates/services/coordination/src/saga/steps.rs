@@ -62,7 +62,7 @@ pub(super) struct Step {
     pub(super) undo: Call,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     input: Option<Value>,
-    // Defaults are not stored, because workers of earlier releases skip steps with unknown fields.
+    // Defaults are not stored, so that a saga has the same bytes as in the backups of earlier releases.
     /// Whether programs get the input on standard input instead of in the environment.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) stdin: bool,

@@ -35,7 +35,7 @@ enum Unusable {
 
 impl Node {
     fn roster_if_founded(&self) -> Option<(Identity, Roster)> {
-        let identity = self.0.transport.identity()?;
+        let identity = self.0.transport.identity();
         let Stage::Founded(roster) = identity.stage.clone() else {
             return None;
         };
@@ -57,7 +57,7 @@ impl Node {
     ) -> io::Result<bool> {
         let Some((own, roster)) = self.roster_if_founded() else {
             return Err(io::Error::other(
-                "the records are damaged, and members of release 0.1 cannot repair them",
+                "the records are damaged, and cannot be repaired before the cluster is founded",
             ));
         };
         let mut met = self.meet_all(&own, &roster).await;
@@ -164,7 +164,7 @@ impl Node {
             }
             let meetings = meetings.join_all().await;
             // A connected member may have raised its start meanwhile, and the answers may already have that one.
-            let own = &self.0.transport.identity().unwrap_or_else(|| own.clone());
+            let own = &self.0.transport.identity();
             for (member, met) in meetings {
                 let met = met.map_err(Unusable::Absent);
                 match met.and_then(|(witness, theirs)| Ok((witness, check(own, &known, theirs)?))) {

@@ -167,7 +167,7 @@ impl Node {
     /// Whether this is the data directory that the cluster has admitted for `member`.
     fn knows(&self, member: NodeId, incarnation: Incarnation) -> bool {
         let identity = self.0.transport.identity();
-        let roster = identity.as_ref().and_then(|it| it.stage.roster());
+        let roster = identity.stage.roster();
         roster.and_then(|roster| roster.incarnation(member)) == Some(incarnation)
     }
 
@@ -238,7 +238,6 @@ impl Node {
         incarnation: Incarnation,
         mut answer: Answer,
     ) -> Result<(), String> {
-        let identity = self.0.transport.identity().ok_or("no identity")?;
         if !self.knows(member, incarnation) {
             return Err(
                 "another data directory of this member has been readmitted since".to_owned(),
@@ -268,7 +267,7 @@ impl Node {
             node.wait_until_readable(&running)?;
             for group in groups {
                 // A running group may act on records that it could not send, so it must send all of them.
-                let accepts_gaps = answer.accepts_gaps() && !running.contains(&group);
+                let accepts_gaps = !running.contains(&group);
                 let read = log.pieces(group, &mut |piece| match piece {
                     Piece::Gap if !accepts_gaps => {
                         Err(format!("its records of {group} are damaged").into())
@@ -281,7 +280,7 @@ impl Node {
                 node.check_stable_members()?;
             }
             // The requesting member detects from the latest roster that a whole change has passed meanwhile.
-            let identity = node.0.transport.identity().unwrap_or(identity);
+            let identity = node.0.transport.identity();
             answer.finish(identity).map_err(|error| error.to_string())
         });
         told.await.map_err(|error| error.to_string())?

@@ -116,16 +116,14 @@ impl Node {
         let log = &self.0.log;
         let identity = self.0.transport.identity();
         // Such a member has exchanged no message with another one, and has answered no client.
-        let is_new = identity.is_some_and(|it| {
-            matches!(
-                it.stage,
-                Stage::Fresh
-                    | Stage::Bound {
-                        existing: false,
-                        ..
-                    }
-            )
-        });
+        let is_new = matches!(
+            identity.stage,
+            Stage::Fresh
+                | Stage::Bound {
+                    existing: false,
+                    ..
+                }
+        );
         for group in log.damaged_groups() {
             if is_new
                 || group == super::recall::BARRIER

@@ -163,7 +163,7 @@ async fn send_heartbeats(resting: Arc<Resting>, transport: Transport) {
         };
         let (before, silence) = (Instant::now(), interval * HEARTBEATS_MISSED);
         sleep(interval).await;
-        let slow = transport.slow_links();
+        let slow = transport.slow_links(None);
         let peers = transport.stats().into_iter().filter(|(_, it)| it.connected);
         let connected: BTreeSet<NodeId> = peers.map(|(peer, _)| peer).collect();
         let now = Instant::now();

@@ -146,10 +146,9 @@ struct CommitFile {
 
 impl CommitFile {
     fn of(node: &Node, group: GroupId) -> Self {
-        let identity = node.transport().identity();
         CommitFile {
             path: GroupFile::Committed.path(&node.options().data, group),
-            incarnation: identity.map_or(0, |identity| identity.incarnation.get()),
+            incarnation: node.transport().identity().incarnation.get(),
         }
     }
 

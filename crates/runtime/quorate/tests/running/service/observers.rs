@@ -215,7 +215,7 @@ async fn refusals_name_their_reason() {
     options.cluster = "other".to_owned();
     assert_fails(&observe(options), "belongs to the cluster \"test\"").await;
 
-    // Like a member of release 0.3, this server does not know the request.
+    // A server for clients does not know the request.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let members = [(NodeId(1), listener.local_addr().unwrap().to_string())];
     let forever = std::future::pending();
@@ -225,7 +225,7 @@ async fn refusals_name_their_reason() {
         forever,
     ));
     let observer = observe(ObserverOptions::new("test", GROUP, members));
-    assert_fails(&observer, "its release has no observers").await;
+    assert_fails(&observer, "not that for peers").await;
 }
 
 #[simulated(flavor = "current_thread", or_real_time)]
