@@ -1,12 +1,7 @@
 //! Only the member that was asked evaluates a query, and a panic in it stops nothing.
 
 use super::{Call, Cluster, GROUP, QUICK, on_each_protocol};
-<<<<<<< HEAD
 use quorate::replica::RoleName;
-use quorate::task;
-=======
-use quorate::replica::{RoleName, SubmitError};
->>>>>>> ebbd9f00 (Speak only version 6 of the protocol between members)
 use quorate::{Bytes, GroupId, Malformed, NodeId, RequestError};
 use quorate_test_macros::simulated;
 use std::sync::{Arc, Mutex};
