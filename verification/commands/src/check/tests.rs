@@ -142,7 +142,7 @@ fn printed_replay_command_has_the_bounds_of_its_run() {
     let options = "check echo --bound 'in-flight=3' --engine safety --replay";
     let expected = format!(" {options} {}", quoted(text(&file)));
     assert!(lines.last().unwrap().ends_with(&expected), "{lines:?}");
-    let replay = Line::parse_from(options.split(' ').chain([text(&file)])).check;
+    let replay = Line::parse_from(shlex::split(&expected).unwrap()).check;
     assert_eq!(replay.run(&protocols).unwrap(), Outcome::Refuted);
 }
 
