@@ -279,7 +279,7 @@ impl Server {
         let replica = replica.map_err(Error::replica(name));
         let replica = replica.map_err(Error::or_repair(self.node()))?;
         let data = AddedMachine::new(replica.clone(), for_backups);
-        // Earlier releases accepted one name for several machines.
+        // Several machines may have one name, but a backup must distinguish their data.
         let data_name = match self.data.find(name) {
             Some(_) => format!("{name} (group {})", group.0),
             None => name.to_owned(),

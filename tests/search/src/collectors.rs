@@ -163,7 +163,6 @@ fn is_well(status: &Value) -> bool {
         && findings_in(status).all(|it| it["level"] == "notice")
 }
 
-/// Release 0.4 has no findings.
 fn findings_in(status: &Value) -> impl Iterator<Item = &Value> {
     status["findings"].as_array().into_iter().flatten()
 }

@@ -29,7 +29,7 @@ use std::path::Path;
 pub(crate) const FILE: &str = "identity.json";
 pub(crate) const LOG: &str = "log";
 
-/// The field of [`FILE`] with the checksum of the other fields. Releases before 0.6 neither read nor write it.
+/// The field of [`FILE`] with the checksum of the other fields. Files of releases before 0.6 lack it.
 const CHECKSUM: &str = "crc32";
 
 const GUARD_TEXT: &str = "This directory has data of quorate-etcd, which etcd cannot read. This file keeps etcd from starting here with an \

@@ -140,7 +140,7 @@ pub enum PayloadView {
 }
 
 impl<C> Payload<C> {
-    /// The kind of this payload, with the variants that the enum cannot gain.
+    /// The kind of this payload. A change of version is encoded as the opening of a session, so that it passes through any `Consensus`.
     #[doc(hidden)]
     #[inline]
     pub fn view(&self) -> PayloadView {

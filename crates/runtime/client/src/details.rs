@@ -1,6 +1,6 @@
 //! Facts that a member adds to its answer to `Kv/Status`.
 //!
-//! They travel as metadata, because released programs construct the response message and so it gets no new fields.
+//! They travel as metadata, where the members and clients of release 0.9 have them.
 
 use prost::Message;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};

@@ -79,7 +79,7 @@ use quorate_process::task::{self, Boxed, Tasks};
 use quorate_storage::{Disk, OpenError, RecordLog, StorageError};
 use quorate_transport::{Identity, Membership, Transport};
 use recovery::{Recovery, damage, recall};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::pin::Pin;
@@ -200,6 +200,8 @@ struct Groups {
     /// How to wait until each of them has stepped what it has received.
     settles: BTreeMap<GroupId, recall::Settle>,
     drivers: BTreeMap<GroupId, Box<dyn upkeep::AnyDriver>>,
+    /// The groups that have [side channels](SideChannel).
+    reserving: BTreeSet<GroupId>,
     /// See [`Node::on_removal`].
     unlinks: BTreeMap<GroupId, Vec<Box<dyn FnOnce() + Send>>>,
     /// Functions that run once all groups have started.
@@ -437,7 +439,7 @@ impl Node {
         if groups.stops.contains_key(&group) {
             return Err(GroupError::Runs(group));
         }
-        groups.check_no_collision(group)?;
+        groups.check_unreserved(group)?;
         self.learn::<M>(group, &config, admit)?;
         let driver = DriverConfig {
             tick: options.tick,

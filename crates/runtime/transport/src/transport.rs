@@ -141,6 +141,13 @@ impl Transport {
         });
     }
 
+    /// Whether `group` has a receiver.
+    #[doc(hidden)]
+    pub fn is_registered(&self, group: GroupId) -> bool {
+        let groups = self.0.groups.read().unwrap_or_else(PoisonError::into_inner);
+        groups.contains_key(&group)
+    }
+
     /// Hands the requests of the observers of `group` to `service` from now on.
     #[doc(hidden)]
     pub fn serve_observers(&self, group: GroupId, service: Arc<dyn ObserverService>) {

@@ -58,7 +58,7 @@ const BYTES_MAX: usize = 500 << 10;
 
 /// The default of [`Participants::attempts`], with which time limits the retries: a step is retried for an hour after its
 /// first failure, and a compensation until it succeeds.
-// Programs of earlier releases pass `u32::MAX` to retry for ever, and 0 or 1 to never retry.
+// `u32::MAX` retries for ever, and 0 or 1 never retries.
 pub const NO_ATTEMPT_LIMIT: u32 = u32::MAX - 1;
 
 /// The stored state of a saga.

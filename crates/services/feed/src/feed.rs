@@ -290,6 +290,7 @@ impl Feed {
         let mut recovered = None;
         // A message is acknowledged before it has spread, so damage can take its only copy.
         node.continue_after_loss(group);
+        node.reserve_side_channels(group)?;
         let handle = node.spawn_recovered::<Member, _>(group, config, |durable| {
             let first = View::new(0, founders);
             let view = durable.view.clone().unwrap_or(first);

@@ -97,6 +97,7 @@ impl Spaces {
         gossip: GroupId,
         probes: GroupId,
     ) -> Result<Self, GroupError> {
+        replica.node().reserve_side_channels(gossip)?;
         let available = Available::start(replica.node(), gossip)?;
         let keeper = Keeper::start(replica.clone(), available.clone());
         let probes = Probes::start(replica.clone(), probes, keeper.clone(), available.clone());

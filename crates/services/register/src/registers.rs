@@ -185,6 +185,7 @@ impl Registers {
             settled: watch::Sender::new(0),
         });
         let outputs = Outputs(shared.clone());
+        node.reserve_side_channels(group)?;
         let handle = node.spawn_recovered::<Member, _>(group, config, |durable| {
             let decided = durable
                 .part

@@ -81,10 +81,10 @@ struct Saved {
     max: usize,
     others: Vec<u32>,
     operations: Vec<(Operation, Vec<u32>)>,
-    /// The baselines of `others` and then of `operations`. Releases up to 0.2 neither write nor read them.
+    /// The baselines of `others` and then of `operations`. Files of releases up to 0.2 lack them.
     #[serde(default)]
     periods: Vec<Periods>,
-    /// The last uses, in the same order; empty if all are recent. Releases up to 0.6 neither write nor read them.
+    /// The last uses, in the same order; empty if all are recent. Files of releases up to 0.6 lack them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     used: Vec<LastUse>,
 }

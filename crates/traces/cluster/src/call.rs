@@ -29,6 +29,7 @@ pub(crate) enum Request {
         token: u64,
         /// The peer address of the new node.
         address: String,
+        /// Unused, but part of the encoding that release 0.9 sends and expects.
         copies: Option<u8>,
     },
     /// Asks whether the node is alive. The reply is a [`Report`](crate::monitor::Report), with the node's

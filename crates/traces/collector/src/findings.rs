@@ -174,7 +174,7 @@ fn answers_queries(pipeline: &Pipeline) -> Result<(), String> {
 
 /// The body of `/readyz` for a collector that takes spans: its own findings, one a line.
 pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
-    // Earlier releases answer only "ready" while the queue of a failing export has room, and after invalid requests.
+    // A failing export whose queue has room and invalid requests do not affect whether the collector takes spans.
     let is_listed = |it: &Reported| it.kind != EXPORT_FAILING && it.kind != REFUSED_SPANS;
     let listed = own(pipeline).into_iter().filter(is_listed);
     let lines = listed.map(|finding| finding.text + "\n");

@@ -1,4 +1,4 @@
-//! The directories, flags and routes of release 0.4, which ran the database in group 1 of a bare node.
+//! The directories of release 0.4, which ran the database in group 1 of a bare node.
 
 use crate::members::retry;
 use crate::store::sql;
@@ -115,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// Starts the program with a command line of release 0.4.
+    /// Starts the program on such a directory.
     fn start(&self, id: u32, flag: Option<&str>) -> Process {
         let mut command = programs::command(env!("CARGO_BIN_EXE_replicated-sqlite"));
         command.arg(id.to_string()).args(flag);

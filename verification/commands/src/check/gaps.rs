@@ -192,7 +192,7 @@ fn gaps(checks: &Checks, runs: &[Run]) -> Vec<String> {
 /// The differences between the gaps that were `found` and those that `file` lists for these protocols, as lines to add
 /// (`+`) and to remove (`-`). Lines that begin with `#` are comments.
 fn differences(file: &Path, checked: &[Checks], found: &[String]) -> Result<Vec<String>, Failure> {
-    let text = std::fs::read_to_string(file);
+    let text = quorate_process::text::read(file);
     let text = text.map_err(Failure::local(format!("reading {}", file.display())))?;
     let is_checked = |line: &&str| {
         let mut prefixes = checked.iter().map(|checks| format!("{}, ", checks.name()));

@@ -183,7 +183,7 @@ async fn status(at: &AnyNode, json: bool) -> Result<Outcome, Failure> {
     })
 }
 
-/// When the copies were last compared. A node of release 0.3 does not say.
+/// When the copies were last compared. A table without slots has nothing to compare.
 fn describe_comparison(ages: &[Option<u64>]) -> Option<String> {
     let (all, compared) = (ages.len(), ages.iter().flatten().count());
     Some(match ages.iter().flatten().max() {

@@ -129,11 +129,6 @@ impl SearchArgs {
                     None => note!("quorate: the answer is partial. {}", plain(warning)),
                 }
             }
-            // Collectors of release 0.2 give no reason.
-            if !found.complete && found.warnings.is_empty() {
-                let examined = found.examined;
-                note!("quorate: the search ended after {examined} traces; narrow it down");
-            }
             found.traces
         } else {
             self.in_files()?

@@ -32,7 +32,8 @@ pub enum GroupError {
     /// The group already runs on this node.
     #[error("{0} runs on this node already")]
     Runs(GroupId),
-    /// A running group has a number with the same lower 60 bits. The highest four bits select among the kinds of a group's messages.
+    /// A running group has a number with the same lower 60 bits, and one of the two is a replica, a feed or a group of registers.
+    /// Those use the highest four bits for the kinds of their messages.
     #[error(
         "{group} cannot run beside {running}: the numbers of two groups must differ in their lower 60 bits"
     )]

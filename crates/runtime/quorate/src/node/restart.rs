@@ -6,16 +6,6 @@ use crate::GroupId;
 use crate::node::GroupError;
 use quorate_process::task;
 
-impl Groups {
-    /// Fails if the side channels of `group` could take the messages of a running group.
-    pub(super) fn check_no_collision(&self, group: GroupId) -> Result<(), GroupError> {
-        match reserved_by(group).find(|other| self.stops.contains_key(other)) {
-            Some(running) => Err(GroupError::Collides { group, running }),
-            None => Ok(()),
-        }
-    }
-}
-
 impl Node {
     /// Stops `group` on this node if it runs, and keeps its data. The group can then be started again, as after the
     /// [failure of its store](crate::stored::StoreStatus::fault). Its old handles stay stopped.
@@ -59,10 +49,6 @@ impl Node {
         }
     }
 
-    pub(crate) fn check_no_collision(&self, group: GroupId) -> Result<(), GroupError> {
-        self.0.groups.lock().check_no_collision(group)
-    }
-
     pub(crate) fn is_shutting_down(&self) -> bool {
         self.0.groups.lock().stopped
     }
@@ -79,11 +65,12 @@ impl Node {
         groups.drivers.remove(&group);
         groups.finishes.retain(|(of, _)| *of != group);
         let unlinks = groups.unlinks.remove(&group).unwrap_or_default();
-        // After a refused start, the reserved numbers belong to the group that runs.
-        if groups.check_no_collision(group).is_ok() {
-            for number in reserved_by(group).chain([group]) {
-                self.0.transport.unregister(number);
-            }
+        if groups.reserving.remove(&group) {
+            reserved_by(group).for_each(|number| self.0.transport.unregister(number));
+        }
+        // After a refused start, the number belongs to another group.
+        if groups.check_unreserved(group).is_ok() {
+            self.0.transport.unregister(group);
         }
         drop(groups);
         unlinks.into_iter().for_each(|unlink| unlink());

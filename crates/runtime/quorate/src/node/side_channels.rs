@@ -1,8 +1,9 @@
 //! The group numbers of the messages that a group's members exchange outside their machine.
 //!
-//! A side channel has the number of its group with some of the highest four bits flipped. So a node refuses to run two
-//! groups whose numbers differ only in those bits. The numbers are sent, and must not change.
+//! A side channel has the number of its group with some of the highest four bits flipped. So a group with side channels
+//! reserves all numbers with its lower 60 bits. The numbers are sent, and must not change.
 
+use super::{GroupError, Groups, Node};
 use crate::GroupId;
 
 /// The number of high bits in which a side channel may differ from its group.
@@ -30,6 +31,38 @@ impl SideChannel {
     /// The number of this channel of `group`. Given that number, it returns `group`.
     pub const fn of(self, group: GroupId) -> GroupId {
         flip(group, self as u64)
+    }
+}
+
+impl Node {
+    /// Reserves the numbers of the side channels of `group`, until the group is stopped or removed.
+    ///
+    /// # Errors
+    ///
+    /// [`GroupError::Collides`] if another group or a service of the node uses one of them, or has reserved them.
+    #[doc(hidden)]
+    pub fn reserve_side_channels(&self, group: GroupId) -> Result<(), GroupError> {
+        let mut groups = self.0.groups.lock();
+        // A start that has failed keeps its reservation and its receivers, and may be repeated.
+        if !groups.reserving.contains(&group) {
+            groups.check_unreserved(group)?;
+            if let Some(running) = reserved_by(group).find(|it| self.0.transport.is_registered(*it))
+            {
+                return Err(GroupError::Collides { group, running });
+            }
+            groups.reserving.insert(group);
+        }
+        Ok(())
+    }
+}
+
+impl Groups {
+    /// Fails if another group has reserved the number `group` for its side channels.
+    pub(super) fn check_unreserved(&self, group: GroupId) -> Result<(), GroupError> {
+        let running = reserved_by(group).find(|other| self.reserving.contains(other));
+        running.map_or(Ok(()), |running| {
+            Err(GroupError::Collides { group, running })
+        })
     }
 }
 

@@ -36,12 +36,17 @@ pub struct MembersChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// This member does not lead, or has stopped. Unlike other requests, the change may take effect whatever
-    /// [`RequestError::may_take_effect`] returns, because another leader continues a change that has begun. Repeat the call at
-    /// the leader to learn the result.
-    #[error(transparent)]
-    Submit(#[from] RequestError),
-    /// Members can be changed once the cluster is founded, and all members run a release that can do it.
+    /// This member does not lead. A change that has begun may still take effect, because the next leader continues it. Repeat the
+    /// call there to learn the result.
+    #[error("{}", RequestError::NotLeader { leader: *.leader })]
+    NotLeader {
+        /// The leader to try next, if known.
+        leader: Option<NodeId>,
+    },
+    /// The replica has stopped. A change that has begun may still take effect.
+    #[error("{}", RequestError::Stopped)]
+    Stopped,
+    /// Members can be changed only once the cluster is founded.
     #[error("members cannot be changed now: {0}")]
     NotFounded(MembershipStatus),
     /// There is no such member.
@@ -237,7 +242,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
             let status = self.status();
             if status.role != RoleName::Leader {
                 let leader = status.leader;
-                return Err(RequestError::NotLeader { leader }.into());
+                return Err(ChangeError::NotLeader { leader });
             }
             self.check_known(change)?;
             let known = members.borrow_and_update().clone();
@@ -295,7 +300,10 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                         continue;
                     }
                     Err(SubmitError::Unknown) | Ok(()) => continue,
-                    Err(error) => return Err(ChangeError::Submit(error.into())),
+                    Err(SubmitError::NotLeader { leader }) => {
+                        return Err(ChangeError::NotLeader { leader });
+                    }
+                    Err(SubmitError::Stopped) => return Err(ChangeError::Stopped),
                 }
             }
             has_begun |= is_target || is_step;
@@ -303,7 +311,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                 changed = members.changed() => changed,
                 changed = leadership.changed() => changed,
             };
-            changed.map_err(|_| RequestError::Stopped)?;
+            changed.map_err(|_| ChangeError::Stopped)?;
         }
     }
 

@@ -126,7 +126,8 @@ where
             Unsupported::check(M::NAME, Unsupported::LEASES)?;
         }
         // A replica writes files and registers side channels before its machine starts.
-        node.check_no_collision(group).map_err(StartError::from)?;
+        node.reserve_side_channels(group)
+            .map_err(StartError::from)?;
         let mut config = match origin::first_voters(node, group, M::NAME)? {
             Some(voters) => tuning.config(node.id(), voters, genesis),
             None => tuning.joining(node.id(), genesis),

@@ -187,7 +187,9 @@ impl<T: Send + 'static> Cluster<T> {
         let attempt = async || {
             let leader = self.current_leader(group)?;
             match group(&self[leader]).change_members(change).await {
-                Err(ChangeError::Submit(_) | ChangeError::UnderWay(_)) => None,
+                Err(
+                    ChangeError::NotLeader { .. } | ChangeError::Stopped | ChangeError::UnderWay(_),
+                ) => None,
                 // A member that has just been restarted may not have connected yet.
                 Err(ChangeError::TooFew { .. }) if self.is_connecting(leader) => None,
                 result => Some(result),

@@ -1,4 +1,4 @@
-//! Groups whose numbers differ only in the highest four bits would take each other's messages.
+//! A replica would take the messages of a group whose number differs only in the highest four bits.
 
 use crate::register::Register;
 use crate::stored::list::List;
@@ -58,5 +58,33 @@ async fn a_stopped_group_does_not_reserve_its_number() {
         Replica::start(&node, group, tuning(), Sum::ZERO).unwrap();
         node.stop_group(group).await.unwrap();
     }
+    node.shutdown().await.unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn machines_without_side_channels_may_share_their_lower_60_bits() {
+    let folder = DataDir::new().unwrap();
+    let node = open(NODES[0], &peers(), folder.path()).await.unwrap();
+    let run = |group| node.run::<Register>(group, config(NODES[0]), 16).unwrap();
+    let _running = [GROUP, COLLIDING].map(run);
+    node.stop_group(COLLIDING).await.unwrap();
+    assert!(node.transport().is_registered(GROUP));
+    assert_refused(Replica::start(&node, COLLIDING, tuning(), Sum::ZERO));
+    node.shutdown().await.unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_replica_does_not_take_the_messages_of_the_node_itself() {
+    let folder = DataDir::new().unwrap();
+    let node = open(NODES[0], &peers(), folder.path()).await.unwrap();
+    node.connect();
+    let probes = GroupId(u64::MAX - 3);
+    assert!(node.transport().is_registered(probes));
+    let group = GroupId(probes.0 ^ (1 << 63));
+    let refused = Replica::start(&node, group, tuning(), Sum::ZERO).err();
+    let refused = refused.expect("the start is refused").to_string();
+    assert!(refused.contains("cannot run beside"), "{refused}");
+    node.stop_group(group).await.unwrap();
+    assert!(node.transport().is_registered(probes));
     node.shutdown().await.unwrap();
 }

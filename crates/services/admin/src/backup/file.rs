@@ -17,7 +17,7 @@
 //! is a record of the data that a program has added under that name; the records of one name follow each other.
 //!
 //! The number of keys that were left out for their leases is an entry of kind 3 before the one with the tokens, with the
-//! highest bit set. Release 0.3 refuses unknown kinds but uses only the last entry of this one, so it reads such files.
+//! highest bit set.
 //! Likewise, an entry of kind 3 with the two highest bits set has the version of the state whose records follow.
 
 use std::collections::BTreeSet;

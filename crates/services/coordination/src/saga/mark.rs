@@ -1,4 +1,4 @@
-//! The fields of a stored saga that [`StoredSaga`] cannot get.
+//! The marks that are stored beside a [`StoredSaga`]: whether it is overdue, and its wait.
 //!
 //! Every change of the progress omits the wait, so a stored wait always belongs to the current step.
 

@@ -6,6 +6,7 @@ use crate::proto;
 use crate::spaces::in_minority;
 use crate::state::Map;
 use quorate::NodeId;
+use quorate::RequestError;
 use quorate::node::{Address, Incarnation, Joiner};
 use quorate::protocol::transport::Origin;
 use quorate::replica::{ChangeError, MembersChange};
@@ -48,7 +49,10 @@ impl KvService {
                 done: true,
                 voters: members.into_iter().map(|member| member.0).collect(),
             }),
-            Ok(Err(ChangeError::Submit(error))) => Err(self.refusal(error)),
+            Ok(Err(ChangeError::NotLeader { leader })) => {
+                Err(self.refusal(RequestError::NotLeader { leader }))
+            }
+            Ok(Err(ChangeError::Stopped)) => Err(self.refusal(RequestError::Stopped)),
             // Another leader may know better, and a change that is under way ends.
             Ok(Err(error @ ChangeError::UnderWay(_))) => Err(elsewhere(error.to_string(), "")),
             Ok(Err(error)) => Err(Status::failed_precondition(error.to_string())),

@@ -44,7 +44,7 @@ pub(super) struct Counts {
     hours: Vec<(u64, Count)>,
 }
 
-/// The serialised form of an edge. Release 0.2 reads and writes it without `nodes`.
+/// The serialised form of an edge. Files of release 0.2 lack `nodes`.
 #[derive(Serialize, Deserialize)]
 struct Record {
     caller: String,

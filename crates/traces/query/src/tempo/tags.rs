@@ -23,7 +23,7 @@ use crate::traceql::{Field, Label, Scope};
 const LIMIT: usize = 1_000;
 const LIMIT_MAX: usize = 50_000;
 
-/// The fields other than attributes. Release 0.2 listed the first eight.
+/// The fields other than attributes.
 const INTRINSICS: [&str; 18] = [
     "duration",
     "kind",

@@ -31,7 +31,7 @@ pub(crate) struct Entry {
     pub(crate) min_start: u64,
     pub(crate) max_start: u64,
     pub(crate) max_duration: u64,
-    /// One bit for each service, by its hash. Only earlier releases read it: it lacks the services that a summary omits.
+    /// Unused, but part of the stored encoding.
     services: u128,
     /// Of the worst fault.
     pub(crate) severity: u8,
@@ -95,20 +95,12 @@ impl Entry {
         self.min_start = self.min_start.min(row.start_ns);
         self.max_start = self.max_start.max(row.start_ns);
         self.max_duration = self.max_duration.max(row.duration_ns());
-        self.services |= row.services().map(bit).fold(0, |all, bit| all | bit);
         self.severity = self.severity.max(row.severity());
         self.verdicts |= 1 << row.verdict();
         self.has_errors |= row.errors() > 0;
         self.spans += spans as u64;
         self.raw_bytes += raw_bytes as u64;
     }
-}
-
-/// The bit of a service's name: FNV-1a, which is part of the format.
-fn bit(service: impl AsRef<str>) -> u128 {
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = service.as_ref().bytes().fold(0xcbf2_9ce4_8422_2325, step);
-    1 << (hash >> 57)
 }
 
 /// The [kept spans](kept_spans) of consecutive fragments, compressed before they reach a store.

@@ -142,10 +142,6 @@ fn set_aside(dir: &Path, aside: &Path) -> Result<(), StoreError> {
 
 fn move_files(dir: &Path, aside: &Path) -> io::Result<()> {
     clean_up(dir)?;
-    // Release 0.5 would delete the folder if it found no request.
-    if !dir.join(REQUEST).try_exists()? {
-        request(dir)?;
-    }
     if aside.join(MOVED).try_exists()? {
         return Ok(());
     }

@@ -118,13 +118,6 @@ impl<'a> RowToWrite<'a> {
             },
         }
     }
-
-    pub(crate) fn services(&self) -> impl Iterator<Item = &'a str> {
-        self.services
-            .0
-            .iter()
-            .map(|service| service.service.as_str())
-    }
 }
 
 impl<S> Row<'_, S> {

@@ -3,7 +3,7 @@
 use super::steps::Following;
 use crate::node::{Finding, OVERDUE, Severity};
 use crate::protocol::View;
-use crate::replica::{ChangeError, Replica, RequestError};
+use crate::replica::{ChangeError, Replica};
 use crate::{Node, NodeId, StateMachine, Wire};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ where
                 let followed = settled.wait_for(|settled| *settled >= view.number);
                 match timeout(LOOK_EVERY, followed).await.map(|it| it.is_ok()) {
                     Ok(true) => break,
-                    Ok(false) => return Err(RequestError::Stopped.into()),
+                    Ok(false) => return Err(ChangeError::Stopped),
                     Err(_) => {}
                 }
                 let stopped_for = stopped_for.lock().clone();

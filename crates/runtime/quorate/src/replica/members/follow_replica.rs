@@ -7,7 +7,7 @@
 
 use crate::replica::members::Known;
 use crate::replica::requests::relay::Relay;
-use crate::replica::{ChangeError, MembersChange, Replica, RequestError, Status};
+use crate::replica::{ChangeError, MembersChange, Replica, Status};
 use crate::{Bytes, GroupId, NodeId, StateMachine, Wire};
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,7 +104,7 @@ where
     /// The error of a change whose following replica of `group` has stopped.
     fn stopped_follower(&self, group: GroupId) -> ChangeError {
         match self.node().is_shutting_down() {
-            true => RequestError::Stopped.into(),
+            true => ChangeError::Stopped,
             false => ChangeError::GroupFailed(group),
         }
     }
