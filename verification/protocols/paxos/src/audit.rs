@@ -10,12 +10,11 @@ mod history;
 mod proposer;
 mod step;
 
-use crate::{Key, Member, PaxosMachine, PaxosModel};
+use crate::{Key, Member, PaxosModel};
 use history::History;
 use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use quorate_model::{Property, State};
 use quorate_paxos::{Command, Config, Durable, Message, Output, Record, Timer};
-use std::borrow::{Borrow, BorrowMut};
 use std::convert::identity;
 use std::fmt;
 use std::hash::Hasher;
@@ -34,15 +33,14 @@ const STRANGERS: &str = "messages from non-members are ignored";
 const ACCESSORS: &str = "the accessors agree with the node's inputs and effects";
 
 /// Returns one invariant for each promise that the audit checks.
-pub(crate) fn properties<M: PaxosMachine>() -> impl Iterator<Item = Property<PaxosModel<M>>> {
+pub(crate) fn properties() -> impl Iterator<Item = Property<PaxosModel>> {
     let names = [
         ANSWERS, REFUSALS, LEARNED, KEYS_MAX, RELEASED, REPLIES, BALLOTS, REQUESTS, TIMERS,
         STRANGERS, ACCESSORS,
     ];
     names.into_iter().map(|name| {
-        Property::always_because(name, move |state: &State<PaxosModel<M>>, _| {
-            let audits = state.machines().filter_map(M::audit);
-            let mut violations = audits.filter_map(|node| node.violation.as_ref());
+        Property::always_because(name, move |state: &State<PaxosModel>, _| {
+            let mut violations = state.machines().filter_map(|node| node.violation.as_ref());
             let violation = violations.find(|violation| violation.property == name);
             violation.map_or(Ok(()), |violation| Err(violation.reason.clone()))
         })
@@ -74,21 +72,9 @@ fn require_equal<T: PartialEq + fmt::Debug>(
 
 /// The configuration of an [`Audited`] node.
 pub struct NodeConfig {
-    paxos: Config,
+    pub(crate) paxos: Config,
     /// If false, the wrapper only forwards calls.
-    is_audited: bool,
-}
-
-impl Borrow<Config> for NodeConfig {
-    fn borrow(&self) -> &Config {
-        &self.paxos
-    }
-}
-
-impl BorrowMut<Config> for NodeConfig {
-    fn borrow_mut(&mut self) -> &mut Config {
-        &mut self.paxos
-    }
+    pub(crate) is_audited: bool,
 }
 
 /// A Paxos node and its audit. It behaves and prints exactly as the node does.
@@ -101,9 +87,9 @@ pub struct Audited {
 }
 
 impl Audited {
-    /// The ids of the requests that the node has received since it started, and has not answered.
-    pub(crate) fn unanswered(&self) -> impl Iterator<Item = u64> {
-        self.history.iter().flat_map(History::unanswered)
+    /// The production machine.
+    pub fn paxos(&self) -> &Member {
+        &self.paxos
     }
 
     fn note(&mut self, config: &Config, checked: Checked) {
@@ -114,20 +100,15 @@ impl Audited {
     }
 }
 
-impl PaxosMachine for Audited {
-    const HAS_AUDIT: bool = true;
+/// Returns the production machines of the running nodes.
+pub(crate) fn running(state: &State<PaxosModel>) -> impl Iterator<Item = &Member> {
+    state.machines().map(Audited::paxos)
+}
 
-    fn config(paxos: Config, is_audited: bool) -> NodeConfig {
-        NodeConfig { paxos, is_audited }
-    }
-
-    fn paxos(&self) -> &Member {
-        &self.paxos
-    }
-
-    fn audit(&self) -> Option<&Audited> {
-        Some(self)
-    }
+/// Returns the ids of the requests that an audited running node has received since it started, and has not answered.
+pub(crate) fn unanswered(state: &State<PaxosModel>) -> impl Iterator<Item = u64> {
+    let histories = state.machines().flat_map(|node| &node.history);
+    histories.flat_map(History::unanswered)
 }
 
 impl fmt::Debug for Audited {

@@ -1,6 +1,6 @@
 //! The clients of the Paxos model: their operations and the observed results.
 
-use super::{Key, PaxosMachine, PaxosModel, unanswered};
+use super::{Audited, Key, PaxosModel, unanswered};
 use quorate_machine::NodeId;
 use quorate_model::{Request, State};
 use quorate_paxos::{Command, Refusal};
@@ -145,7 +145,7 @@ impl Refusals {
     }
 }
 
-impl<M: PaxosMachine> PaxosModel<M> {
+impl PaxosModel {
     /// Returns the operation at position `number` in the script of `client`.
     pub(super) fn op(&self, client: usize, number: usize) -> Option<Op> {
         self.limits.scripts.get(client)?.get(number).copied()
@@ -193,7 +193,7 @@ impl<M: PaxosMachine> PaxosModel<M> {
 
     /// Offers to release the oldest key of each node that has reached [`keys_max`](crate::Options::keys_max). Such a node
     /// ignores new keys, so progress needs these commands.
-    pub(super) fn offer_evictions(&self, state: &State<Self>, out: &mut Vec<Request<M>>) {
+    pub(super) fn offer_evictions(&self, state: &State<Self>, out: &mut Vec<Request<Audited>>) {
         let Some(keys_max) = self.options.keys_max else {
             return;
         };

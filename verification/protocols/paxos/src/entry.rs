@@ -1,7 +1,7 @@
 //! Registers Paxos with the verification tools. Unit test builds exclude this module, which saves compiling the model
 //! checker and the simulator for Paxos.
 
-use crate::{Audited, Key, liveness, simulation};
+use crate::{Key, liveness, simulation};
 use quorate_check::Entry;
 use quorate_model::{boxed, liveness_checks};
 use quorate_paxos::{Durable, Instance};
@@ -20,14 +20,14 @@ pub static ENTRY: Entry = Entry {
     name: "paxos",
     promise: "a decision is made once, despite competing proposers and crashes",
     tour: "two proposers",
-    configurations: |scope| boxed(crate::audited_scope(scope)),
+    configurations: |scope| boxed(crate::scope(scope)),
     liveness: |scope| liveness_checks(liveness::scope(scope)),
     simulations: &[
         Simulated {
             name: "paxos",
             about: "three or five nodes that make decisions, and clients that propose and read",
             is_mutant: false,
-            run: |plan| run_encoded(plan, simulation::drawn_for::<Audited>),
+            run: |plan| run_encoded(plan, simulation::drawn),
         },
         Simulated {
             name: "paxos-amnesia",
@@ -35,7 +35,7 @@ pub static ENTRY: Entry = Entry {
             is_mutant: true,
             run: |plan| {
                 run_encoded(plan, |random| {
-                    simulation::drawn_for::<Audited>(random).recovered(keep_only_decisions)
+                    simulation::drawn(random).recovered(keep_only_decisions)
                 })
             },
         },

@@ -8,7 +8,7 @@
 //! as possible. Delays would make more operations overlap, and overlapping operations may take effect in either order.
 //!
 //! In the built-in simulations and some built-in configurations, `audit.rs` also compares each step of a node with the
-//! promises of its documentation. The models that this crate's functions return run Paxos without that audit.
+//! promises of its documentation.
 //!
 //! The checks are tested with *mutants*: patches that each add a deliberate bug. A preempted proposer that retries with
 //! too low a round, or never retries, is not among them, because it violates only liveness.
@@ -21,7 +21,6 @@ mod entry;
 mod features;
 mod limits;
 pub mod liveness;
-mod machine;
 mod options;
 #[cfg(feature = "entry")]
 mod playground;
@@ -40,14 +39,11 @@ pub use limits::Limits;
 #[cfg(feature = "entry")]
 #[doc(hidden)]
 pub use playground::{playground, small};
-#[doc(hidden)]
-pub use scopes::audited_scope;
 pub use scopes::scope;
 
-use audit::Audited;
+use audit::{Audited, NodeConfig, unanswered};
 use clients::{Answer, Client, History, split_request_id};
 use limits::bounds;
-use machine::{PaxosMachine, unanswered};
 use options::Options;
 use quorate_machine::NodeId;
 use quorate_model::{Bound, Bounds, Field, Liveness, Node, Property, Protocol, Request, State, Up};
@@ -55,7 +51,6 @@ use quorate_paxos::{
     Acceptor, Command, Config, Durable, Instance, Message, Output, Paxos, Phase, Refusal, Timer,
     invariants,
 };
-use std::borrow::{Borrow, BorrowMut};
 use std::collections::BTreeSet;
 
 /// The key that identifies a decision.
@@ -65,19 +60,17 @@ pub type Key = u8;
 pub(crate) type Member = Paxos<Key, u8>;
 
 /// A model of Paxos, with its nodes, client scripts and bounds.
-///
-/// Omit the type parameter, which only this crate sets. The nodes then run [`Paxos<Key, u8>`].
-pub struct PaxosModel<M: PaxosMachine = Member> {
+pub struct PaxosModel {
     name: String,
     nodes: Vec<NodeId>,
-    configs: Vec<M::Config>,
+    configs: Vec<NodeConfig>,
     /// All keys and values that the clients' scripts propose.
     proposals: BTreeSet<(Key, u8)>,
     limits: Limits,
     options: Options,
     bounds: Bounds,
     /// The features of which every two must overlap in some state.
-    overlapping: &'static [features::Feature<M>],
+    overlapping: &'static [features::Feature],
 }
 
 impl PaxosModel {
@@ -85,11 +78,8 @@ impl PaxosModel {
     pub fn new(name: impl Into<String>, limits: Limits) -> Self {
         Self::with_options(name, limits, Options::default())
     }
-}
 
-impl<M: PaxosMachine> PaxosModel<M> {
-    fn with_options(name: impl Into<String>, limits: Limits, mut options: Options) -> Self {
-        options.audited &= M::HAS_AUDIT;
+    fn with_options(name: impl Into<String>, limits: Limits, options: Options) -> Self {
         let nodes: Vec<NodeId> = (1..=limits.nodes).map(NodeId).collect();
         let members = &nodes[..nodes.len() - usize::from(options.stranger)];
         let node_config = |mut paxos: Config| {
@@ -97,7 +87,8 @@ impl<M: PaxosMachine> PaxosModel<M> {
                 paxos.members = members.to_vec();
             }
             options.configure(&mut paxos);
-            M::config(paxos, options.audited)
+            let is_audited = options.audited;
+            NodeConfig { paxos, is_audited }
         };
         PaxosModel {
             name: name.into(),
@@ -120,7 +111,7 @@ impl<M: PaxosMachine> PaxosModel<M> {
     #[must_use]
     pub fn configured(mut self, change: impl Fn(&mut Config)) -> Self {
         for config in &mut self.configs {
-            change(config.borrow_mut());
+            change(&mut config.paxos);
         }
         self
     }
@@ -160,8 +151,8 @@ pub(crate) fn is_too_late(message: &Message<Key, u8>, receiver: &Durable<Key, u8
     }
 }
 
-impl<M: PaxosMachine> Protocol for PaxosModel<M> {
-    type Machine = M;
+impl Protocol for PaxosModel {
+    type Machine = Audited;
     type Clients = Clients;
 
     fn name(&self) -> &str {
@@ -172,7 +163,7 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         &self.nodes
     }
 
-    fn config(&self, node: NodeId) -> &M::Config {
+    fn config(&self, node: NodeId) -> &NodeConfig {
         &self.configs[node.0 as usize - 1]
     }
 
@@ -209,7 +200,7 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         }
     }
 
-    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<M>>) {
+    fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Audited>>) {
         let clients = state.clients();
         for (slot, client) in clients.clients.iter().enumerate() {
             let number = client.answers.len();
@@ -249,7 +240,7 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         self.offer_evictions(state, out);
     }
 
-    fn requested(&self, clients: &mut Clients, request: &Request<M>) {
+    fn requested(&self, clients: &mut Clients, request: &Request<Audited>) {
         let (Command::Propose { request: token, .. } | Command::Read { request: token, .. }) =
             request.command
         else {
@@ -294,11 +285,11 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         &self,
         _: &Clients,
         node: NodeId,
-        before: &M,
-        after: &M,
+        before: &Audited,
+        after: &Audited,
     ) -> Result<Option<Clients>, &'static str> {
         invariants::step(before.paxos(), after.paxos())?;
-        invariants::node(self.config(node).borrow(), after.paxos())?;
+        invariants::node(&self.config(node).paxos, after.paxos())?;
         Ok(None)
     }
 
@@ -318,8 +309,8 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
     }
 
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
-        let promises = |up: &Up<M>| up.gate().waiting().len() <= 6 * self.limits.unsynced;
-        let rounds = |up: &Up<M>| {
+        let promises = |up: &Up<Audited>| up.gate().waiting().len() <= 6 * self.limits.unsynced;
+        let rounds = |up: &Up<Audited>| {
             let instances = up.machine.paxos().state().instances.values();
             let promised = instances.filter_map(Instance::acceptor);
             let mut rounds = promised.map(|acceptor| acceptor.promised.round);
@@ -382,11 +373,11 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         ]
     }
 
-    fn display_machine(&self, machine: &M) -> String {
+    fn display_machine(&self, machine: &Audited) -> String {
         display::line(machine.paxos())
     }
 
-    fn columns(&self, machine: &M) -> Vec<Field> {
+    fn columns(&self, machine: &Audited) -> Vec<Field> {
         display::columns(machine.paxos())
     }
 
@@ -458,7 +449,7 @@ impl<M: PaxosMachine> Protocol for PaxosModel<M> {
         )
     }
 
-    fn label(&self, request: &Request<M>) -> String {
+    fn label(&self, request: &Request<Audited>) -> String {
         match &request.command {
             Command::Propose { key, value, .. } => format!("propose value {value} for key {key}"),
             Command::Read { key, .. } => format!("read key {key}"),

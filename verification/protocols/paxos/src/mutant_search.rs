@@ -2,5 +2,5 @@
 //! `quorate_model::search_mutant`.
 
 fn main() -> std::process::ExitCode {
-    quorate_model::search_mutant(quorate_verify_paxos::audited_scope)
+    quorate_model::search_mutant(quorate_verify_paxos::scope)
 }

@@ -1,5 +1,4 @@
-//! The options of the built-in configurations that [`Limits`](crate::Limits) does not have. A new field in that struct would
-//! break the code of users who list all its fields.
+//! The options that only the built-in configurations set.
 
 use quorate_paxos::Config;
 

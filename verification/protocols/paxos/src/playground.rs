@@ -1,7 +1,7 @@
 //! The configurations with which the explorers open.
 
 use crate::Op::{Propose, Read};
-use crate::{Audited, Limits, Options, PaxosModel};
+use crate::{Limits, Options, PaxosModel};
 use quorate_check::PLAYGROUND;
 use quorate_model::{Configuration, boxed};
 
@@ -20,7 +20,7 @@ pub fn playground() -> Box<dyn Configuration> {
         repeats: true,
         ..Limits::default()
     };
-    let model = PaxosModel::<Audited>::with_options(PLAYGROUND, limits, Options::default());
+    let model = PaxosModel::with_options(PLAYGROUND, limits, Options::default());
     boxed(vec![model]).swap_remove(0)
 }
 
@@ -35,6 +35,6 @@ pub fn small() -> Box<dyn Configuration> {
         ..Limits::default()
     };
     let name = "two competing proposals";
-    let model = PaxosModel::<Audited>::with_options(name, limits, Options::default());
+    let model = PaxosModel::with_options(name, limits, Options::default());
     boxed(vec![model]).swap_remove(0)
 }

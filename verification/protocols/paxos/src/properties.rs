@@ -1,35 +1,36 @@
 //! The invariants and reachability properties of Paxos.
 
+use super::audit::running;
 use super::clients::Answer;
-use super::machine::running;
-use super::{Key, Limits, Member, Op, Options, PaxosMachine, PaxosModel};
+use super::{Audited, Key, Limits, Member, Op, Options, PaxosModel};
+use quorate_machine::Machine;
 use quorate_machine::NodeId;
 use quorate_model::{Envelope, Node, Property, Protocol, State, ensure};
 use quorate_paxos::{
     Acceptor, Ballot, Durable, Instance, Message, Phase, Proposal, Refusal, invariants,
 };
 
-type Found<M> = State<PaxosModel<M>>;
+type Found = State<PaxosModel>;
 
 /// Returns the invariants that must hold in every state. Invariants that compare a node before and after a step, such
 /// as "a promised ballot never decreases", are checked by [`quorate_model::Protocol::stepped`] instead.
-pub(super) fn safety<M: PaxosMachine>() -> Vec<Property<PaxosModel<M>>> {
+pub(super) fn safety() -> Vec<Property<PaxosModel>> {
     vec![
-        Property::always_because("agreement", |state: &Found<M>, _| {
+        Property::always_because("agreement", |state: &Found, _| {
             invariants::one_value_a_key(state.clients().decided.iter().copied())
         }),
-        Property::always_because("a decided value was proposed", |state: &Found<M>, model| {
+        Property::always_because("a decided value was proposed", |state: &Found, model| {
             let (decided, proposed) = (&state.clients().decided, &model.proposals);
             ensure(decided.is_subset(proposed), || {
                 format!("{decided:?} are decided, {proposed:?} were proposed")
             })
         }),
-        Property::always_because("a ballot proposes one value", |state: &Found<M>, _| {
+        Property::always_because("a ballot proposes one value", |state: &Found, _| {
             one_value_a_ballot(proposals(state))
         }),
         Property::always_because(
             "a decided value is on a majority of disks",
-            |state: &Found<M>, _| {
+            |state: &Found, _| {
                 let Some(disks) = state.disks().collect::<Option<Vec<_>>>() else {
                     return Ok(()); // Skip the check until the lost disk is restored from the other nodes.
                 };
@@ -43,7 +44,7 @@ pub(super) fn safety<M: PaxosMachine>() -> Vec<Property<PaxosModel<M>>> {
         ),
         Property::always_because(
             "memory and disk agree once synced",
-            |state: &Found<M>, model| {
+            |state: &Found, model| {
                 let mut nodes = model.nodes().iter().zip(state.nodes());
                 nodes.try_for_each(|(id, node)| {
                     let Some(up) = node.up().filter(|up| up.unsynced.is_empty()) else {
@@ -58,7 +59,7 @@ pub(super) fn safety<M: PaxosMachine>() -> Vec<Property<PaxosModel<M>>> {
         ),
         Property::always_because(
             "clients see a linearizable history",
-            |state: &Found<M>, model| {
+            |state: &Found, model| {
                 let clients = state.clients();
                 ensure(clients.history.is_linearizable(), || {
                     let clients = clients.clients.iter().zip(&model.limits.scripts);
@@ -75,15 +76,15 @@ pub(super) fn safety<M: PaxosMachine>() -> Vec<Property<PaxosModel<M>>> {
 
 /// Returns the invariant that a restore would merge the disks of any two nodes correctly. It is much cheaper than a search in
 /// which disks are lost, but too slow for a simulation.
-pub(super) fn restore<M: PaxosMachine>() -> Property<PaxosModel<M>> {
+pub(super) fn restore() -> Property<PaxosModel> {
     let name = "a restore keeps the highest promise, proposal and release of both disks";
-    Property::always_because(name, |state: &Found<M>, model: &PaxosModel<M>| {
+    Property::always_because(name, |state: &Found, model: &PaxosModel| {
         for (id, own) in model.nodes().iter().zip(state.nodes().map(Node::durable)) {
             for peer in state.nodes().map(Node::durable).filter(|peer| *peer != own) {
                 let mut restored = own.clone();
-                let records = M::restore(model.config(*id), own, peer);
+                let records = Audited::restore(model.config(*id), own, peer);
                 for record in records.iter().flatten() {
-                    M::apply(&mut restored, record);
+                    Audited::apply(&mut restored, record);
                 }
                 ensure(restored == merged(own, peer), || {
                     format!("{own:?}, restored from {peer:?}, becomes {restored:?}")
@@ -115,7 +116,7 @@ fn merged(own: &Durable<Key, u8>, peer: &Durable<Key, u8>) -> Durable<Key, u8> {
 }
 
 /// Returns all proposals in the network, in the nodes' memory and on their disks.
-fn proposals<M: PaxosMachine>(state: &Found<M>) -> impl Iterator<Item = (Key, Ballot, u8)> {
+fn proposals(state: &Found) -> impl Iterator<Item = (Key, Ballot, u8)> {
     let of = |key: &Key, proposal: &Proposal<u8>| (*key, proposal.ballot, proposal.value);
     let sent = state
         .network()
@@ -156,17 +157,14 @@ fn one_value_a_ballot(
 
 /// Returns the situations that the checker must reach at least once. An unreached situation means that `limits` are too
 /// small to test the intended behavior.
-pub(super) fn reachable<M: PaxosMachine>(
-    limits: &Limits,
-    options: &Options,
-) -> Vec<Property<PaxosModel<M>>> {
+pub(super) fn reachable(limits: &Limits, options: &Options) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
-        Property::sometimes("a value is decided", |s: &Found<M>, _| {
+        Property::sometimes("a value is decided", |s: &Found, _| {
             !s.clients().decided.is_empty()
         }),
         Property::sometimes(
             "a value is decided before any node knows it",
-            |s: &Found<M>, _| is_chosen_but_not_learned(s),
+            |s: &Found, _| is_chosen_but_not_learned(s),
         ),
     ];
     let proposes = |script: &&Vec<Op>| script.iter().any(|op| op.value().is_some());
@@ -181,7 +179,7 @@ pub(super) fn reachable<M: PaxosMachine>(
     {
         all.push(Property::sometimes(
             "a read finds nothing decided",
-            |s: &Found<M>, _| {
+            |s: &Found, _| {
                 let mut clients = s.clients().clients.iter();
                 clients.any(|client| client.answers.contains(&Answer::Undecided))
             },
@@ -190,13 +188,13 @@ pub(super) fn reachable<M: PaxosMachine>(
     if !limits.scripts.iter().all(|script| proposes(&script)) {
         all.push(Property::sometimes(
             "a read proposes an accepted value that it finds",
-            |s: &Found<M>, m| reader_proposes(s, m),
+            |s: &Found, m| reader_proposes(s, m),
         ));
     }
     if limits.releases > 0 {
         all.push(Property::sometimes(
             "a decision is released",
-            |s: &Found<M>, _| {
+            |s: &Found, _| {
                 let mut disks = s.nodes().map(Node::durable);
                 !s.clients().decided.is_empty() && disks.any(|disk| disk.released.is_some())
             },
@@ -207,10 +205,10 @@ pub(super) fn reachable<M: PaxosMachine>(
 }
 
 /// Returns the refusals that must occur because `options` lower a limit of the nodes.
-fn reachable_limits<M: PaxosMachine>(
+fn reachable_limits(
     limits: &Limits,
     options: &Options,
-) -> impl Iterator<Item = Property<PaxosModel<M>>> {
+) -> impl Iterator<Item = Property<PaxosModel>> {
     let refusals = [
         (
             options.requests_max.is_some(),
@@ -232,25 +230,23 @@ fn reachable_limits<M: PaxosMachine>(
         .into_iter()
         .filter(|(is_expected, ..)| *is_expected);
     expected.map(|(_, refusal, name)| {
-        Property::sometimes(name, move |s: &Found<M>, _| {
+        Property::sometimes(name, move |s: &Found, _| {
             s.clients().refusals.contains(refusal)
         })
     })
 }
 
 /// Returns the situations that must be reachable when several proposers compete for one key.
-fn reachable_with_competing_proposers<M: PaxosMachine>(
-    limits: &Limits,
-) -> Vec<Property<PaxosModel<M>>> {
+fn reachable_with_competing_proposers(limits: &Limits) -> Vec<Property<PaxosModel>> {
     let mut all = vec![
-        Property::sometimes("a proposer backs off", |s: &Found<M>, _| {
+        Property::sometimes("a proposer backs off", |s: &Found, _| {
             phases(s).any(|phase| matches!(phase, Phase::SetBack { .. }))
         }),
         Property::sometimes(
             "a proposer adopts another proposer's value",
-            |s: &Found<M>, m| adopts_another_value(s, m),
+            |s: &Found, m| adopts_another_value(s, m),
         ),
-        Property::sometimes("every client has all its answers", |s: &Found<M>, m| {
+        Property::sometimes("every client has all its answers", |s: &Found, m| {
             let clients = s.clients().clients.iter().zip(&m.limits.scripts);
             clients
                 .into_iter()
@@ -262,7 +258,7 @@ fn reachable_with_competing_proposers<M: PaxosMachine>(
     if limits.nodes > 2 {
         all.push(Property::sometimes(
             "two proposers are in phase 2 at once",
-            |s: &Found<M>, _| in_phase_2(s) > 1,
+            |s: &Found, _| in_phase_2(s) > 1,
         ));
     }
     // Expect promises that report different values only with at least three nodes and two messages in flight. Smaller
@@ -270,18 +266,18 @@ fn reachable_with_competing_proposers<M: PaxosMachine>(
     if limits.nodes > 2 && limits.in_flight > 1 {
         all.push(Property::sometimes(
             "two acceptors that promise have accepted different values",
-            |s: &Found<M>, _| promises_report_different_values(s),
+            |s: &Found, _| promises_report_different_values(s),
         ));
     }
     all
 }
 
-fn phases<M: PaxosMachine>(state: &Found<M>) -> impl Iterator<Item = &Phase<u8>> {
+fn phases(state: &Found) -> impl Iterator<Item = &Phase<u8>> {
     let attempts = running(state).flat_map(|paxos| paxos.attempts().values());
     attempts.map(quorate_paxos::Attempt::phase)
 }
 
-fn in_phase_2<M: PaxosMachine>(state: &Found<M>) -> usize {
+fn in_phase_2(state: &Found) -> usize {
     let phases = phases(state);
     phases
         .filter(|phase| matches!(phase, Phase::Accepting { .. }))
@@ -289,7 +285,7 @@ fn in_phase_2<M: PaxosMachine>(state: &Found<M>) -> usize {
 }
 
 /// Returns whether a value is accepted under one ballot on a majority of disks, but no running node has learned it yet.
-fn is_chosen_but_not_learned<M: PaxosMachine>(state: &Found<M>) -> bool {
+fn is_chosen_but_not_learned(state: &Found) -> bool {
     let accepted = state.nodes().filter_map(|node| {
         let instance = node.durable().instances.values().next();
         instance?.acceptor()?.accepted.as_ref()
@@ -308,7 +304,7 @@ fn is_chosen_but_not_learned<M: PaxosMachine>(state: &Found<M>) -> bool {
 }
 
 /// Returns whether a proposer in phase 2 has adopted a value from another node's client.
-fn adopts_another_value<M: PaxosMachine>(state: &Found<M>, model: &PaxosModel<M>) -> bool {
+fn adopts_another_value(state: &Found, model: &PaxosModel) -> bool {
     let mut proposed = proposed(state, model);
     proposed.any(|(node, value)| {
         let own = model.ops_at(node).filter_map(|op| op.value());
@@ -318,15 +314,15 @@ fn adopts_another_value<M: PaxosMachine>(state: &Found<M>, model: &PaxosModel<M>
 }
 
 /// Returns whether a node is in phase 2 although its clients only read.
-fn reader_proposes<M: PaxosMachine>(state: &Found<M>, model: &PaxosModel<M>) -> bool {
+fn reader_proposes(state: &Found, model: &PaxosModel) -> bool {
     let mut proposed = proposed(state, model);
     proposed.any(|(node, _)| model.ops_at(node).all(|op| op.value().is_none()))
 }
 
 /// Returns each node that is in phase 2, with the value that it proposes.
-fn proposed<'a, M: PaxosMachine>(
-    state: &'a Found<M>,
-    model: &'a PaxosModel<M>,
+fn proposed<'a>(
+    state: &'a Found,
+    model: &'a PaxosModel,
 ) -> impl Iterator<Item = (NodeId, u8)> + 'a {
     let nodes = model.nodes().iter().zip(state.nodes());
     let machines = nodes.filter_map(|(id, node)| Some((*id, node.machine()?.paxos())));
@@ -341,8 +337,8 @@ fn proposed<'a, M: PaxosMachine>(
 
 /// Returns whether two acceptors have promised the same ballot after accepting different values. This situation tests the
 /// proposer's choice between reported values.
-fn promises_report_different_values<M: PaxosMachine>(state: &Found<M>) -> bool {
-    let promises = |envelope: &Envelope<M>| match &envelope.message {
+fn promises_report_different_values(state: &Found) -> bool {
+    let promises = |envelope: &Envelope<Audited>| match &envelope.message {
         Message::Promised {
             ballot, accepted, ..
         } => Some((*ballot, accepted.clone()?)),

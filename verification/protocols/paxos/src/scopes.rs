@@ -1,8 +1,8 @@
 //! The bounds within which Paxos is checked.
 
-use super::{Audited, Limits, Op, Options, PaxosMachine, PaxosModel};
+use super::{Limits, Op, Options, PaxosModel};
 use crate::features::Feature;
-use quorate_model::{Protocol, Scope};
+use quorate_model::Scope;
 
 /// Returns the model configurations to check for `scope`: quick, CI or deep. Each configuration targets one feature,
 /// and raises only the bounds that are needed to expose bugs in that feature. Raising all bounds at once would give too
@@ -11,15 +11,6 @@ use quorate_model::{Protocol, Scope};
 /// Every configuration reorders and loses messages. Crashes, duplicates and retries occur only where its limits allow
 /// them.
 pub fn scope(scope: Scope) -> Vec<PaxosModel> {
-    models(scope)
-}
-
-/// Returns the configurations of [`scope`] as the built-in checks run them, some with the audit.
-pub fn audited_scope(scope: Scope) -> Vec<impl Protocol> {
-    models::<Audited>(scope)
-}
-
-fn models<M: PaxosMachine>(scope: Scope) -> Vec<PaxosModel<M>> {
     let configurations = match scope {
         Scope::Quick => [quick(), edge_cases()].concat(),
         Scope::Ci => [quick(), edge_cases(), without_options(ci())].concat(),
@@ -309,11 +300,11 @@ fn ci() -> Vec<(&'static str, Limits)> {
 }
 
 /// Returns the configurations in which every two features are in progress at the same time.
-fn overlaps<M: PaxosMachine>(scope: Scope) -> Vec<PaxosModel<M>> {
+fn overlaps(scope: Scope) -> Vec<PaxosModel> {
     if scope != Scope::Ci {
         return Vec::new();
     }
-    let model = |name: &str, overlapping: &'static [Feature<M>], limits| PaxosModel {
+    let model = |name: &str, overlapping: &'static [Feature], limits| PaxosModel {
         overlapping,
         ..PaxosModel::with_options(
             format!("overlap of {name}"),

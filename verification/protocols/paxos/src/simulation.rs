@@ -10,7 +10,7 @@
 //! cannot hide a node that fails to answer.
 
 use crate::clients::Answer;
-use crate::{Key, Limits, Op, Options, PaxosMachine, PaxosModel};
+use crate::{Audited, Key, Limits, Op, Options, PaxosModel};
 use quorate_check::{RunEvent, SimulatedModel};
 use quorate_machine::majority;
 use quorate_model::State;
@@ -29,11 +29,6 @@ pub(crate) const WITHOUT_RETRY: &str = "a request is answered without a retry";
 
 /// Returns a model for one simulation, with a random number of nodes, random client operations and random settings.
 pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
-    drawn_for(random)
-}
-
-/// Returns the model of [`drawn`] for the machine `M`.
-pub(crate) fn drawn_for<M: PaxosMachine>(random: &mut Random) -> SimulatedModel<PaxosModel<M>> {
     let nodes = if random.percent(60) { 3 } else { 5 };
     let clients = random.within(2..=8) as u8;
     let length = random.within(5..=60) as u8;
@@ -72,16 +67,15 @@ pub(crate) fn drawn_for<M: PaxosMachine>(random: &mut Random) -> SimulatedModel<
     };
     let changes_of_members = random.within(0..=1);
     let releasing_client = clients;
-    let model =
-        PaxosModel::<M>::with_options("long scripts", limits, options).configured(|config| {
-            config.retry_ticks = retry_ticks..=2 * retry_ticks;
-            config.backoff_ticks = 1..=backoff + 1;
-            config.doublings_max = doublings_max;
-            config.open_max = open_max;
-            config.waiting_max = waiting_max;
-            *config = config.clone().after_changes(changes_of_members);
-            assert_eq!(config.validate(), Ok(()));
-        });
+    let model = PaxosModel::with_options("long scripts", limits, options).configured(|config| {
+        config.retry_ticks = retry_ticks..=2 * retry_ticks;
+        config.backoff_ticks = 1..=backoff + 1;
+        config.doublings_max = doublings_max;
+        config.open_max = open_max;
+        config.waiting_max = waiting_max;
+        *config = config.clone().after_changes(changes_of_members);
+        assert_eq!(config.validate(), Ok(()));
+    });
     // Report a liveness failure if a request stays unanswered for 120 simulated seconds. This leaves room for several
     // normal delays: repeated backoffs can take about 15 seconds, and a resend up to one second.
     SimulatedModel::new(model)
@@ -134,9 +128,7 @@ pub(crate) fn drawn_for<M: PaxosMachine>(random: &mut Random) -> SimulatedModel<
 }
 
 /// Returns a function that counts the answered operations for which `like(operation, answer)` is true.
-fn answers<M: PaxosMachine>(
-    like: fn(Op, Answer) -> bool,
-) -> impl Fn(&State<PaxosModel<M>>, &PaxosModel<M>) -> u64 {
+fn answers(like: fn(Op, Answer) -> bool) -> impl Fn(&State<PaxosModel>, &PaxosModel) -> u64 {
     move |state, model| {
         let clients = state.clients().clients.iter().zip(&model.limits.scripts);
         let answered = clients.flat_map(|(client, script)| script.iter().zip(&client.answers));
@@ -144,7 +136,7 @@ fn answers<M: PaxosMachine>(
     }
 }
 
-fn is_refusal<M: PaxosMachine>(event: &RunEvent<'_, M>, reason: Refusal) -> bool {
+fn is_refusal(event: &RunEvent<'_, Audited>, reason: Refusal) -> bool {
     matches!(event, RunEvent::Output(_, Output::Refused { refusal, .. }) if *refusal == reason)
 }
 

@@ -1,6 +1,6 @@
 //! The model for the tour in `examples/four-protocols`.
 
-use crate::{Audited, Limits, Options, PaxosModel};
+use crate::{Limits, Options, PaxosModel};
 use quorate_model::Protocol;
 
 /// Returns a model in which the `steady` nodes never crash. It shares its compiled code with the built-in checks.
@@ -9,5 +9,5 @@ pub fn safety_model(name: &str, limits: Limits, steady: Vec<u32>) -> impl Protoc
         steady,
         ..Options::default()
     };
-    PaxosModel::<Audited>::with_options(name, limits, options)
+    PaxosModel::with_options(name, limits, options)
 }

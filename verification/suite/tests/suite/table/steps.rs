@@ -125,7 +125,7 @@ fn other_protocols_list_their_step_properties() {
     assert_listed(quorate_verify_views::scope, &[(file, &["node", "step"])]);
     let file = "crates/protocols/paxos/src/invariants.rs";
     let functions = ["node", "instance", "step"];
-    assert_listed(quorate_verify_paxos::audited_scope, &[(file, &functions)]);
+    assert_listed(quorate_verify_paxos::scope, &[(file, &functions)]);
     let file = "verification/protocols/swim/src/properties.rs";
     assert_listed(quorate_verify_swim::scope, &[(file, &["check_step"])]);
 }
