@@ -17,10 +17,10 @@
 use crate::{Error, Result, Revision};
 use bytes::Buf;
 
-/// The version of a table that release 0.4 can use.
+/// The version of a new table.
 pub(crate) const FORMAT: u32 = 1;
 
-/// The version after the first command that release 0.4 lacks. That release would ignore the accounts.
+/// The version after the first command on accounts, alarms, learners or a member's address.
 pub(crate) const FORMAT_WITH_ACCOUNTS: u32 = 2;
 
 pub(crate) const SUMMARY: &[u8] = b"s";

@@ -14,9 +14,6 @@
 //!
 //! A copy passes if it lacks only the records since the latest raise, or if it raises its number with the help of a peer that
 //! was away, while all peers that know better are unreachable.
-//!
-//! Releases up to 0.6 record and compare starts in the same way, so they confirm and refuse too. They raise their own number
-//! only at a restart.
 
 use crate::copies::MOVE_LEAP;
 use crate::founding::{Met, View};

@@ -105,7 +105,7 @@ impl<S: Store> LocalCopy<S> {
         };
         decode_response::<S>(bytes).map_err(|error| {
             tracing::warn!(%index, %error, "cannot decode a stored response");
-            // Callers of release 0.4 take every other error for a command without effect.
+            // The command was applied, and callers check for `Unknown` before they repeat one.
             unknown(NotReady::Unreadable(format!(
                 "it was applied, but its response {error}"
             )))

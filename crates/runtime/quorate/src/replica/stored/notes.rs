@@ -8,9 +8,6 @@
 //! | 2<sup>62</sup> + 1 | 0, and the indices of the [rejected](super::rejection) commands |
 //! | 2<sup>62</sup> + 2 | the store's [version](super::versions) in two bytes, unless it is the first |
 //!
-//! Release 0.4 reads the witness and the rejections as answers to a command 0, which no caller asks for. The version is too
-//! short for an answer, so releases up to 0.5 refuse a store that has one.
-//!
 //! The notes name the cluster and the group, because a store's index means nothing in another log: the first commands would be
 //! skipped. Likewise the group's protocol is recorded as, for example, `raft-stored`, so that neither a peer nor another program
 //! takes a marker for a state.

@@ -66,7 +66,7 @@ impl<S: Store> StoredReplica<S> {
             {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
                     return match self.0.copy.response(session, index).await {
-                        // Callers of release 0.4 take every other error for a command without effect.
+                        // The command was applied, and callers check for `Unknown` before they repeat one.
                         Err(RequestError::ResponseLost) => Err(RequestError::Unknown(None)),
                         response => response,
                     };
