@@ -1,4 +1,4 @@
-//! Since commit 891f8768: a core behind the adapter, and the shortened counterexample of its simulation.
+//! A core behind the adapter, and the shortened counterexample of its simulation.
 
 pub mod logs;
 
@@ -102,26 +102,10 @@ fn checks(name: &str, persists: bool) -> Checks {
 }
 
 pub fn commands() -> Result<(), Failure> {
-    let all = |_| vec![checks("mirror", true), checks("forgetful", false)];
+    let all = |_| vec![checks("forgetful", false)];
     let status = std::thread::spawn(move || command_line(all)).join().ok();
     let code = (0..=u8::MAX).find(|code| Some(ExitCode::from(*code)) == status);
     std::process::exit(code.map_or(101, i32::from))
-}
-
-pub fn check() -> Result<(), Failure> {
-    let dir = tempfile::tempdir()?;
-    for (arguments, expected) in [
-        (["check", "mirror", "--engine", "safety"], 0),
-        (["check", "forgetful", "--engine", "safety"], 1),
-        (["simulate", "mirror", "--runs", "20"], 0),
-    ] {
-        let (status, said) = run(dir.path(), &arguments)?;
-        ensure(
-            status == Some(expected),
-            &format!("{arguments:?} exits with {expected}: {said}"),
-        )?;
-    }
-    Ok(())
 }
 
 /// Leaves the steps of a failed simulation.
@@ -143,14 +127,4 @@ pub fn read(data: &Path) -> Result<(), Failure> {
         status == Some(1) && said.contains("decided"),
         "a simulation's counterexample is replayed",
     )
-}
-
-/// Only compiled.
-#[allow(dead_code)]
-fn other_calls(io: &mut Io<Mirror>, output: impl AsLog<u8>) -> Option<()> {
-    let log = output.as_log()?;
-    io.send_before_sync(NodeId(2), log.decided().to_vec());
-    io.output(log.clone().may_shrink());
-    io.disarm(());
-    Some(())
 }

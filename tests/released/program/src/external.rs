@@ -1,4 +1,4 @@
-//! Since commit 891f8768: databases that outlive their members, and a reader of the feed that acknowledges.
+//! Databases that outlive their members, and a reader of the feed that acknowledges.
 
 pub mod contradictions;
 

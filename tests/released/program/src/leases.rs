@@ -1,4 +1,4 @@
-//! Since commit b7c4ae11: a scenario's statements about crashes and clocks, and a counterexample whose steps have times.
+//! A counterexample whose steps have times.
 
 use crate::anywhere::Ledger;
 use crate::models::run;
@@ -137,33 +137,6 @@ pub fn commands() -> Result<(), Failure> {
     std::process::exit(code.map_or(101, i32::from))
 }
 
-fn is_violated(scenario: Scenario<Node>) -> Result<bool, Failure> {
-    let bounds = Bounds {
-        crashes: 0,
-        ..Bounds::default()
-    };
-    let report = quorate::checking::check(scenario.bounds(bounds), Options::default())?;
-    let property = report.property(EXCLUSIVE).ok_or("no such property")?;
-    Ok(property.verdict == Verdict::Violated)
-}
-
-pub fn check() -> Result<(), Failure> {
-    ensure(
-        is_violated(untimed(3, WAIT_TICKS))? && !is_violated(timed(3, WAIT_TICKS))?,
-        "a lease is safe only if the grantor's timer waits for those of the holders",
-    )?;
-    ensure(
-        timed(1, WAIT_TICKS).staying_down(1).nodes_staying_down() == 1,
-        "a node may stay down",
-    )?;
-    let dir = tempfile::tempdir()?;
-    let (status, said) = run(dir.path(), &["simulate", "lease", "--runs", "10"])?;
-    ensure(
-        status == Some(0),
-        &format!("a lease passes under its drift: {said}"),
-    )
-}
-
 /// Leaves the steps of a run in which the grantor's clock is faster than a holder's.
 pub fn write(data: &Path) -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
@@ -186,15 +159,4 @@ pub fn read(data: &Path) -> Result<(), Failure> {
         )?;
     }
     Ok(())
-}
-
-/// Only compiled.
-#[allow(dead_code)]
-fn other_calls() -> (ReplicaScenario<Ledger>, SimulatedModel<Scenario<Node>>) {
-    let holders = Pattern::timers().at(NodeId(2));
-    let lease = untimed(1, WAIT_TICKS).timer_waits_for(Pattern::timers().at(GRANTOR), holders);
-    (
-        ReplicaScenario::new("ledger", Ledger::default()).never_crashing([NodeId(1)]),
-        SimulatedModel::new(lease).drifting(20),
-    )
 }

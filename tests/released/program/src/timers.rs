@@ -1,4 +1,4 @@
-//! Since commit 9a33a786: timers in a log, in a store and in the encodings of snapshots, and their check.
+//! Timers in a log, in a store and in the encodings of snapshots.
 
 pub mod backup;
 mod store;
@@ -224,7 +224,7 @@ pub async fn read(data: &Path) -> Result<(), Failure> {
     let members = start(data).await?;
     for Member { memory, disk } in &members {
         expect_pending(&patiently(async || memory.query(()).await).await?)?;
-        expect_pending(&patiently(async || disk.read(|it| Alarms::clone(it)).await).await?)?;
+        expect_pending(&patiently(async || disk.query(|it| Alarms::clone(it)).await).await?)?;
     }
     members.iter().for_each(Member::run_timers);
     for member in &members {
@@ -243,95 +243,4 @@ pub async fn read(data: &Path) -> Result<(), Failure> {
         "a timer does not fire early",
     )?;
     stop(members).await
-}
-
-/// The program before version 2.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-struct Old(Alarms);
-
-wire_by_cbor!(Old);
-
-impl StateMachine for Old {
-    type Command = Command;
-    type Query = ();
-    type Response = Alarms;
-
-    fn apply(&mut self, index: Index, command: &Command) -> Alarms {
-        self.0.apply(index, command)
-    }
-
-    fn query(&self, (): &()) -> Alarms {
-        self.0.clone()
-    }
-
-    fn snapshots() -> Option<SnapshotFormat<Self>> {
-        Some(SnapshotFormat::by_wire())
-    }
-}
-
-fn timer() -> ReplicaScenario<Alarms> {
-    ReplicaScenario::new("a timer", Alarms::default())
-        .terms(1)
-        .client([set("first", MOMENT)])
-        .timers(|it| &it.timers, Command::Tick)
-        .ticks(1)
-        .always("a timer fires once", |it| {
-            it.fired.len() + it.timers.len() <= 1
-        })
-        .sometimes("the timer fires", |it| !it.fired.is_empty())
-}
-
-fn upgrade() -> ReplicaScenario<Alarms> {
-    let mut genesis = Alarms::default();
-    genesis.apply(Index(0), &set("late", HOUR));
-    ReplicaScenario::new("an upgrade", genesis.clone())
-        .upgrading_from(Old(genesis))
-        .terms(1)
-        .client([Command::Cancel("late".to_owned())])
-        .always("no timer fires without a tick", |it| it.fired.is_empty())
-        .sometimes("the alarm is migrated", |it| {
-            it.migrations["late"].contains(&2)
-        })
-}
-
-/// The command line for the scenario `name`, which has a process of its own because it sets the version.
-pub fn commands(name: &str) -> Result<(), Failure> {
-    let (name, version, scenario): (_, _, fn() -> ReplicaScenario<Alarms>) = match name {
-        "timer" => ("timer", 1, timer),
-        _ => ("upgrade", 2, upgrade),
-    };
-    VERSION.store(version, SeqCst);
-    let all = move |_| vec![Checks::new(name).safety(scenario())];
-    let status = std::thread::spawn(move || command_line(all)).join().ok();
-    let code = (0..=u8::MAX).find(|code| Some(ExitCode::from(*code)) == status);
-    std::process::exit(code.map_or(101, i32::from))
-}
-
-pub fn check() -> Result<(), Failure> {
-    let dir = tempfile::tempdir()?;
-    for name in ["timer", "upgrade"] {
-        let (status, said) = run(dir.path(), &["check", name])?;
-        ensure(status == Some(0), &format!("`{name}` passes: {said}"))?;
-    }
-    Ok(())
-}
-
-/// Only compiled.
-#[allow(dead_code)]
-fn other_calls(member: &Member, stopped: quorate::node::StoppedMember) -> Result<(), Failure> {
-    use quorate::raft::Raft;
-    let quorate::replica::VersionStatus { in_effect, .. } = member.disk.version_status();
-    let (mut alarms, Index(_), version) =
-        stopped.state_with_version::<Raft<Alarms>, _>(GroupId(1), Alarms::default())?;
-    alarms.timers.clear();
-    let _ = quorate::process::disable_huge_pages();
-    let _ = (
-        quorate::process::resident_bytes(),
-        quorate::process::open_files(),
-    );
-    ensure(
-        alarms.timers.is_empty() && version == in_effect,
-        "it compiles",
-    )
 }

@@ -1,10 +1,10 @@
-//! Since commit 891f8768: a state machine and a store with versions, and the encoding in CBOR.
+//! A state machine and a store with versions, and the encoding in CBOR.
 
 use crate::anywhere::{PATIENCE, credit, tuning};
 use crate::shelf::versioned::{BONUS, Versioned};
 use crate::stored::patiently;
 use crate::{Failure, cluster, ensure};
-use quorate::raft::Raft;
+use quorate::protocol::raft::Raft;
 use quorate::stored::{Ordered, StoreOptions, StoredReplica};
 use quorate::testing::{Cluster, ClusterOptions, Program};
 use quorate::{
@@ -254,7 +254,7 @@ pub async fn read(data: &Path) -> Result<(), Failure> {
             ensure(found == expected, "each migration runs at its entry")?;
         }
         for bank in &member.banks {
-            let found = patiently(async || bank.read(|it| it.balance("anna")).await).await?;
+            let found = patiently(async || bank.query(|it| it.balance("anna")).await).await?;
             ensure(
                 found == 2 + (2 + 3) * BONUS,
                 "each migration of a store runs once",
@@ -263,19 +263,4 @@ pub async fn read(data: &Path) -> Result<(), Failure> {
     }
     stop(members).await?;
     ensure(has_snapshots(data)?, "the snapshots are read")
-}
-
-/// Only compiled.
-#[allow(dead_code)]
-async fn other_calls(config: quorate_server::Config, id: NodeId) -> Result<(), Failure> {
-    config.migrate_stored(GroupId(1), GroupId(100), &["shelf".into()], Versioned::open)?;
-    let start = |node: &Node, _: &Path| queue(node, QUEUES[0]);
-    let mut cluster = Cluster::start_two_versions(ClusterOptions::new(3), start, start).await?;
-    cluster.upgrade(id).await?;
-    cluster[id].as_new().version().await?;
-    cluster.downgrade(id).await?;
-    if let Err(RequestError::Unreadable(why)) = cluster[id].as_old().query(()).await {
-        println!("{}: {}", why.type_name(), why.hint());
-    }
-    ensure(matches!(cluster[id], Program::Old(_)), "a member goes back")
 }

@@ -1,4 +1,4 @@
-//! Since commit 9a33a786: the version of a state machine in an earlier backup is named, and clients' errors have kinds.
+//! The version of a state machine in an earlier backup is named, and clients' errors have kinds.
 
 use super::{Prices, prices, serve};
 use crate::anywhere::PATIENCE;
@@ -23,22 +23,5 @@ pub async fn read(file: &Path) -> Result<(), Failure> {
     ensure(
         error.is_some_and(|error| error.kind() == ErrorKind::Endpoint),
         "an error has a kind",
-    )
-}
-
-/// Only compiled.
-#[allow(dead_code)]
-fn had_no_effect(error: &ClientError) -> bool {
-    use ErrorKind::*;
-    matches!(
-        error.kind(),
-        Invalid
-            | NotPossible
-            | Unavailable
-            | Denied
-            | NotHeld
-            | NotUpgraded
-            | OtherCluster
-            | NoRoom
     )
 }

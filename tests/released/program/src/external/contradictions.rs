@@ -1,4 +1,4 @@
-//! Since commit 9a33a786: a database that has lost a prepared transaction.
+//! A database that has lost a prepared transaction.
 
 use super::{GROUPS, transfer};
 use crate::stored::patiently;
@@ -100,16 +100,4 @@ pub async fn read(data: &Path) -> Result<(), Failure> {
     )?;
     await_finding(node, false).await?;
     stop(members).await
-}
-
-/// Only compiled.
-#[allow(dead_code)]
-async fn other_calls(
-    node: &Node,
-    client: quorate_transactions::Client,
-    txn: TxnId,
-) -> Result<bool, Failure> {
-    let service = quorate_transactions::ContradictionsService::new(node).into_server();
-    tonic::transport::Server::builder().add_service(service);
-    Ok(client.clear_contradiction(node.id(), txn).await?)
 }

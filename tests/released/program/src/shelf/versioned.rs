@@ -1,4 +1,4 @@
-//! Since commit 891f8768: a store with migrations, which keeps only its last answer on disk.
+//! A store with migrations, which keeps only its last answer on disk.
 
 use super::{Contents, Shelf};
 use crate::anywhere::{Balance, Entry, credit};

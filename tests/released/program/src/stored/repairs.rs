@@ -1,4 +1,4 @@
-//! Since commit e82b0145: a member that awaits the repair of a group on each consensus protocol.
+//! A member that awaits the repair of a group on each consensus protocol.
 
 use super::{LONG, balance, once, start, stop};
 use crate::anywhere::{Entry, credit};

@@ -1,4 +1,4 @@
-//! Since commit e82b0145: stores in a whole member, their backup, and their salvage.
+//! Stores in a whole member, their backup, and their salvage.
 
 use super::{Bank, LONG, balance, once, options};
 use crate::anywhere::{PATIENCE, credit};

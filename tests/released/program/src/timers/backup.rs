@@ -1,4 +1,4 @@
-//! Since commit 9a33a786: a backup with timers, and with the version of its state machine.
+//! A backup with timers, and with the version of its state machine.
 
 use super::{Alarms, expect_pending, history};
 use crate::anywhere::PATIENCE;

@@ -1,4 +1,4 @@
-//! Since commit 9a33a786: a store that keeps its timers in rows.
+//! A store that keeps its timers in rows.
 
 use super::{Alarms, Command};
 use quorate::stored::{Batch, Store, StoreError};
