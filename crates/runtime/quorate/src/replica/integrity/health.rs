@@ -2,7 +2,7 @@
 
 use crate::node::{Finding, OVERDUE, Severity};
 use crate::protocol::majority;
-use crate::replica::{ChangeError, Replica, RequestError};
+use crate::replica::{ChangeError, Replica};
 use crate::{Index, NodeId, StateMachine, Wire};
 use quorate_raft::Command;
 use std::time::Duration;
@@ -107,7 +107,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
         let entry = self.test_entry().await?;
         let result = loop {
             let acknowledged = self.0.engine.look(|machine| (machine.acknowledged)()).await;
-            let acknowledged = acknowledged.map_err(|_| RequestError::Stopped)?;
+            let acknowledged = acknowledged.map_err(|_| ChangeError::Stopped)?;
             // Without acknowledgements this member no longer leads, or runs a user's protocol that does not report them.
             if acknowledged.is_empty() {
                 break Ok(voters.to_vec());
@@ -139,13 +139,14 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
     }
 
     /// Returns the entry of a call that was given up a moment ago, or else appends one.
-    async fn test_entry(&self) -> Result<TestEntry, RequestError> {
+    async fn test_entry(&self) -> Result<TestEntry, ChangeError> {
         let earlier = *self.0.test_entry.lock();
         if let Some(entry) = earlier.filter(|it| it.deadline.elapsed() < ACKNOWLEDGE_WITHIN) {
             return Ok(entry);
         }
+        let last = self.last_entry().await.map_err(|_| ChangeError::Stopped)?;
         let entry = TestEntry {
-            index: self.last_entry().await?.next(),
+            index: last.next(),
             deadline: Instant::now() + ACKNOWLEDGE_WITHIN,
         };
         // Any entry serves. A leader that refuses this one as busy is appending others, and the unused session expires.
