@@ -5,7 +5,7 @@ pub mod logs;
 use crate::models::run;
 use crate::{Failure, ensure};
 use quorate::NodeId;
-use quorate::checking::adapter::{Adapter, AsLog, ByDebug, Core, Input, Io, Log, LogProperties};
+use quorate::checking::adapter::{Adapter, ByDebug, Core, Input, Io, Log, LogProperties};
 use quorate::checking::simulator::Time;
 use quorate::checking::{Bounds, Checks, Scenario, SimulatedModel, command_line};
 use quorate::protocol::Event;

@@ -115,7 +115,7 @@ async fn start(data: &Path, failing: Option<NodeId>, seen: Clock) -> Result<Vec<
         ..Default::default()
     };
     let mut members = Vec::new();
-    for cluster::Opened { node, .. } in cluster::open(data).await? {
+    for node in cluster::open(data).await? {
         let dir = data.join(format!("database-{}", node.id().0));
         let database = Database::open(dir, failing == Some(node.id()))?;
         let transactions = Transactions::start_with(&node, GROUPS, database.clone(), &options)?;

@@ -1,13 +1,9 @@
 //! A counterexample whose steps have times.
 
-use crate::anywhere::Ledger;
 use crate::models::run;
 use crate::{Failure, ensure};
 use quorate::NodeId;
-use quorate::checking::{
-    Bounds, Checks, Options, Pattern, Protocol, ReplicaScenario, Scenario, SimulatedModel, Verdict,
-    command_line,
-};
+use quorate::checking::{Checks, Pattern, Scenario, SimulatedModel, command_line};
 use quorate::protocol::{Effects, Event, Machine};
 use std::fs;
 use std::path::Path;

@@ -1,17 +1,9 @@
 //! An observer of members that have opened stored data.
 
-use crate::anywhere::{self, Balance, GROUP, Ledger, PATIENCE, credit, tuning};
-use crate::stored::patiently;
+use crate::anywhere::{self, Balance, GROUP, Ledger, PATIENCE, credit};
 use crate::{Failure, cluster, ensure};
-use quorate::replica::{
-    LeadershipEvent, Observer, ObserverAccess, ObserverError, ObserverOptions, Reads, Term,
-};
-use quorate::testing::{Cluster, ClusterError, ClusterOptions, StartFailure};
-use quorate::{Index, Node, NodeId, Replica};
+use quorate::replica::{Observer, ObserverAccess, ObserverError, ObserverOptions, Reads};
 use std::path::Path;
-use std::time::Duration;
-use tokio::time::{sleep, timeout};
-use tokio_stream::StreamExt;
 
 /// An observer gets the snapshot and the log that `anywhere::write` has written, now or with an earlier release.
 pub async fn observe(data: &Path) -> Result<(), Failure> {

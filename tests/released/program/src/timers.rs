@@ -4,11 +4,9 @@ pub mod backup;
 mod store;
 
 use crate::anywhere::{PATIENCE, tuning};
-use crate::models::run;
 use crate::stored::patiently;
 use crate::versions::VERSION;
 use crate::{Failure, cluster, ensure};
-use quorate::checking::{Checks, ReplicaScenario, command_line};
 use quorate::stored::{StoreOptions, StoredReplica};
 use quorate::timers::TimersPart;
 use quorate::{BytesMut, GroupId, Index, Replica, SnapshotFormat, StateMachine, Tick, Timers};
@@ -17,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 use store::AlarmStore;
@@ -159,7 +156,7 @@ async fn start(data: &Path) -> Result<Vec<Member>, Failure> {
     let mut options = StoreOptions::default();
     (options.tuning, options.max_wait, options.stall_timeout) = (tuning(), PATIENCE, PATIENCE);
     let mut members = Vec::new();
-    for cluster::Opened { node, .. } in cluster::open(data).await? {
+    for node in cluster::open(data).await? {
         let store = AlarmStore::open(&node.options().data.join("alarms"))?;
         members.push(Member {
             memory: Replica::start(&node, GroupId(1), tuning(), Alarms::default())?,

@@ -6,9 +6,8 @@ use crate::stored::patiently;
 use crate::{Failure, cluster, ensure};
 use quorate::protocol::raft::Raft;
 use quorate::stored::{Ordered, StoreOptions, StoredReplica};
-use quorate::testing::{Cluster, ClusterOptions, Program};
 use quorate::{
-    GroupId, Index, Node, NodeId, Replica, RequestError, SnapshotFormat, StateMachine, wire_by_cbor,
+    GroupId, Index, Node, Replica, RequestError, SnapshotFormat, StateMachine, wire_by_cbor,
 };
 use quorate_multi_paxos::MultiPaxos;
 use quorate_zab::Zab;
@@ -147,7 +146,7 @@ fn options() -> StoreOptions {
 async fn start(data: &Path, version: u16) -> Result<Vec<Member>, Failure> {
     VERSION.store(version, SeqCst);
     let mut members = Vec::new();
-    for cluster::Opened { node, .. } in cluster::open(data).await? {
+    for node in cluster::open(data).await? {
         let [raft, paxos, zab] = BANKS.map(|group| store(&node, group));
         members.push(Member {
             queues: [queue(&node, QUEUES[0])?, queue(&node, QUEUES[1])?],
@@ -234,7 +233,7 @@ pub async fn write(data: &Path) -> Result<(), Failure> {
 /// Opens what `write` has written, now or with an earlier release.
 pub async fn read(data: &Path) -> Result<(), Failure> {
     VERSION.store(1, SeqCst);
-    for cluster::Opened { node, .. } in cluster::open(data).await? {
+    for node in cluster::open(data).await? {
         let bank = Bank::start(&node, BANKS[0], options(), store(&node, BANKS[0])?);
         for error in [bank.err().map(Failure::from), queue(&node, QUEUES[0]).err()] {
             let is_refused = error.is_some_and(|it| it.to_string().contains("too old"));

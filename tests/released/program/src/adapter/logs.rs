@@ -4,7 +4,6 @@ use super::scenario;
 use crate::models::run;
 use crate::{Failure, ensure};
 use quorate::checking::adapter::LogProperties;
-use quorate::checking::simulator::fault::Kind;
 use quorate::checking::{Checks, SimulatedModel, command_line};
 use std::fs;
 use std::path::Path;

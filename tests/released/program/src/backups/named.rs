@@ -4,7 +4,7 @@ use super::{Prices, prices, serve};
 use crate::anywhere::PATIENCE;
 use crate::{Failure, ensure};
 use quorate_admin::backup::Restore;
-use quorate_kv::{Client, ClientError, ClientOptions, ErrorKind};
+use quorate_kv::{Client, ClientOptions, ErrorKind};
 use std::path::Path;
 
 /// Restores what `backups::write` has written, now or with an earlier release.

@@ -43,7 +43,7 @@ async fn start(data: &Path, losing: Option<NodeId>) -> Result<Vec<(Node, Transac
     let mut options = Options::default();
     options.vote_timeout = Some(Duration::from_secs(3));
     let mut members = Vec::new();
-    for cluster::Opened { node, .. } in cluster::open(data).await? {
+    for node in cluster::open(data).await? {
         let reports_loss = losing == Some(node.id());
         let transactions =
             Transactions::start_with(&node, GROUPS, Database { reports_loss }, &options)?;

@@ -42,7 +42,7 @@ pub async fn write(data: &Path) -> Result<(), Failure> {
         damage(&data.join("members/3"))? >= 3,
         "each group is damaged",
     )?;
-    for cluster::Opened { node, .. } in cluster::open(&data.join("members")).await? {
+    for node in cluster::open(&data.join("members")).await? {
         let is_damaged = |group| node.log().is_damaged(GroupId(group));
         ensure(
             [1, 2, 3].map(is_damaged) == [node.id() == cluster::MEMBERS[2]; 3],

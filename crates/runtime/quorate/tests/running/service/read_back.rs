@@ -189,7 +189,7 @@ async fn an_unreadable_command_is_refused_without_effect() {
     let written = leader.as_leader().write(session, 1, bad()).await;
     assert!(matches!(written, Err(RequestError::Unreadable(_))));
     let mut errors: Vec<RequestError> = vec![
-        written.unwrap_err().into(),
+        written.unwrap_err(),
         observer.apply(bad()).await.unwrap_err().into(),
     ];
     for (_, jobs) in cluster.running() {
