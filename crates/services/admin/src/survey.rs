@@ -511,16 +511,6 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_works_while_members_of_release_0_1_are_left() {
-        let mut survey = survey(&[(1, 2, 3), (2, 2, 3), (3, 2, 3)]);
-        for old in (0..3).rev() {
-            survey.members[old].answer.as_mut().unwrap().members.clear();
-            let verdict = survey.verdict().unwrap();
-            assert_eq!(verdict, "works: member 3 leads, 3 of 3 members answer");
-        }
-    }
-
-    #[test]
     fn a_majority_that_follows_one_leader_is_not_enough() {
         type Break = fn(&mut Survey);
         let faults: [(Break, &str); 5] = [

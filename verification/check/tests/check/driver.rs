@@ -14,7 +14,7 @@ const WHOLE: &str = "no part of a command is dropped";
 const ENCODING: &str = "messages and records survive their encoding";
 
 /// Each method of `Machine`, with the flaw in it and the properties that may report that flaw.
-const METHODS: [(&str, Flaw, &[&str]); 15] = [
+const METHODS: [(&str, Flaw, &[&str]); 14] = [
     (
         "apply",
         Flaw::Apply,
@@ -36,7 +36,6 @@ const METHODS: [(&str, Flaw, &[&str]); 15] = [
         Flaw::Compact,
         &["a compacted log gives the same durable state"],
     ),
-    ("restate", Flaw::Restate, &["a compaction ends"]),
     ("waits_for", Flaw::WaitsFor, &[NO_PANIC]),
     ("split", Flaw::Split, &[PROGRESS]),
     (
@@ -131,6 +130,7 @@ fn a_flaw_in_any_method_of_machine_fails() {
     for (_, flaw, properties) in METHODS {
         expect_violation(flaw, properties);
     }
+    expect_violation(Flaw::EndlessCompaction, &["a compaction ends"]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ pub(super) enum Flaw {
     Step,
     Checkpoint,
     Compact,
-    Restate,
+    EndlessCompaction,
     WaitsFor,
     Split,
     SplitRecord,
@@ -195,7 +195,7 @@ impl Machine for Bits {
 
     fn compact(&self, _: &(NodeId, Flaw), last: Option<&Record>) -> Vec<Record> {
         match (last, self.flaw) {
-            (None, _) | (_, Flaw::Restate) => vec![Record::Low(self.known & LOW)],
+            (None, _) | (_, Flaw::EndlessCompaction) => vec![Record::Low(self.known & LOW)],
             (Some(Record::Low(_)), Flaw::Compact) => Vec::new(),
             (Some(Record::Low(_)), _) => vec![Record::High(self.known & !LOW)],
             _ => Vec::new(),
