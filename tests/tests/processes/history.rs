@@ -26,7 +26,7 @@ fn files() -> TempDir {
         ("stale", STALE.as_bytes()),
         ("knossos", KNOSSOS.as_bytes()),
         ("untimed", b"w x 1\n=====\nr x 1\n".as_slice()),
-        ("binary", b"\xff\xfe".as_slice()),
+        ("binary", b"\xff\xff".as_slice()),
     ] {
         fs::write(folder.path().join(name), content).unwrap();
     }
@@ -100,7 +100,7 @@ fn an_unreadable_file_does_not_hide_the_others() {
     let folder = files();
     let text = check(&folder, "binary stale", 2);
     assert!(
-        text.contains("binary: the file is not UTF-8") && text.contains("violated"),
+        text.contains("binary: line 1 is not valid text") && text.contains("violated"),
         "{text}"
     );
     check(&folder, "missing", 4);

@@ -7,8 +7,8 @@ use crate::dial::causes;
 use crate::net::Way;
 use crate::proto::peer_client::PeerClient;
 use crate::proto::{self, Packet};
+use crate::{Address, Identity, Incarnation, Joiner, Membership, Roster, RosterEntry, Stage};
 use crate::{Backoff, Inbound, Limits, Malformed, PeerConfig, PeerStats, PeerTls, Transport};
-use crate::{Identity, Incarnation, Membership, Roster, RosterEntry, Stage};
 use bytes::Bytes;
 use quorate_certificates::Authority;
 use quorate_machine::{GroupId, NodeId};
@@ -67,7 +67,10 @@ fn founded(config: &PeerConfig) -> Membership {
             stage: Stage::Founded(roster),
         },
         keep: Box::new(|_| Ok(())),
-        address: Default::default(),
+        address: Address {
+            peer: config.peers.get(&config.me).cloned().unwrap_or_default(),
+            ..Address::default()
+        },
         joins: false,
     }
 }
@@ -617,7 +620,6 @@ async fn a_full_disk_delays_a_change_of_the_identity_and_other_errors_refuse_it(
 #[tokio::test]
 async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
     use crate::members::Members;
-    use crate::{Address, Joiner};
 
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ca");
@@ -696,7 +698,6 @@ async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
 #[tokio::test]
 async fn a_member_that_does_not_dial_learns_the_address_of_a_peer_on_its_roster() {
     use crate::members::Members;
-    use crate::{Address, Joiner};
 
     let mut roster = Roster::default();
     for member in [N1, N2] {

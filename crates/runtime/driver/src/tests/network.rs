@@ -3,7 +3,7 @@
 use super::toy::{Command, Output};
 use super::*;
 use quorate_process::task;
-use quorate_transport::{Identity, Incarnation, Membership, PeerConfig, Stage, Transport};
+use quorate_transport::{Address, Identity, Incarnation, Membership, PeerConfig, Stage, Transport};
 use tokio::net::TcpListener;
 
 #[tokio::test]
@@ -29,7 +29,10 @@ async fn three_drivers_talk_over_loopback() {
                 stage: Stage::Fresh,
             },
             keep: Box::new(|_| Ok(())),
-            address: Default::default(),
+            address: Address {
+                peer: peers[&id].clone(),
+                ..Address::default()
+            },
             joins: false,
         };
         let transport =

@@ -79,7 +79,6 @@ fn an_outage_of_the_whole_disk_costs_nothing() {
     assert!(error.contains("damaged/keyspaces/3/blobs"), "{error}");
 
     fs::remove_file(outage).unwrap();
-    fs::remove_file(temp.path().join("rebuild")).unwrap();
     let (found, partial) = scan(&EmbeddedStore::open(temp.path()).unwrap());
     assert_eq!((found.len(), partial), (TRACES, None));
 }

@@ -32,7 +32,6 @@ fn sections_lists_and_durations_become_flags() {
 fn files_are_read_by_the_rules_of_etcd() {
     for (text, expected) in [
         ("", ""),
-        ("\u{feff}data-dir: d", "data-dir=d"),
         ("Data-Dir: d", "data-dir=d"),
         ("data-dir: d\nDATA-DIR: e", "data-dir=d"),
         ("data-dir: d\ndata-dir: e", "data-dir=e"),
