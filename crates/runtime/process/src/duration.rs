@@ -4,8 +4,12 @@ use std::time::Duration;
 
 /// A text that is not a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a duration such as 10ms, 1.5s or 1h30m")]
-pub struct InvalidDuration(String);
+#[error("'{text}' is not a duration such as 10ms, 1.5s or 1h30m{}", if *.overflows { ": it has too many digits for its unit" } else { "" })]
+pub struct InvalidDuration {
+    text: String,
+    /// Whether the syntax is right, but a number is too large or too precise.
+    overflows: bool,
+}
 
 /// Parses numbers with units: `100us`, `1.5s`, `1h30m`, `5min`, `2 days`. Only `0` needs no unit.
 ///
@@ -13,7 +17,10 @@ pub struct InvalidDuration(String);
 ///
 /// If the text does not have the syntax of the `humantime` crate.
 pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
-    humantime::parse_duration(text).map_err(|_| InvalidDuration(text.to_owned()))
+    humantime::parse_duration(text).map_err(|error| InvalidDuration {
+        text: text.to_owned(),
+        overflows: error == humantime::DurationError::NumberOverflow,
+    })
 }
 
 /// Like [`parse`], in nanoseconds.
@@ -23,9 +30,10 @@ pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
 /// Also if the duration exceeds `i64::MAX` nanoseconds (292 years).
 pub fn parse_nanos(text: &str) -> Result<u64, InvalidDuration> {
     let nanos = i64::try_from(parse(text)?.as_nanos());
-    nanos
-        .map(i64::cast_unsigned)
-        .map_err(|_| InvalidDuration(text.to_owned()))
+    nanos.map(i64::cast_unsigned).map_err(|_| InvalidDuration {
+        text: text.to_owned(),
+        overflows: true,
+    })
 }
 
 /// Like [`parse`], but a number without a unit is in seconds.
@@ -42,6 +50,13 @@ pub fn parse_or_seconds(text: &str) -> Result<Duration, InvalidDuration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_inexact_fraction_is_named_as_the_cause() {
+        let message = |text| parse(text).unwrap_err().to_string();
+        assert!(message("0.30000000000000004s").ends_with("too many digits for its unit"));
+        assert!(message("soon").ends_with("1h30m"));
+    }
 
     #[test]
     fn durations_of_people_and_of_go_programs_are_accepted() {

@@ -26,11 +26,12 @@ pub fn read(path: &Path) -> io::Result<String> {
 ///
 /// # Errors
 ///
-/// If the text is malformed or contains a NUL, as UTF-16 without a mark does.
+/// If the text is malformed, or has a NUL in its first two characters, as UTF-16 without a mark does.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     let replaced = is_malformed.then(|| text.find('\u{fffd}')).flatten();
-    match replaced.into_iter().chain(text.find('\0')).min() {
+    let lacks_mark = text.chars().take(2).any(|it| it == '\0');
+    match lacks_mark.then_some(0).or(replaced) {
         None => Ok(text.into_owned()),
         Some(at) => Err(EncodingError {
             line: text[..at].matches('\n').count() + 1,
@@ -69,7 +70,10 @@ mod tests {
         for file in files {
             assert_eq!(decode(&file).as_deref(), Ok(TEXT), "{:x?}", &file[..4]);
         }
-        assert_eq!(decode(b"").as_deref(), Ok(""));
+        // A log may quote a NUL, and a crash can leave zeros at the end of a file.
+        for text in ["", "said: a\0b\n", "{}\0\0"] {
+            assert_eq!(decode(text.as_bytes()).as_deref(), Ok(text));
+        }
     }
 
     #[test]
@@ -78,7 +82,6 @@ mod tests {
         for (file, line) in [
             (&windows_1252[..], 2),
             (cut, 2),
-            (b"\n\na = \0", 3),
             (&in_utf_16(&[], u16::to_le_bytes), 1),
             (&in_utf_16(&[], u16::to_be_bytes), 1),
         ] {
