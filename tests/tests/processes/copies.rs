@@ -5,6 +5,7 @@ use crate::reverts::NOTICED_AFTER;
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::simulated;
 use std::fs;
+use std::time::Duration;
 use tokio::time::sleep;
 
 const NO_PART: Ended = Ended { code: Some(4) };
@@ -332,34 +333,31 @@ async fn assert_refuses_clients(cluster: &Cluster, reason: &str) {
 }
 
 #[simulated]
-async fn a_restarted_cluster_of_one_refuses_clients_until_the_earlier_one_stops_or_it_is_accepted()
+async fn a_second_cluster_refuses_clients_until_it_is_accepted_although_the_earlier_one_is_silent()
 {
     let mut cluster = original().await;
     rebuild_alone(&mut cluster).await;
     put(&cluster, "new").await;
     cluster.kill(1);
     cluster.start_member(1);
-    for is_accepted in [false, true] {
-        cluster.start_member(2);
-        sleep(NOTICED_AFTER).await;
-        assert_refuses_as_second_cluster(&cluster).await;
-        if is_accepted {
-            let file = cluster.data(1).join("accept-older-copy");
-            fs::write(&file, "").unwrap();
-            cluster.host(1).limit_disk(Some(0));
-            sleep(NOTICED_AFTER / 2).await;
-            assert!(file.exists(), "the acceptance is not durable yet");
-            cluster.host(1).limit_disk(None);
-        } else {
-            // No call reaches the restarted member, so it must remember the last one.
-            [2, 1].into_iter().for_each(|id| cluster.kill(id));
-            cluster.start_member(1);
-            sleep(NOTICED_AFTER / 4).await;
-            assert_refuses_as_second_cluster(&cluster).await;
-        }
-        works(&cluster.endpoints()[..1]).await;
-    }
-    assert!(!cluster.data(1).join("accept-older-copy").exists());
+    cluster.start_member(2);
+    sleep(NOTICED_AFTER).await;
+    assert_refuses_as_second_cluster(&cluster).await;
+    // No call reaches the restarted member, so it must remember the last one.
+    [2, 1].into_iter().for_each(|id| cluster.kill(id));
+    cluster.start_member(1);
+    sleep(Duration::from_secs(20)).await;
+    assert_refuses_as_second_cluster(&cluster).await;
+
+    let file = cluster.data(1).join("accept-older-copy");
+    fs::write(&file, "").unwrap();
+    cluster.host(1).limit_disk(Some(0));
+    sleep(NOTICED_AFTER / 2).await;
+    assert!(file.exists(), "the acceptance is not durable yet");
+    cluster.host(1).limit_disk(None);
+    works(&cluster.endpoints()[..1]).await;
+    assert!(!file.exists());
+    cluster.start_member(2);
     assert_keeps_serving_after_restart(cluster, "new").await;
 }
 

@@ -15,7 +15,7 @@
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
 //! or waits for it. The exception is a founder whose configuration lists only itself: it waits for nobody. If its cluster had
-//! grown, it refuses clients while the later members call it, unless the operator has accepted the new cluster.
+//! grown, it refuses clients from the first call of a later member, until the operator accepts the new cluster.
 
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
 use quorate_machine::NodeId;

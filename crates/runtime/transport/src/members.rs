@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::Status;
 
 /// How often a member that waits for others introduces itself: a first start takes no noticeable time.
@@ -34,9 +34,6 @@ const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
 const JOINER_AGE_MAX: Duration = Duration::from_secs(10);
 /// How many such nodes are remembered.
 const JOINERS_MAX: usize = 16;
-
-/// An earlier cluster counts as stopped after this silence. Its members call every second, but may first wait for a former address.
-const EARLIER_CLUSTER_TIMEOUT: Duration = Duration::from_secs(15);
 
 const EARLIER_CLUSTER: &str =
     "it belongs to an earlier cluster that expects this member with another data directory";
@@ -117,8 +114,8 @@ pub(crate) struct Members {
     address: Address,
     /// Until it has.
     joins: AtomicBool,
-    /// The member of another cluster because of which this member refuses its clients, and when they last met.
-    rival: Mutex<Option<(NodeId, Instant)>>,
+    /// The member of another cluster because of which this member refuses its clients.
+    rival: Mutex<Option<NodeId>>,
     /// Whether the operator wants this cluster in place of any earlier one. The start number stores that.
     is_wanted: AtomicBool,
     /// The time of the latest warning about a caller.
@@ -403,11 +400,11 @@ impl Members {
 
     /// See [`Transport::rival`](crate::Transport::rival).
     pub(crate) fn rival(&self) -> Option<NodeId> {
-        self.rival.lock().map(|(member, _)| member)
+        *self.rival.lock()
     }
 
     pub(crate) fn note_rival(&self, member: NodeId) {
-        *self.rival.lock() = Some((member, Instant::now()));
+        *self.rival.lock() = Some(member);
         self.news.notify_one();
     }
 
@@ -433,10 +430,7 @@ impl Members {
     /// Acts on what is learned, for as long as the transport runs.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            match self.rival() {
-                Some(_) => drop(timeout(self.pause(), self.news.notified()).await),
-                None => self.news.notified().await,
-            }
+            self.news.notified().await;
             if self.waits_for_space.swap(false, Ordering::Relaxed) {
                 tokio::time::sleep(FULL_DISK_RETRY).await;
             }
@@ -526,11 +520,9 @@ impl Members {
             return Next::Become(accepted.stage);
         }
         let mut rival = self.rival.lock();
-        rival.take_if(|(member, met_at)| match is_alone {
-            true => met_at.elapsed() > EARLIER_CLUSTER_TIMEOUT,
-            false => !own.may_be_reverted(*member, &self.met.lock()),
-        });
-        let Some((member, _)) = *rival else {
+        // Silence does not show that an earlier cluster is gone, so only the operator clears a cluster of one.
+        rival.take_if(|member| !is_alone && !own.may_be_reverted(*member, &self.met.lock()));
+        let Some(member) = *rival else {
             return Next::Done;
         };
         drop(rival);

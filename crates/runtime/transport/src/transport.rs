@@ -412,7 +412,7 @@ impl Transport {
     }
 
     /// The member of another cluster because of which this member must refuse its clients. Either this is a cluster of one that an
-    /// earlier cluster calls, or the cluster was recovered and this member may have a directory from before that. Cheap.
+    /// earlier cluster has called, or the cluster was recovered and this member may have a directory from before that. Cheap.
     #[doc(hidden)]
     pub fn rival(&self) -> Option<NodeId> {
         self.0.members.rival()

@@ -28,8 +28,8 @@ impl Node {
         let path = |name| self.0.options.data.join(name).display().to_string();
         let message = match self.members().len() {
             1 => format!(
-                "member {own} has founded a second cluster, and refuses clients while member {rival} of the earlier one calls it. If \
-                 its volume is missing, stop it, and start it with that volume. To keep the new cluster instead, create the file {}",
+                "member {own} has founded a second cluster, and refuses clients because member {rival} of the earlier one has called it. \
+                 If its volume is missing, stop it, and start it with that volume. To keep the new cluster instead, create the file {}",
                 path(ACCEPT_FILE)
             ),
             _ => format!(
