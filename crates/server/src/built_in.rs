@@ -41,6 +41,10 @@ const TRANSACTION_STORE: GroupId = GroupId(5);
 /// The messages that members exchange outside the transactions' machine.
 const TRANSACTION_REASONS: GroupId = GroupId(6);
 
+/// The refusal of a write to the store for transactions, unless the configuration allows it.
+const UNREPLICATED: &str = "the keys of `quorate txn` have one copy, which is lost with its disk. Use `quorate kv txn` for \
+    replicated keys, or set `unreplicated_transactions = true` in the member's configuration";
+
 pub(crate) const KV_NAME: &str = "key-value store";
 pub(crate) const AVAILABLE_NAME: &str = "AP key spaces";
 
@@ -48,13 +52,21 @@ pub(crate) const AVAILABLE_NAME: &str = "AP key spaces";
 pub(crate) struct Starting<'s> {
     /// For the service that reports the member's status.
     table: &'s DataTable,
+    config: &'s Config,
     registers: OnceCell<Registers>,
 }
 
 /// Starts all services of [`BUILT_IN`], in its order.
-pub(crate) fn start_all(kv: &Replica<Map>, table: &DataTable) -> Result<Vec<Service>, Error> {
-    let registers = OnceCell::new();
-    let starting = Starting { table, registers };
+pub(crate) fn start_all(
+    kv: &Replica<Map>,
+    table: &DataTable,
+    config: &Config,
+) -> Result<Vec<Service>, Error> {
+    let starting = Starting {
+        table,
+        config,
+        registers: OnceCell::new(),
+    };
     let start = |one: &BuiltIn| (one.start)(one.name, kv, &starting);
     BUILT_IN.iter().map(start).collect()
 }
@@ -213,6 +225,9 @@ fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Resul
     let started = Store::open(node, TRANSACTION_STORE)
         .map_err(Error::service(name))
         .and_then(|(store, participant)| {
+            if !starting.config.unreplicated_transactions {
+                store.refuse_writes(UNREPLICATED);
+            }
             let groups = Groups {
                 commit: TRANSACTIONS,
                 reasons: TRANSACTION_REASONS,

@@ -55,6 +55,8 @@ pub struct Config {
     pub(crate) memory_bytes: Option<u64>,
     /// The rate of scrubbing; the node's default if not set.
     pub(crate) scrub_bytes_per_second: Option<u64>,
+    /// Whether the member accepts writes to its store for transactions, which has no copy.
+    pub(crate) unreplicated_transactions: bool,
     pub(crate) sagas: Option<Sagas>,
     access: Option<FileAccess>,
 }
@@ -77,6 +79,8 @@ struct File {
     listen_client: Option<String>,
     #[serde(default)]
     plain_text: bool,
+    #[serde(default)]
+    unreplicated_transactions: bool,
     #[serde(default)]
     tls: FileTls,
     /// By id; TOML's keys are strings.
@@ -363,6 +367,7 @@ impl File {
             metrics: self.metrics,
             memory_bytes,
             scrub_bytes_per_second: self.scrub_bytes_per_second.map(|size| size.as_u64()),
+            unreplicated_transactions: self.unreplicated_transactions,
             sagas: self.sagas,
             access: self.access,
         })

@@ -191,7 +191,8 @@ impl Server {
             let kv = kv.map_err(Error::or_repair(&node))?;
             let data = DataTable::new(access.clone());
             data.guard_restores(&node);
-            let mut services = built_in::start_all(&kv, &data).map_err(Error::or_repair(&node))?;
+            let mut services =
+                built_in::start_all(&kv, &data, &config).map_err(Error::or_repair(&node))?;
             services.push(crate::data::service(data.clone(), &kv));
             services.push(crate::stuck_sagas::service(&kv));
             match &access {

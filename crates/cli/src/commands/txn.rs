@@ -34,6 +34,7 @@ pub(crate) struct TxnArgs {
 const HELP: &str = "\
 Each member has a store of its own for these transactions, which is not replicated. It is not the key-value store:
 `quorate kv` does not see these keys. For a transaction in the replicated store, use `quorate kv txn`.
+A member refuses put and add unless its configuration has `unreplicated_transactions = true`.
 
 A transaction takes effect at all of its members or at none. Its outcome is printed with its id; a retry with
 that --id reports the outcome of the same transaction, which never takes effect twice.

@@ -104,16 +104,24 @@ impl TransactionsService {
         cluster_id::check(request, self.node.cluster_id())
     }
 
-    /// Refuses to begin a transaction that needs space while there is little. Deleting helps to free it.
-    fn check_room(&self, id: TransactionId, shares: &[Share]) -> Result<(), Status> {
-        let Err(full) = self.node.check_room() else {
+    /// Refuses to begin a transaction that stores something, if the store takes no writes or there is little space.
+    fn check_writes(&self, id: TransactionId, shares: &[Share]) -> Result<(), Status> {
+        if !shares.iter().any(|share| work::stores(&share.operations)) {
             return Ok(());
+        }
+        let refusal = match self.store.refusal() {
+            Some(reason) => {
+                Status::invalid_argument(format!("member {}: {reason}", self.node.id().0))
+            }
+            None => match self.node.check_room() {
+                Err(full) => NO_ROOM.status(Code::ResourceExhausted, full),
+                Ok(()) => return Ok(()),
+            },
         };
         // A repeated request must get its outcome, because a refusal promises that there was no effect.
-        let is_new = self.transactions()?.transaction_status(id) == TransactionStatus::NotKnown;
-        match is_new && shares.iter().any(|share| work::stores(&share.operations)) {
-            true => Err(NO_ROOM.status(Code::ResourceExhausted, full)),
-            false => Ok(()),
+        match self.transactions()?.transaction_status(id) {
+            TransactionStatus::NotKnown => Err(refusal),
+            _ => Ok(()),
         }
     }
 
@@ -204,7 +212,7 @@ impl Rpc for TransactionsService {
         if let Some(stranger) = stranger {
             return Err(invalid(Invalid::NotAMember(stranger.member)));
         }
-        self.check_room(id, &shares)?;
+        self.check_writes(id, &shares)?;
         let run = timeout(OUTCOME_TIMEOUT, self.transactions()?.run(id, shares, mode)).await;
         let outcome = run.unwrap_or(Err(RunError::Unknown)).map_err(refusal)?;
         let (outcome, reason) = to_proto(outcome);
@@ -294,6 +302,7 @@ impl Rpc for TransactionsService {
             in_doubt_total: total as u64,
             syncs: node.log().rounds(),
             messages_sent: running.map_or(0, Transactions::messages_sent),
+            refuses_keys: self.store.refusal().is_some(),
         }))
     }
 }

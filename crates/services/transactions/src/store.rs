@@ -112,6 +112,8 @@ struct Shared {
     damage: OnceLock<String>,
     /// See [`Store::scrubs`].
     scrubs: AtomicU64,
+    /// See [`Store::refuse_writes`].
+    refusal: OnceLock<&'static str>,
 }
 
 impl Shared {
@@ -215,6 +217,7 @@ impl Store {
             dir: dir.to_owned(),
             damage: OnceLock::new(),
             scrubs: AtomicU64::new(0),
+            refusal: OnceLock::new(),
         }));
         let files = Files {
             store: store.0.clone(),
@@ -246,6 +249,17 @@ impl Store {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
+    }
+
+    /// Makes this member refuse to coordinate or prepare a `put` or an `add`. It still deletes, so that keys can be moved away.
+    #[doc(hidden)]
+    pub fn refuse_writes(&self, reason: &'static str) {
+        self.0.refusal.get_or_init(|| reason);
+    }
+
+    /// The reason for which this member refuses writes, if it does.
+    pub(crate) fn refusal(&self) -> Option<&'static str> {
+        self.0.refusal.get().copied()
     }
 
     /// The first damage that a read or the background scrub has found in the store's files, with the remedy.
@@ -672,7 +686,13 @@ impl Participant for EmbeddedStore {
 
     fn prepare(&mut self, txn: TxnId, work: Bytes, vote: Voter) {
         match Work::decode(work) {
-            // The coordinator has checked only its own disk.
+            // The coordinator has checked only its own configuration and disk.
+            Ok(work)
+                if let Some(reason) = self.store.refusal()
+                    && work::stores(&work.operations) =>
+            {
+                vote.no(reason);
+            }
             Ok(work) if let Some(full) = self.refusal_for_space(&work) => {
                 vote.no(&full.to_string())
             }
