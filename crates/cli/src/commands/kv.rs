@@ -155,7 +155,7 @@ enum Request {
     /// Change several keys atomically, depending on comparisons.
     #[command(alias = "transaction", after_help = transaction::HELP)]
     Txn(TransactionArgs),
-    /// Print the keys of a range, in order.
+    /// Print the keys of a range in order, as they are at one revision.
     Range {
         #[command(flatten)]
         range: Range,
@@ -283,7 +283,7 @@ impl KvArgs {
             let command = pin!(async {
                 let made = self
                     .request
-                    .make(&members, &client, timeout, printer, has_level);
+                    .make(&members, &client, timeout, printer, has_level, is_weak);
                 let made = tokio::select! {
                     made = made => made,
                     failure = levels::exceeded(&client, key), if !has_level => Err(failure),
@@ -341,6 +341,7 @@ impl Request {
         timeout: Duration,
         printer: Printer,
         has_level: bool,
+        is_weak: bool,
     ) -> Result<Outcome, Failure> {
         let replacing = |context: Option<Context>| match context {
             Some(context) if has_level => Ok(client.replacing(context)),
@@ -412,7 +413,10 @@ impl Request {
                 let (start, end) = range.bounds();
                 let start = after.map_or(start.clone(), |key| start.max(key_after(key.as_bytes())));
                 let range = (start.clone(), end.clone());
-                let read = print_range(client, printer, range, limit, has_level).await?;
+                let read = match is_weak {
+                    true => print_pages(client, printer, range, limit).await?,
+                    false => print_range(client, printer, range, limit).await?,
+                };
                 levels::name_left_out(client, &start, &end).await;
                 printer.revision(read, revision)
             }
@@ -443,43 +447,50 @@ impl Request {
     }
 }
 
-/// Prints a range page by page, as members give it: all of it, or an error. Returns the revision to watch from.
+/// Prints a range as of one revision, and returns that revision.
 async fn print_range(
+    client: &Client,
+    printer: Printer,
+    (start, end): (Bytes, Bytes),
+    limit: u32,
+) -> Result<Option<u64>, Failure> {
+    let mut scan = client.scan(start, end, limit).await?;
+    let (mut revision, mut last) = (None, None);
+    while let Some(mut page) = scan.next().await? {
+        printer.items(&page.items)?;
+        (revision, last) = (page.revision, page.items.pop().filter(|_| page.more));
+    }
+    last.inspect(|item| note_more(&item.key));
+    Ok(revision)
+}
+
+/// Prints a range at a weak level, where each page has its own revision. Returns that of the first page, from which a watch
+/// misses no change.
+async fn print_pages(
     client: &Client,
     printer: Printer,
     (mut start, end): (Bytes, Bytes),
     limit: u32,
-    has_level: bool,
 ) -> Result<Option<u64>, Failure> {
-    let mut left = limit;
-    // Of the first page: whoever watches from there misses nothing that changed while the others were read.
-    let mut revision = None;
+    let (mut left, mut revision) = (limit, None);
     loop {
-        let (mut keys, more, read_at): (Vec<Bytes>, _, _) = if has_level {
-            let page = client.entries(start, end.clone(), left).await?;
-            printer.entries(&page)?;
-            let keys = page.entries.into_iter().map(|entry| entry.key);
-            (keys.collect(), page.more, page.revision)
-        } else {
-            let page = client.page(start, end.clone(), left).await?;
-            printer.items(&page.items)?;
-            let keys = page.items.into_iter().map(|item| item.key);
-            (keys.collect(), page.more, page.revision)
-        };
-        revision = revision.or(read_at);
-        let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
-        left = left.saturating_sub(count);
-        let limit_reached = limit > 0 && left == 0;
-        match keys.pop() {
-            Some(last) if more && !limit_reached => start = key_after(&last),
-            Some(last) if more => {
-                let last = text(&last);
-                note!("quorate: there are more keys: continue with --after '{last}'");
+        let page = client.entries(start, end.clone(), left).await?;
+        printer.entries(&page)?;
+        revision = revision.or(page.revision);
+        left = left.saturating_sub(u32::try_from(page.entries.len()).unwrap_or(u32::MAX));
+        match page.entries.last().filter(|_| page.more) {
+            Some(last) if limit == 0 || left > 0 => start = key_after(&last.key),
+            last => {
+                last.inspect(|entry| note_more(&entry.key));
                 return Ok(revision);
             }
-            _ => return Ok(revision),
         }
     }
+}
+
+fn note_more(last: &Bytes) {
+    let last = text(last);
+    note!("quorate: there are more keys: continue with --after '{last}'");
 }
 
 #[cfg(test)]

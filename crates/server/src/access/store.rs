@@ -42,6 +42,7 @@ pub(super) fn protect(policy: Policy, routes: Router, kv: &Replica<Map>) -> (Pol
         .route(path("Get"), Rule::by_message(get))
         .route(path("Pipeline"), Right::Listed)
         .route(path("Range"), Rule::by_message(range))
+        .route(path("Scan"), Rule::by_message(range))
         .route(path("Watch"), Rule::by_message(watch))
         .route(path("Snapshot"), read_all())
         .route(path("Status"), Right::Listed)

@@ -38,7 +38,6 @@ use self::retries::Reply;
 use self::slots::Slot;
 use crate::waiting::warn_if_long;
 use crate::{Error, Hold, LockRequest, Session};
-use bytes::Bytes;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::{Client, ClientError};
 use quorate_process::task::Boxed;
@@ -227,9 +226,8 @@ fn list_by<T: Send + 'static>(
 ) -> Boxed<'_, Result<Vec<T>, Error>> {
     Box::pin(async move {
         let mut all = Vec::new();
-        let mut start = Bytes::from(PREFIX);
-        loop {
-            let page = store.range(start, AFTER, 0).await?;
+        let mut scan = store.scan(PREFIX, AFTER, 0).await?;
+        while let Some(page) = scan.next().await? {
             for item in page.items.iter().filter(|item| !is_restore_mark(item)) {
                 let name = String::from_utf8_lossy(&item.key[PREFIX.len()..]).into_owned();
                 match read(&item.value) {
@@ -237,11 +235,8 @@ fn list_by<T: Send + 'static>(
                     Err(error) => tracing::warn!("the key {PREFIX}{name} is left out: {error}"),
                 }
             }
-            match page.items.last() {
-                Some(last) if page.more => start = quorate_kv::client::key_after(&last.key),
-                _ => return Ok(all),
-            }
         }
+        Ok(all)
     })
 }
 

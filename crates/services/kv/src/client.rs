@@ -13,6 +13,7 @@ mod extensions;
 mod leases;
 mod levels;
 mod pipeline;
+mod scan;
 mod sessions;
 mod snapshot;
 mod spaces;
@@ -42,6 +43,7 @@ pub use levels::{Entries, Entry};
 pub use quorate_client::{
     ClientError, Credentials, ErrorKind, KeyPair, Tls, Token, Tried, is_denied,
 };
+pub use scan::Scan;
 pub use snapshot::Snapshot;
 pub use spaces::{Export, SavedValue, SpaceChanged};
 pub use timeouts::refusals;
@@ -267,6 +269,8 @@ impl Client {
     /// The items from `start` to before `end`, an empty `end` meaning to the last key; at most `limit`,
     /// 0 meaning as many as a member gives at once. Linearizable, unless the client has [another level](Client::at).
     ///
+    /// Each call reads at its own revision, so use [`Client::scan`] for a range that may need several pages.
+    ///
     /// # Errors
     ///
     /// If a key is too long, or no leader can be reached.
@@ -291,7 +295,7 @@ impl Client {
         end: impl Into<Bytes>,
         limit: u32,
     ) -> Result<Page, ClientError> {
-        let (start, end) = (wire::key(start.into())?, wire::key(end.into())?);
+        let (start, end) = (wire::bound(start.into())?, wire::bound(end.into())?);
         let request = proto::RangeRequest { start, end, limit };
         match self.consistency.level {
             Some(_) => self.page_at_level(request).await,
@@ -308,11 +312,7 @@ impl Client {
                 })
                 .await?;
             self.consistency.note_read(found.revision);
-            Ok(Page {
-                items: found.items.into_iter().map(Into::into).collect(),
-                more: found.more,
-                revision: found.revision,
-            })
+            Ok(found.into())
         })
     }
 
@@ -636,6 +636,15 @@ impl Watch {
     /// cluster was rebuilt: read the range then, and watch again. [`ClientError::Ended`] if no member could be reached in time; this may be called again.
     pub async fn next(&mut self) -> Result<Event, ClientError> {
         loop {
+            if let Some(event) = self.step().await? {
+                return Ok(event);
+            }
+        }
+    }
+
+    /// The next change, or `None` if only the [revision](Watch::revision) has advanced.
+    async fn step(&mut self) -> Result<Option<Event>, ClientError> {
+        loop {
             let Some(changes) = &mut self.changes else {
                 self.connect().await.map_err(|error| match error {
                     ClientError::Unavailable { .. } => ClientError::Ended(error.to_string()),
@@ -658,7 +667,7 @@ impl Watch {
             };
             if change.progress {
                 self.request.after = Some(change.revision);
-                continue;
+                return Ok(None);
             }
             if self.skip > 0 {
                 self.skip -= 1;
@@ -670,11 +679,11 @@ impl Watch {
                 self.told = 0;
                 self.request.after = Some(change.revision);
             }
-            return Ok(Event {
+            return Ok(Some(Event {
                 key: change.key,
                 value: change.value,
                 revision: change.revision,
-            });
+            }));
         }
     }
 

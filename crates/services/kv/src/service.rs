@@ -6,6 +6,7 @@ mod levels;
 mod members;
 mod owners;
 mod pipeline;
+mod scan;
 mod spaces;
 mod writes;
 
@@ -45,7 +46,7 @@ const CHANGES_AHEAD: usize = 16;
 /// Bytes of items in a message of a snapshot, to which the last item may add its own.
 const PART_BYTES: usize = 1 << 20;
 
-/// A snapshot ends if its client takes nothing for so long: as long as it lasts, the items of its moment stay in memory.
+/// A snapshot or a scan ends if its client reads nothing for this long, because it keeps the items of its revision in memory.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One member's service. Cheap to clone.
@@ -275,6 +276,7 @@ fn mismatch() -> Status {
 #[tonic::async_trait]
 impl Kv for KvService {
     type PipelineStream = pipeline::Responses;
+    type ScanStream = tonic::codegen::BoxStream<proto::RangeResponse>;
     type WatchStream = ReceiverStream<Result<proto::WatchResponse, Status>>;
     type SnapshotStream = ReceiverStream<Result<proto::SnapshotResponse, Status>>;
 
@@ -332,6 +334,15 @@ impl Kv for KvService {
             more,
             revision,
         }))
+    }
+
+    async fn scan(
+        &self,
+        request: Request<proto::RangeRequest>,
+    ) -> Result<Response<Self::ScanStream>, Status> {
+        let any_member = is_for_any_member(&request);
+        let pages = self.scan_range(request.into_inner(), any_member).await;
+        pages.map(Response::new)
     }
 
     async fn watch(

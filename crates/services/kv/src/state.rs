@@ -249,19 +249,20 @@ impl Map {
         }
     }
 
-    fn range(&self, start: &Bytes, end: &Bytes, limit: usize) -> Response {
+    /// One page of a range, and whether the range has more keys.
+    pub(crate) fn range(&self, start: &Bytes, end: &Bytes, limit: usize) -> (Vec<Item>, bool) {
         let limit = limit.min(RANGE_ITEMS_MAX);
         let mut bytes = 0;
         let mut items = Vec::new();
         let is_wanted = |item: &Item| end.is_empty() || item.key < end;
         for item in self.items.from(start).take_while(is_wanted) {
             if items.len() == limit || bytes > RANGE_BYTES_MAX {
-                return Response::Items { items, more: true };
+                return (items, true);
             }
             bytes += item.key.len() + item.value.len();
             items.push(item);
         }
-        Response::Items { items, more: false }
+        (items, false)
     }
 }
 
@@ -335,7 +336,10 @@ impl StateMachine for Map {
         }
         match query {
             Query::Get { key } => Response::Got(self.get(key)),
-            Query::Range { start, end, limit } => self.range(start, end, *limit),
+            Query::Range { start, end, limit } => {
+                let (items, more) = self.range(start, end, *limit);
+                Response::Items { items, more }
+            }
         }
     }
 

@@ -6,6 +6,7 @@ mod counts;
 mod levels;
 mod overload;
 mod pipeline;
+mod scans;
 mod snapshots;
 mod support;
 mod transactions;
