@@ -79,7 +79,6 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
         (Note::NeverCrashing { .. }, _) => "`never_crashing`",
         (Note::DefaultDrift | Note::Drift { .. }, _) => "`drifting`",
         (Note::NoDurations, _) => "`timer_waits_for`",
-        (Note::AmbiguousAnswers, _) => "let outputs name their requests",
         (Note::OrderUntested, _) => "`Checks::simulation`",
         (Note::HeldBack { .. }, _) => "`fires`",
         (Note::FairScheduling | Note::RestartsExcept { .. }, _) => "`fair`",
@@ -193,11 +192,7 @@ fn shared_by_searches(runs: &[Run], engine: Engine) -> Vec<Note> {
 fn is_always_listed(premise: &Note) -> bool {
     matches!(
         premise,
-        Note::AmbiguousAnswers
-            | Note::OrderUntested
-            | Note::SampledTicks
-            | Note::Lookalikes
-            | Note::SameInputs
+        Note::OrderUntested | Note::SampledTicks | Note::Lookalikes | Note::SameInputs
     )
 }
 

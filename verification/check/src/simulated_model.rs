@@ -15,6 +15,7 @@ use self::vacuity::Deadlocks;
 use crate::link::{Feed, Notify};
 use quorate_machine::{Host, Machine, NodeId, Promise};
 use quorate_model::liveness::Followed;
+use quorate_model::note::Reason;
 use quorate_model::{
     Envelope, Expectation, Liveness, Node, Property, Protocol, Request, RunModel, State,
 };
@@ -23,6 +24,10 @@ use quorate_simulator::{
     Counts, Goal, Happened, Random, Subject, Time, TimerOrder, Trials, View, Violation, Wake,
     draw_core,
 };
+
+/// The failure of a run in which an invariant is undecided. It has a name of its own, so that the reduction of a real
+/// violation does not end in it.
+pub(crate) const UNAMBIGUOUS: &str = "every answer belongs to one request";
 
 /// Longest time between two requests once faults are over.
 const THINK_CALM: Time = Time::millis(20);
@@ -418,6 +423,9 @@ impl<P: Protocol> SimulatedModel<P> {
             let Some(holds) = self.state.call(latest, is_true) else {
                 continue;
             };
+            if is_invariant && property.is_undecided() {
+                return Err(Violation::new(UNAMBIGUOUS, Reason::AmbiguousOutput));
+            }
             match property.expectation() {
                 Expectation::Always => Violation::unless(holds, property.name(), || {
                     let reason = property.reason(&self.state, &self.protocol);

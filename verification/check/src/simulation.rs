@@ -15,10 +15,11 @@ pub use self::vacuity::Searched;
 use self::source::{Drawn, Source};
 use self::vacuity::Judgement;
 use crate::link::{FOLLOWS_RULES, SimulatedLink};
+use crate::simulated_model::UNAMBIGUOUS;
 use crate::{
     CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Shard, Simulation, Task,
 };
-use quorate_model::note::{Note, texts};
+use quorate_model::note::{Note, Reason, texts};
 use quorate_model::{
     Abandoned, Activities, Bound, Category, Counterexample, Coverage, Explorable, Replay,
     ReplayMismatch, Stop, Trace, Verdict, Watchdog, What,
@@ -133,7 +134,10 @@ impl SimulationTask {
             (Some(report), false) => {
                 let failure = report.failure.as_ref();
                 let name = failure.map(|failure| failure.violation.property.as_str());
-                (name.unwrap_or_default(), Verdict::Violated)
+                match name.unwrap_or_default() {
+                    UNAMBIGUOUS => (INVARIANTS_HOLD, Verdict::Undecided),
+                    name => (name, Verdict::Violated),
+                }
             }
             (None, false) if self.link.is_some() => (FOLLOWS_RULES, Verdict::Holds),
             (None, false) if campaign.judged_liveness().is_empty() => {
@@ -145,7 +149,8 @@ impl SimulationTask {
             property: property.to_owned(),
             verdict,
             length: None,
-            evidence: None,
+            evidence: (verdict == Verdict::Undecided)
+                .then(|| Evidence::Text(Reason::AmbiguousOutput.into())),
         };
         if let Some(report) = failed.filter(|_| verdict == Verdict::Violated) {
             let plan = Plan::new(report.seed, SECONDS);
@@ -460,7 +465,7 @@ impl Task for SimulationTask {
         let stopped = match finding.verdict {
             Verdict::Violated => Some(Stop::Violation),
             Verdict::Refuted => None,
-            _ if is_spent => None,
+            _ if is_spent || !campaign.failures.is_empty() => None,
             _ if settings.is_interrupted() => Some(Stop::Interrupted),
             // A time limit that is enough for the planned seeds stays enough. A note says that the budget was not used.
             _ if campaign.runs >= runs => None,

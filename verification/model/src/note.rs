@@ -124,8 +124,6 @@ sentences! {
         NoSteps = "no machine takes a step in any run",
         /// A search assumes an order of timers, and its protocol has no simulation.
         OrderUntested = "no simulation tests the order of timers",
-        /// In some history that was tested for linearizability, an answer fits several open requests.
-        AmbiguousAnswers = "an answer may belong to any open request that it fits",
         /// The ticks of replicated timers are chosen for the timers that are set already.
         SampledTicks = "ticks report only some times, which ignore timers that are set later",
         /// A simulation has restored lost disks. A restore reads the disk of every peer, also of one that stays down.
@@ -300,6 +298,9 @@ sentences! {
         NoStepOfRules = "the bounds allow no step of the rules",
         /// A step or a property gave different results for the same state.
         NotDeterministic { evidence: String } = "the model is not deterministic: {evidence}",
+        /// A property has tested a history whose outputs cannot be paired with its requests.
+        AmbiguousOutput = "an output fits several open requests, so a lost request could explain a stale answer\n\
+            give commands and outputs the id of their request; if clients repeat an id, add `merging_retries()`",
         /// The checkpoint cannot be used.
         Checkpoint { directory: String, error: String } = "the checkpoint {directory} {error}",
         /// A vacuous or stalled search, with the bounds that may be responsible.

@@ -107,7 +107,7 @@ thread_local! {
     static IS_AMBIGUOUS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Notes that an answer in a history fits several open requests, so that the verdict names that assumption.
+/// Notes that an answer in a history fits several open requests, so that the property becomes undecided.
 pub(crate) fn note_ambiguous_answer() {
     IS_AMBIGUOUS.set(true);
 }
@@ -115,7 +115,7 @@ pub(crate) fn note_ambiguous_answer() {
 /// Calls `function`, and returns its result with whether it has tested a history in which an answer fits several open
 /// requests. Calls cannot be nested.
 #[inline]
-pub fn track_ambiguity<R>(function: impl FnOnce() -> R) -> (R, bool) {
+pub(crate) fn track_ambiguity<R>(function: impl FnOnce() -> R) -> (R, bool) {
     IS_AMBIGUOUS.with(|cell| cell.set(false));
     let result = function();
     (result, IS_AMBIGUOUS.with(Cell::get))

@@ -3,7 +3,6 @@
 use super::timing::Timing;
 use quorate_machine::Machine;
 use quorate_model::RunModel;
-use quorate_model::reads::track_ambiguity;
 use quorate_simulator::{
     Durations, Encoding, Goal, Plan, Random, RunReport, Subject, TimerOrder, run_measured,
 };
@@ -29,8 +28,6 @@ pub(super) struct Reached {
     pub(super) goals: Vec<Goal>,
     pub(super) durations: Durations,
     pub(super) order: TimerOrder,
-    /// Whether an answer has fitted several open requests in a test of linearizability.
-    pub(super) has_ambiguous_answers: bool,
 }
 
 pub(super) struct Drawn<F, M: Machine> {
@@ -58,13 +55,11 @@ where
     fn run(&self, plan: &Plan) -> RunReport {
         let make = || (self.make)(&mut plan.subject_stream());
         let (encoding, mut durations) = (self.encoding.get().copied(), Durations::default());
-        let ((report, subject), has_ambiguous_answers) =
-            track_ambiguity(|| run_measured(plan, &make, encoding, &mut durations));
+        let (report, subject) = run_measured(plan, &make, encoding, &mut durations);
         let run = Reached {
             goals: subject.goals(),
             durations,
             order: subject.timer_order(),
-            has_ambiguous_answers,
         };
         merge(&self.reached, run);
         report
@@ -104,7 +99,6 @@ fn merge(all: &Mutex<Reached>, run: Reached) {
     add_missing(&mut all.order.waits, run.order.waits);
     add_missing(&mut all.order.omitted, run.order.omitted);
     all.order.has_own_rule |= run.order.has_own_rule;
-    all.has_ambiguous_answers |= run.has_ambiguous_answers;
 }
 
 pub(super) fn add_missing<T: PartialEq>(all: &mut Vec<T>, items: Vec<T>) {

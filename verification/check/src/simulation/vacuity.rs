@@ -141,7 +141,6 @@ impl Searched {
         }
         let properties = left.join(", ");
         let notes = [
-            (reached.has_ambiguous_answers).then_some(Note::AmbiguousAnswers),
             is_idle.then_some(Note::NoSteps),
             (is_only_test && !self.waits.is_empty() && !is_order_armed)
                 .then_some(Note::OrderUntested),

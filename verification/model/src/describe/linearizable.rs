@@ -6,9 +6,10 @@ mod refute;
 mod search;
 
 pub use self::ending::EndedHistory;
-use self::pairing::Operations;
-use self::search::{Move, Outcome, Prefer, Search, Strategy};
+use self::pairing::{Operations, Rules};
+use self::search::{Outcome, Search, Strategy};
 use crate::hash::fixed_hash;
+use crate::note::Reason;
 use crate::reads::note_ambiguous_answer;
 use crate::{History, Seen};
 use quorate_machine::{Machine, NodeId};
@@ -25,11 +26,7 @@ const CALLS_QUICK: usize = 100;
 
 /// The attempts to revise an earlier order that cannot be extended, each with the number of last moves that it reverts, and its
 /// limit of calls.
-const REVISIONS: [(usize, Prefer, usize); 3] = [
-    (8, Prefer::Newest, 5_000),
-    (24, Prefer::Newest, 200_000),
-    (48, Prefer::Oldest, 300_000),
-];
+const REVISIONS: [(usize, usize); 3] = [(8, 5_000), (24, 200_000), (48, 300_000)];
 
 /// The order of a history with at least this many events is kept for the next call.
 const EVENTS_LONG: usize = 16;
@@ -40,8 +37,11 @@ impl<M: Machine> History<M> {
     ///
     /// `execute` applies a request to that copy and returns its answer, and `answers` says whether an output can be the
     /// answer to a request. An output answers an open request to its own node, or one to another node if none of those
-    /// matches. If several match, each is tried, and the verdict names that assumption: a request that was lost or given up
-    /// can then explain a stale answer to a later one. A request without an answer may have taken effect or not.
+    /// matches. A request without an answer may have taken effect or not.
+    ///
+    /// If an output matches several open requests, a lost request could explain a stale answer to a later one. The result is
+    /// then false, and a check reports the property as undecided. So requests that can overlap or be lost need ids in their
+    /// commands and outputs. If a client repeats a request under its id, declare that with [`History::merging_retries`].
     ///
     /// The result is also false if a node with an open request makes an output that matches no request, because `answers`
     /// may have overlooked a wrong answer. Remove notifications with [`History::without_outputs`] first, and declare
@@ -50,17 +50,16 @@ impl<M: Machine> History<M> {
     /// A repeated or late answer is ignored if it fits no open request on any node, so it should name its request.
     ///
     /// The search can follow a simulated run with a hundred requests, and passes only if it has found an order and has executed
-    /// it. It is fastest for registers and maps, and if each answer names its request. In a long history it also calls `execute`
+    /// it. It is fastest for registers and maps. In a long history it also calls `execute`
     /// with requests out of their order, or twice, to see which answers an object would give.
     ///
     /// A search that finds neither an order nor a proof that there is none gives up after about two million calls of `execute`,
-    /// or five million with [`History::check_linearizable_hashed`]. The result is then undecided, which is a failure too. Dozens
-    /// of overlapping requests with equal answers can cause that. If a run is still undecided after the simulator has shortened
-    /// it, the protocol may be correct: let each answer name its request, write distinct values, or use fewer requests.
+    /// or five million with [`History::check_linearizable_hashed`]. That is a failure too. If a run still fails in this way
+    /// after the simulator has shortened it, the protocol may be correct: write distinct values, or use fewer requests.
     ///
     /// # Panics
     ///
-    /// If the result is [undecided](LinearizabilityError::Undecided), as it usually is for a violation in a long history. In a
+    /// If the search [gives up](LinearizabilityError::Undecided), as it usually does for a violation in a long history. In a
     /// simulation, use [`History::check_linearizable_hashed`].
     ///
     /// ```
@@ -139,16 +138,20 @@ impl<M: Machine> History<M> {
     ///
     /// # Errors
     ///
-    /// If no pairing of answers with requests is linearizable, or if the search gives up. An unmatched output is reported for
-    /// the pairing in which each output answers its oldest request.
+    /// See [`LinearizabilityError`].
     pub fn check_linearizable<O: Clone>(
         &self,
         object: O,
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let all = Operations::new(self.seen(), &answers, None);
-        judge(self.seen(), &all, &object, &execute, &|| false)
+        judge(
+            self.seen(),
+            &Rules::plain(&answers),
+            &object,
+            &execute,
+            |_, _, _| false,
+        )
     }
 
     /// [`History::check_linearizable`] for an object that can be compared and hashed. Prefer it in a simulation, because it can
@@ -165,13 +168,17 @@ impl<M: Machine> History<M> {
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let all = Operations::new(self.seen(), &answers, None);
-        let has_no_order = || refute::has_no_order(&all, &object, &execute);
-        judge(self.seen(), &all, &object, &execute, &has_no_order)
+        judge(
+            self.seen(),
+            &Rules::plain(&answers),
+            &object,
+            &execute,
+            refute::has_no_order,
+        )
     }
 }
 
-/// Whether the history is linearizable. Panics if that is undecided.
+/// Whether the history is linearizable. Panics if the search has given up.
 fn is_decided_ok(result: Result<(), LinearizabilityError>) -> bool {
     match result {
         Err(error @ LinearizabilityError::Undecided) => panic!("{error}"),
@@ -179,39 +186,32 @@ fn is_decided_ok(result: Result<(), LinearizabilityError>) -> bool {
     }
 }
 
-/// The result for the operations `all` of `history`.
+/// A user's function that applies a request to an object, and returns its answer.
+type Execute<'a, M, O> = dyn Fn(&mut O, &<M as Machine>::Command) -> <M as Machine>::Output + 'a;
+
+/// The result for `history`. `has_no_order` tries to prove a violation.
 fn judge<M: Machine, O: Clone>(
     history: &[Seen<M>],
-    all: &Operations<'_, M>,
+    rules: &Rules<'_, M>,
     object: &O,
-    execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
-    has_no_order: &dyn Fn() -> bool,
+    execute: &Execute<'_, M, O>,
+    has_no_order: fn(&Operations<'_, M>, &O, &Execute<'_, M, O>) -> bool,
 ) -> Result<(), LinearizabilityError> {
-    if all.is_ambiguous {
-        note_ambiguous_answer();
-    }
-    let earlier = Solved::take(history).filter(|order| order.iter().all(|it| it.is_of(all)));
-    let error = match find_order(
-        all,
-        object,
-        execute,
-        &earlier.unwrap_or_default(),
-        has_no_order,
-    ) {
+    let all = Operations::new(history, rules).inspect_err(|error| {
+        if *error == LinearizabilityError::Ambiguous {
+            note_ambiguous_answer();
+        }
+    })?;
+    let earlier = Solved::take(history).unwrap_or_default();
+    let has_no_order = || has_no_order(&all, object, execute);
+    match find_order(&all, object, execute, &earlier, &has_no_order) {
         Outcome::Found(order) => {
             Solved::keep(history, order);
-            return Ok(());
+            Ok(())
         }
-        Outcome::NotFound => LinearizabilityError::NoOrder,
-        Outcome::LimitReached => LinearizabilityError::Undecided,
-    };
-    Err(match all.first_unmatched() {
-        Some(answer) => LinearizabilityError::UnmatchedOutput {
-            node: answer.node,
-            output: format!("{:?}", answer.output),
-        },
-        None => error,
-    })
+        Outcome::NotFound => Err(LinearizabilityError::NoOrder),
+        Outcome::LimitReached => Err(LinearizabilityError::Undecided),
+    }
 }
 
 /// Tries the strategies, the cheapest first. `earlier` is an order for a prefix of the history. The outcome is `NotFound` only if
@@ -219,51 +219,46 @@ fn judge<M: Machine, O: Clone>(
 fn find_order<M: Machine, O: Clone>(
     all: &Operations<'_, M>,
     object: &O,
-    execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
-    earlier: &[Move],
+    execute: &Execute<'_, M, O>,
+    earlier: &[usize],
     has_no_order: &dyn Fn() -> bool,
 ) -> Outcome {
-    let run = |strategy, prefer, kept: usize, calls| {
-        Search::new(all, execute, strategy, prefer).run(object.clone(), &earlier[..kept], calls)
+    let run = |strategy, kept: usize, calls| {
+        Search::new(all, execute, strategy).run(object.clone(), &earlier[..kept], calls)
     };
-    match run(
-        Strategy::Exhaustive,
-        Prefer::Newest,
-        earlier.len(),
-        CALLS_QUICK,
-    ) {
+    match run(Strategy::Exhaustive, earlier.len(), CALLS_QUICK) {
         Outcome::Found(order) => return Outcome::Found(order),
         Outcome::NotFound if earlier.is_empty() => return Outcome::NotFound,
         Outcome::NotFound | Outcome::LimitReached => {}
     }
     let revisions = REVISIONS.into_iter().filter(|_| !earlier.is_empty());
-    let revisions = revisions.map(|(reverted, prefer, calls)| {
+    let revisions = revisions.map(|(reverted, calls)| {
         let kept = earlier.len().saturating_sub(reverted);
-        (Strategy::Overwriting, prefer, kept, calls)
+        (Strategy::Overwriting, kept, calls)
     });
     // The profiles along a single path take a quadratic number of calls.
     let calls = CALLS_MAX + all.requests.len() * all.answers.len();
-    let whole = [Strategy::Overwriting, Strategy::Merging].map(|it| (it, Prefer::Newest, 0, calls));
+    let whole = [Strategy::Overwriting, Strategy::Merging].map(|it| (it, 0, calls));
     // The first revision is cheaper than a refutation, and usually succeeds if there is an order.
     let cheaper = usize::from(!earlier.is_empty());
-    for (index, (strategy, prefer, kept, calls)) in revisions.chain(whole).enumerate() {
+    for (index, (strategy, kept, calls)) in revisions.chain(whole).enumerate() {
         // `execute` may reject a request that is out of its order, such as the use of a handle before its creation.
         if index == cheaper && catch_unwind(AssertUnwindSafe(has_no_order)).unwrap_or(false) {
             return Outcome::NotFound;
         }
-        let outcome = catch_unwind(AssertUnwindSafe(|| run(strategy, prefer, kept, calls)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(strategy, kept, calls)));
         if let Ok(found @ Outcome::Found(_)) = outcome {
             return found;
         }
     }
-    run(Strategy::Exhaustive, Prefer::Newest, 0, calls)
+    run(Strategy::Exhaustive, 0, calls)
 }
 
 /// The order that was found for a long history.
 struct Solved {
     events: usize,
     hash: u64,
-    order: Vec<Move>,
+    order: Vec<usize>,
 }
 
 thread_local! {
@@ -275,12 +270,12 @@ thread_local! {
 impl Solved {
     /// Takes the latest order of this thread, if it is for a prefix of `history`. One of another run could decide whether the
     /// search gives up, and the result would depend on the number of threads.
-    fn take<M: Machine>(history: &[Seen<M>]) -> Option<Vec<Move>> {
+    fn take<M: Machine>(history: &[Seen<M>]) -> Option<Vec<usize>> {
         let latest = LATEST.take()?;
         (fixed_hash(history.get(..latest.events)?) == latest.hash).then_some(latest.order)
     }
 
-    fn keep<M: Machine>(history: &[Seen<M>], order: Vec<Move>) {
+    fn keep<M: Machine>(history: &[Seen<M>], order: Vec<usize>) {
         LATEST.set((history.len() >= EVENTS_LONG).then(|| Solved {
             events: history.len(),
             hash: fixed_hash(history),
@@ -310,7 +305,10 @@ pub enum LinearizabilityError {
     /// The search has found no order, and has given up before it had tried all of them.
     #[error(
         "undecided: no order of the requests was found that explains their answers, but there are too many to try all; \
-         `History::check_linearizable_hashed` decides more histories, as do fewer requests and answers that name their request"
+         `History::check_linearizable_hashed` decides more histories, as do fewer requests"
     )]
     Undecided,
+    /// An output fits several open requests. A check reports a property that meets this error as undecided.
+    #[error("{}", Reason::AmbiguousOutput)]
+    Ambiguous,
 }

@@ -311,6 +311,10 @@ impl Walk {
         if let Some((name, trace)) = found.or(other.filter(|_| !is_foreign)) {
             return Ok(Replay::violation(counterexample, name, trace));
         }
+        if self.system.slots[slot].property.is_undecided() {
+            let reason = format!("undecided: {}", crate::note::Reason::AmbiguousOutput);
+            return Ok(Replay::Violated(Trace::undecided(reason)));
+        }
         let number = taken + 1;
         match (end, steps.get(taken).cloned()) {
             (End::Bounds(_), Some(step)) => Err(ReplayMismatch::Bounds { number, step }),

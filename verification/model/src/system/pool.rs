@@ -36,8 +36,6 @@ pub(crate) struct Parts<P: Protocol> {
     pub(crate) uses_debug: AtomicBool,
     /// Whether a node has received a message from itself.
     pub(crate) has_own_messages: AtomicBool,
-    /// Whether a property has tested a history in which an answer fits several open requests.
-    pub(crate) has_ambiguous_answers: AtomicBool,
 }
 
 impl<P: Protocol> Default for Parts<P> {
@@ -51,7 +49,6 @@ impl<P: Protocol> Default for Parts<P> {
             is_mutated: AtomicBool::new(false),
             uses_debug: AtomicBool::new(false),
             has_own_messages: AtomicBool::new(false),
-            has_ambiguous_answers: AtomicBool::new(false),
         }
     }
 }
@@ -68,7 +65,6 @@ impl<P: Protocol> Parts<P> {
             is_mutated: AtomicBool::new(false),
             uses_debug: AtomicBool::new(false),
             has_own_messages: AtomicBool::new(false),
-            has_ambiguous_answers: AtomicBool::new(false),
         }
     }
 
@@ -104,7 +100,7 @@ impl<P: Protocol> Parts<P> {
         result
     }
 
-    /// The findings about `Hash` and `Eq`, messages of a node to itself, and ambiguous answers, for reports.
+    /// The findings about `Hash` and `Eq` and about messages of a node to itself, for reports.
     pub(crate) fn notes(&self) -> impl Iterator<Item = Note> + use<P> {
         let collision = self.collision().map(|kind| Note::IncompleteHash {
             effect: format!(
@@ -117,9 +113,7 @@ impl<P: Protocol> Parts<P> {
             .load(Ordering::Relaxed)
             .then_some(Note::ComparedByDebug);
         let own = self.has_own_messages.load(Ordering::Relaxed);
-        let is_ambiguous = self.has_ambiguous_answers.load(Ordering::Relaxed);
         let notes = [
-            is_ambiguous.then_some(Note::AmbiguousAnswers),
             collision,
             lookalikes,
             by_debug,

@@ -12,7 +12,6 @@
 //! For each state and each of its properties, stateright looks into a map that all threads share, which costs more than most
 //! conditions. So a search that ends at a violation gives it only a few slots; see [`System::watched`].
 
-use crate::reads::track_ambiguity;
 use crate::report::Expectation;
 use crate::system::declared::duplicate;
 use crate::system::state::{Envelope, Node};
@@ -210,12 +209,7 @@ impl<P: Protocol> System<P> {
             ..
         } = &self.slots[slot];
         let quiet = property.expectation == Expectation::Always;
-        let (holds, is_ambiguous) = track_ambiguity(|| property.holds(state, &self.protocol));
-        let has_ambiguity = &self.parts.has_ambiguous_answers;
-        if is_ambiguous && !has_ambiguity.load(Ordering::Relaxed) {
-            has_ambiguity.store(true, Ordering::Relaxed);
-        }
-        let reports = holds != quiet;
+        let reports = property.holds(state, &self.protocol) != quiet;
         if !has_applied.load(Ordering::Relaxed)
             && (reports || property.applies(state, &self.protocol))
         {
@@ -238,7 +232,9 @@ impl<P: Protocol> System<P> {
         if decided.load(Ordering::Relaxed) || self.is_stopped() {
             return quiet;
         }
-        let reports = self.is_decided_by(slot, state);
+        // A system that a user gives to stateright has no report, and stateright has no verdict "undecided".
+        let reports = self.is_decided_by(slot, state)
+            || quiet && self.tally.is_none() && property.is_undecided();
         // If two threads decide the property at the same time, only one of them reports it.
         let first = reports && !decided.swap(true, Ordering::Relaxed);
         if first && property.expectation == Expectation::Always {

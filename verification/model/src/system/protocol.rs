@@ -1,5 +1,6 @@
 //! The interface that a protocol implements to be model checked.
 
+use crate::reads::track_ambiguity;
 use crate::report::{Bound, Expectation};
 use crate::system::any::{AnyProtocol, typed};
 use crate::text::{Field, fields, panic_text};
@@ -7,6 +8,7 @@ use crate::{Cached, DiskFault, Liveness, Node, Pattern, Repairs, State, Symmetry
 use quorate_machine::{Machine, NodeId, Value};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) const CRASHES: &str = "crashes";
 pub(crate) const LOST_DISKS: &str = "lost disks";
@@ -503,6 +505,8 @@ pub struct Property<P: Protocol> {
     condition: Condition<P>,
     pub(crate) premise: Option<Over<P, bool>>,
     pub(crate) needs_network: bool,
+    /// See [`Property::is_undecided`].
+    pub(crate) is_undecided: AtomicBool,
 }
 
 impl<P: Protocol> Property<P> {
@@ -517,6 +521,7 @@ impl<P: Protocol> Property<P> {
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
             needs_network: false,
+            is_undecided: AtomicBool::new(false),
         }
     }
 
@@ -532,6 +537,7 @@ impl<P: Protocol> Property<P> {
             condition: Condition::Reasoned(Box::new(condition)),
             premise: None,
             needs_network: false,
+            is_undecided: AtomicBool::new(false),
         }
     }
 
@@ -546,6 +552,7 @@ impl<P: Protocol> Property<P> {
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
             needs_network: false,
+            is_undecided: AtomicBool::new(false),
         }
     }
 
@@ -569,15 +576,25 @@ impl<P: Protocol> Property<P> {
         premise.is_none_or(|premise| premise(state, protocol))
     }
 
-    /// Whether the condition is true of a state.
+    /// Whether the condition is true of a state. A state in which it tests an [ambiguous](crate::LinearizabilityError::Ambiguous)
+    /// history is neither a violation nor an example, and a check reports an invariant with such a state as undecided.
     pub fn is_true(&self, state: &State<P>, protocol: &P) -> bool {
-        if !self.applies(state, protocol) {
-            return self.expectation == Expectation::Always;
-        }
-        match &self.condition {
+        let quiet = self.expectation == Expectation::Always;
+        let (is_true, is_ambiguous) = track_ambiguity(|| match &self.condition {
+            _ if !self.applies(state, protocol) => quiet,
             Condition::Plain(condition) => condition(state, protocol),
             Condition::Reasoned(condition) => condition(state, protocol).is_ok(),
+        });
+        if is_ambiguous && !self.is_undecided() {
+            self.is_undecided.store(true, Ordering::Relaxed);
         }
+        if is_ambiguous { quiet } else { is_true }
+    }
+
+    /// Whether [`Property::is_true`] has met a state with an ambiguous history.
+    #[doc(hidden)]
+    pub fn is_undecided(&self) -> bool {
+        self.is_undecided.load(Ordering::Relaxed)
     }
 
     /// [`Property::is_true`] for a search. A panic counts as a violation or an example, so that the search reports its path.
@@ -610,6 +627,7 @@ impl<P: Protocol> Property<P> {
             },
             premise: self.premise.map(|over| erased(over, protocol)),
             needs_network: self.needs_network,
+            is_undecided: self.is_undecided,
         }
     }
 

@@ -4,8 +4,8 @@ mod random;
 mod register;
 
 use self::register::{Design, Register, answers, execute, scenario};
-use quorate_check::{Checks, Run, Settings, SimulatedModel, Table, passed};
-use quorate_model::Scenario;
+use quorate_check::{Checks, Run, Settings, SimulatedModel, Table, passed, undecided};
+use quorate_model::{Scenario, Verdict};
 use quorate_simulator::Time;
 
 const LINEARIZABLE: &str = "the register is linearizable";
@@ -30,20 +30,35 @@ fn simulate(design: Design, runs: u64) -> Vec<Run> {
 }
 
 fn assert_correct_registers_pass(runs: u64) {
-    for names_requests in [true, false] {
-        for retries in [true, false] {
-            for values in [u8::MAX, 3] {
-                let design = Design {
-                    names_requests,
-                    retries,
-                    values,
-                    reads_locally: false,
-                };
-                let runs = simulate(design, runs);
-                assert!(passed(&runs), "{design:?}\n{}", Table(&runs));
-            }
+    for retries in [true, false] {
+        for values in [u8::MAX, 3] {
+            let design = Design {
+                names_requests: true,
+                retries,
+                values,
+                reads_locally: false,
+            };
+            let runs = simulate(design, runs);
+            assert!(passed(&runs), "{design:?}\n{}", Table(&runs));
         }
     }
+}
+
+#[test]
+fn runs_whose_answers_do_not_name_their_requests_are_undecided() {
+    let design = Design {
+        names_requests: false,
+        retries: false,
+        values: u8::MAX,
+        reads_locally: false,
+    };
+    let runs = simulate(design, 10);
+    assert_eq!(runs[0].findings[0].verdict, Verdict::Undecided);
+    let text = undecided(&runs);
+    assert!(
+        text.contains("the id of their request") && !text.contains("--timeout"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! `History::is_linearizable` pairs each answer with the right request, and overlooks no answer.
 
 use crate::verdicts::toy::{Config, Input, Message, Model, TICKS, Timer, Toy};
-use crate::verdicts::toy::{checks, expect, expect_because, model, run, settings};
-use quorate_check::{Run, Settings, SimulatedModel, Table, assumptions, passed};
+use crate::verdicts::toy::{checks, counterexamples, expect, expect_because, model, replay, run};
+use quorate_check::Run;
 use quorate_machine::{Effects, Event, NodeId};
-use quorate_model::Verdict::{Holds, Violated};
-use quorate_model::{ClientView, History};
+use quorate_model::Verdict::{Holds, Undecided, Violated};
+use quorate_model::{BACKED, ClientView, History, System};
+use stateright::{Checker, Model as _};
+use std::sync::Arc;
 
 const LINEARIZABLE: &str = "linearizable";
 
@@ -83,7 +85,7 @@ fn an_answer_belongs_to_a_request_to_its_own_node() {
 }
 
 #[test]
-fn answers_of_one_node_may_overtake_each_other() {
+fn equal_answers_to_overlapping_requests_are_undecided() {
     let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| match input {
         Some(Event::Command(2)) => fx.arm(Timer::Tick, TICKS),
         Some(Event::Command(command)) => fx.output(execute(&mut toy.count, &command)),
@@ -91,7 +93,8 @@ fn answers_of_one_node_may_overtake_each_other() {
         None => {}
     };
     let model = model(1, step).client([2]).client([1, READ, READ]);
-    expect(&judged(model, History::clone, answers), LINEARIZABLE, Holds);
+    let runs = judged(model, History::clone, answers);
+    expect_because(&runs, LINEARIZABLE, Undecided, AMBIGUOUS);
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn a_repeated_answer_needs_no_declaration() {
 }
 
 const TIMED_OUT: u8 = 102;
-const AMBIGUOUS: &str = "an answer may belong to any open request";
+const AMBIGUOUS: &str = "an output fits several open requests";
 
 /// A read at n2 times out, a write at n1 completes, and n2 reads again. n2 fetches each value from n1, and gives a late
 /// reply to its next read unless it `skips_late` replies.
@@ -181,33 +184,25 @@ fn ending(model: Model) -> Vec<Run> {
 #[test]
 fn a_request_that_has_timed_out_does_not_explain_a_stale_read() {
     expect(&ending(proxy(false)), LINEARIZABLE, Violated);
-    expect_ambiguity(&ending(proxy(true)), false);
+    expect(&ending(proxy(true)), LINEARIZABLE, Holds);
 }
 
 #[test]
-fn every_engine_says_that_an_answer_fits_several_requests() {
+fn a_request_that_stays_open_does_not_let_a_stale_read_pass() {
     let make = || {
         proxy(false).always(LINEARIZABLE, |state| {
             let history = state.clients().without_outputs(|it| *it == TIMED_OUT);
             history.is_linearizable(0, execute, answers)
         })
     };
-    // Some of these runs lose the first reply.
-    let simulated = checks().simulation("toy", move |_| SimulatedModel::new(make()));
     let searched = || checks().safety(make());
-    for checks in [searched(), searched().in_actor_model(), simulated] {
-        let runs = checks.run_all(&Settings {
-            runs: 200,
-            ..settings()
-        });
-        expect_ambiguity(&runs, true);
+    for runs in [searched(), searched().in_actor_model()].map(run) {
+        expect_because(&runs, LINEARIZABLE, Undecided, AMBIGUOUS);
+        expect(&runs, BACKED, Holds);
     }
-    expect_ambiguity(&judged(separate(1, &[]), History::clone, answers), false);
-}
-
-#[track_caller]
-fn expect_ambiguity(runs: &[Run], is_expected: bool) {
-    assert!(passed(runs), "{}", Table(runs));
-    let text = assumptions(runs);
-    assert_eq!(text.contains(AMBIGUOUS), is_expected, "{text}");
+    let file = &counterexamples(&ending(proxy(false)))[0];
+    let replayed = replay(searched(), file);
+    assert!(replayed.to_string().contains(AMBIGUOUS), "{replayed}");
+    let theirs = System::new(Arc::new(make())).checker().spawn_bfs().join();
+    assert!(theirs.discovery(LINEARIZABLE).is_some());
 }

@@ -1,10 +1,6 @@
-//! Outputs that end a request without an answer, such as refusals and timeouts.
-//!
-//! Such an output may fit several open requests, and trying each choice would take exponential time. So a request counts as
-//! ended only once it is closed under every choice. Until then it can explain an answer, and the verdict says so if that
-//! answer fits another request too.
+//! Outputs that end a request without an answer, such as refusals and timeouts, and the retries that follow them.
 
-use super::pairing::{Fits, Operations};
+use super::pairing::{Fits, Rules};
 use super::{LinearizabilityError, is_decided_ok, judge, refute};
 use crate::{History, Seen};
 use quorate_machine::Machine;
@@ -14,18 +10,18 @@ use std::hash::Hash;
 pub struct EndedHistory<'a, M: Machine> {
     seen: Vec<Seen<M>>,
     ends: Box<Fits<'a, M>>,
+    merges_retries: bool,
 }
 
 impl<M: Machine> History<M> {
     /// Declares the outputs that end a request without answering it, such as refusals and timeouts, for a test of
     /// linearizability. `ends` says whether an output can end a request.
     ///
-    /// An ended request may take effect at any later time, or never, but it gets no later answer. So it cannot explain a
-    /// stale answer to the next request, as it could after [`History::without_outputs`]. A late answer that fits no open
-    /// request is ignored, as a client would ignore it.
+    /// An ended request may take effect at any later time, or never, but it gets no later answer. A late answer that fits
+    /// no open request is ignored, as a client would ignore it.
     ///
-    /// Each such output ends one open request to its own node, or else one to another node. If it fits several, they stay
-    /// open until each of them must have been answered or ended.
+    /// Each such output ends one open request to its own node, or else one to another node. If it fits several, they all
+    /// stay open.
     ///
     /// ```
     /// # use quorate_machine::Machine;
@@ -46,16 +42,33 @@ impl<M: Machine> History<M> {
         EndedHistory {
             seen: self.seen().to_vec(),
             ends: Box::new(ends),
+            merges_retries: false,
         }
+    }
+
+    /// Declares that a client which repeats a command retries its request, for a test of linearizability. The request then
+    /// lasts from its first attempt to its first answer, and takes effect at most once.
+    ///
+    /// Use this only if each command has the id of its request. Otherwise two reads would count as one, which hides stale answers.
+    #[must_use]
+    pub fn merging_retries<'a>(&self) -> EndedHistory<'a, M> {
+        self.ending_requests(|_, _| false).merging_retries()
     }
 }
 
 impl<M: Machine> EndedHistory<'_, M> {
+    /// See [`History::merging_retries`]. A retry opens an ended request again.
+    #[must_use]
+    pub fn merging_retries(mut self) -> Self {
+        self.merges_retries = true;
+        self
+    }
+
     /// See [`History::is_linearizable`].
     ///
     /// # Panics
     ///
-    /// If the result is [undecided](LinearizabilityError::Undecided).
+    /// If the search [gives up](LinearizabilityError::Undecided).
     pub fn is_linearizable<O: Clone>(
         &self,
         object: O,
@@ -69,15 +82,20 @@ impl<M: Machine> EndedHistory<'_, M> {
     ///
     /// # Errors
     ///
-    /// If no pairing of answers with requests is linearizable, or if the search gives up.
+    /// See [`LinearizabilityError`].
     pub fn check_linearizable<O: Clone>(
         &self,
         object: O,
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let all = Operations::new(&self.seen, &answers, Some(&*self.ends));
-        judge(&self.seen, &all, &object, &execute, &|| false)
+        judge(
+            &self.seen,
+            &self.rules(&answers),
+            &object,
+            &execute,
+            |_, _, _| false,
+        )
     }
 
     /// See [`History::check_linearizable_hashed`].
@@ -91,67 +109,20 @@ impl<M: Machine> EndedHistory<'_, M> {
         execute: impl Fn(&mut O, &M::Command) -> M::Output,
         answers: impl Fn(&M::Command, &M::Output) -> bool,
     ) -> Result<(), LinearizabilityError> {
-        let all = Operations::new(&self.seen, &answers, Some(&*self.ends));
-        let has_no_order = || refute::has_no_order(&all, &object, &execute);
-        judge(&self.seen, &all, &object, &execute, &has_no_order)
-    }
-}
-
-/// Finds the requests that are answered or ended in every pairing: if `n` outputs each close one of the same `n` requests,
-/// none of those is open any more.
-#[derive(Default)]
-pub(super) struct Closing {
-    /// The requests that are open in some pairing, in ascending order.
-    open: Vec<usize>,
-    /// The outputs that may have closed one of those.
-    claims: Vec<Claim>,
-}
-
-struct Claim {
-    /// The candidates of the output, in ascending order.
-    requests: Vec<usize>,
-    /// False if all of them may have been closed before the output, which then closes none.
-    is_certain: bool,
-}
-
-impl Closing {
-    pub(super) fn open(&mut self, request: usize) {
-        self.open.push(request);
+        judge(
+            &self.seen,
+            &self.rules(&answers),
+            &object,
+            &execute,
+            refute::has_no_order,
+        )
     }
 
-    /// Takes the next output, and returns the requests that cannot be open after it, but could be before.
-    pub(super) fn close(
-        &mut self,
-        fits: &dyn Fn(usize) -> bool,
-        is_local: &dyn Fn(usize) -> bool,
-    ) -> Vec<usize> {
-        let all = Vec::from_iter(self.open.iter().copied().filter(|it| fits(*it)));
-        let local = Vec::from_iter(all.iter().copied().filter(|it| is_local(*it)));
-        let requests = if self.has_open(&local) { local } else { all };
-        if requests.is_empty() {
-            return requests;
+    fn rules<'a>(&'a self, answers: &'a Fits<'a, M>) -> Rules<'a, M> {
+        Rules {
+            answers,
+            ends: &*self.ends,
+            merges_retries: self.merges_retries,
         }
-        self.claims.push(Claim {
-            is_certain: self.has_open(&requests),
-            requests: requests.clone(),
-        });
-        let is_inside = |claim: &Claim| claim.requests.iter().all(|it| contains(&requests, *it));
-        let certain = self.claims.iter().filter(|claim| claim.is_certain);
-        if certain.filter(|claim| is_inside(claim)).count() < requests.len() {
-            return Vec::new();
-        }
-        self.claims.retain(|claim| !is_inside(claim));
-        self.open.retain(|request| !contains(&requests, *request));
-        requests
     }
-
-    /// Whether the outputs so far are too few to close all of `requests`.
-    fn has_open(&self, requests: &[usize]) -> bool {
-        let may_close = |it: &&Claim| it.requests.iter().any(|it| contains(requests, *it));
-        self.claims.iter().filter(may_close).count() < requests.len()
-    }
-}
-
-fn contains(sorted: &[usize], request: usize) -> bool {
-    sorted.binary_search(&request).is_ok()
 }

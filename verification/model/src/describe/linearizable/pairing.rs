@@ -1,6 +1,6 @@
-//! The requests and outputs of a history, and which output can answer which request.
+//! The requests of a history, each with its answer.
 
-use super::ending::Closing;
+use super::LinearizabilityError;
 use crate::Seen;
 use quorate_machine::{Machine, NodeId};
 
@@ -8,184 +8,142 @@ use quorate_machine::{Machine, NodeId};
 pub(super) type Fits<'a, M> =
     dyn Fn(&<M as Machine>::Command, &<M as Machine>::Output) -> bool + 'a;
 
-pub(super) struct Request<'a, M: Machine> {
-    pub(super) node: NodeId,
-    pub(super) command: &'a M::Command,
-    pub(super) pairing: Pairing,
-    /// The first answer that comes too late for this request; `usize::MAX` if there is none.
-    pub(super) closed_at: usize,
+/// The user's statements on how outputs belong to requests.
+pub(super) struct Rules<'a, M: Machine> {
+    pub(super) answers: &'a Fits<'a, M>,
+    /// An output that can end some request is no answer.
+    pub(super) ends: &'a Fits<'a, M>,
+    /// Whether equal commands of one client are one request.
+    pub(super) merges_retries: bool,
 }
 
-/// The answer of a request, as far as the history determines it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pairing {
-    Unanswered,
-    Certain(usize),
-    /// The search decides which output answers the request, if any does.
-    Uncertain,
+impl<'a, M: Machine> Rules<'a, M> {
+    /// The rules without ended requests and retries.
+    pub(super) fn plain(answers: &'a Fits<'a, M>) -> Self {
+        Rules {
+            answers,
+            ends: &|_, _| false,
+            merges_retries: false,
+        }
+    }
+}
+
+pub(super) struct Request<'a, M: Machine> {
+    client: u8,
+    node: NodeId,
+    pub(super) command: &'a M::Command,
+    pub(super) answer: Option<usize>,
 }
 
 pub(super) struct Answer<'a, M: Machine> {
-    pub(super) node: NodeId,
     pub(super) output: &'a M::Output,
+    pub(super) request: usize,
     /// The number of requests before this output.
     pub(super) invoked: usize,
-    /// The request that this output most probably answers.
-    pub(super) likely: Option<usize>,
-    /// Whether the output answers that request in every pairing.
-    pub(super) is_certain: bool,
 }
 
 /// Both lists are in the order of the history, and a request or an answer is named by its index.
 pub(super) struct Operations<'a, M: Machine> {
     pub(super) requests: Vec<Request<'a, M>>,
     pub(super) answers: Vec<Answer<'a, M>>,
-    /// Whether some answer has several candidates.
-    pub(super) is_ambiguous: bool,
-    can_answer: &'a Fits<'a, M>,
+    /// The requests that are neither answered nor ended.
+    open: Vec<usize>,
 }
 
 impl<'a, M: Machine> Operations<'a, M> {
-    /// The outputs that `can_end` a request are no answers.
+    /// Pairs the outputs with requests, and fails at the first output that is ambiguous or unmatched.
     pub(super) fn new(
         history: &'a [Seen<M>],
-        can_answer: &'a Fits<'a, M>,
-        can_end: Option<&Fits<'_, M>>,
-    ) -> Self {
+        rules: &Rules<'_, M>,
+    ) -> Result<Self, LinearizabilityError> {
         let mut all = Operations {
             requests: Vec::with_capacity(history.len()),
             answers: Vec::with_capacity(history.len()),
-            is_ambiguous: false,
-            can_answer,
+            open: Vec::new(),
         };
-        let mut closing = Closing::default();
-        // The requests that are no answer's likely request so far, and those that have no certain answer so far.
-        let (mut open, mut unsettled) = (Vec::new(), Vec::new());
         for seen in history {
             match seen {
-                Seen::Asked { node, command, .. } => {
-                    open.push(all.requests.len());
-                    if can_end.is_some() {
-                        closing.open(all.requests.len());
-                    }
-                    unsettled.push(all.requests.len());
-                    all.requests.push(Request {
+                Seen::Asked {
+                    client,
+                    node,
+                    command,
+                } => {
+                    let request = Request {
+                        client: *client,
                         node: *node,
                         command,
-                        pairing: Pairing::Unanswered,
-                        closed_at: usize::MAX,
-                    });
+                        answer: None,
+                    };
+                    all.add_request(request, rules.merges_retries);
                 }
-                Seen::Told { node, output } => {
-                    let ending = can_end
-                        .filter(|ends| all.requests.iter().any(|it| ends(it.command, output)));
-                    if ending.is_none() {
-                        all.answers.push(Answer {
-                            node: *node,
-                            output,
-                            invoked: all.requests.len(),
-                            likely: None,
-                            is_certain: false,
-                        });
-                        all.pair_latest(&mut open, &mut unsettled);
-                    }
-                    if can_end.is_some() {
-                        let fits = |request: usize| {
-                            let command = all.requests[request].command;
-                            ending.map_or_else(
-                                || can_answer(command, output),
-                                |ends| ends(command, output),
-                            )
-                        };
-                        let is_local = |request: usize| all.requests[request].node == *node;
-                        for request in closing.close(&fits, &is_local) {
-                            all.requests[request].closed_at = all.answers.len();
-                        }
+                Seen::Told { node, output } if all.fits_any(output, rules.ends) => {
+                    // If it is unknown which request has ended, all stay open. That cannot hide a stale answer, because
+                    // such an answer fits its own request too.
+                    if let [ended] = all.candidates(*node, output, rules.ends)[..] {
+                        all.open.retain(|request| *request != ended);
                     }
                 }
+                Seen::Told { node, output } => all.add_answer(*node, output, rules.answers)?,
             }
         }
-        all
+        Ok(all)
     }
 
-    fn pair_latest(&mut self, open: &mut Vec<usize>, unsettled: &mut Vec<usize>) {
-        let answer = self.answers.len() - 1;
-        let candidates = self.candidates(answer, open.iter().copied());
-        self.is_ambiguous |= candidates.len() > 1;
-        // Requests that were lost stay open for ever, so the newest one is the best guess.
-        let likely = candidates.last().copied();
-        open.retain(|request| Some(*request) != likely);
-        self.answers[answer].likely = likely;
-
-        let is_contested = |&request: &usize| {
-            self.requests[request].pairing == Pairing::Uncertain && self.matches(request, answer)
+    fn add_request(&mut self, request: Request<'a, M>, merges_retries: bool) {
+        let is_same = |it: &Request<'_, M>| {
+            merges_retries && (it.client, it.command) == (request.client, request.command)
         };
-        if let [request] = candidates[..]
-            && !unsettled.iter().any(is_contested)
-        {
-            self.requests[request].pairing = Pairing::Certain(answer);
-            self.answers[answer].is_certain = true;
-            unsettled.retain(|other| *other != request);
-            return;
+        let Some(first) = self.requests.iter().position(is_same) else {
+            self.open.push(self.requests.len());
+            return self.requests.push(request);
+        };
+        self.requests[first].node = request.node;
+        // A refusal or a timeout may have ended the earlier attempt.
+        if self.requests[first].answer.is_none() && !self.open.contains(&first) {
+            self.open.push(first);
         }
-        for &request in &*unsettled {
-            if self.requests[request].pairing == Pairing::Unanswered
-                && self.matches(request, answer)
-            {
-                self.requests[request].pairing = Pairing::Uncertain;
+    }
+
+    fn add_answer(
+        &mut self,
+        node: NodeId,
+        output: &'a M::Output,
+        answers: &Fits<'_, M>,
+    ) -> Result<(), LinearizabilityError> {
+        let is_waiting = || self.open.iter().any(|it| self.requests[*it].node == node);
+        match self.candidates(node, output, answers)[..] {
+            [request] => {
+                self.open.retain(|other| *other != request);
+                self.requests[request].answer = Some(self.answers.len());
+                self.answers.push(Answer {
+                    output,
+                    request,
+                    invoked: self.requests.len(),
+                });
+                Ok(())
             }
+            // The user's function may have overlooked a wrong answer.
+            [] if is_waiting() && !self.fits_any(output, answers) => {
+                let output = format!("{output:?}");
+                Err(LinearizabilityError::UnmatchedOutput { node, output })
+            }
+            [] => Ok(()),
+            _ => Err(LinearizabilityError::Ambiguous),
         }
     }
 
-    /// Whether `answer` fits `request`, and does not come too late for it.
-    pub(super) fn matches(&self, request: usize, answer: usize) -> bool {
-        answer < self.requests[request].closed_at && self.fits(request, answer)
+    fn fits_any(&self, output: &M::Output, fits: &Fits<'_, M>) -> bool {
+        self.requests.iter().any(|it| fits(it.command, output))
     }
 
-    fn fits(&self, request: usize, answer: usize) -> bool {
-        (self.can_answer)(self.requests[request].command, self.answers[answer].output)
-    }
-
-    pub(super) fn is_local(&self, request: usize, answer: usize) -> bool {
-        self.requests[request].node == self.answers[answer].node
-    }
-
-    /// The `open` requests that `answer` can answer: those to its own node, or those to other nodes if there are none.
-    pub(super) fn candidates(
-        &self,
-        answer: usize,
-        open: impl Iterator<Item = usize> + Clone,
-    ) -> Vec<usize> {
-        let local = open.clone().filter(|it| self.is_local(*it, answer));
-        let mut found = Vec::from_iter(local.filter(|it| self.matches(*it, answer)));
-        if found.is_empty() {
-            found.extend(open.filter(|it| self.matches(*it, answer)));
+    /// The open requests to `node` that `output` fits, or those to other nodes if there are none.
+    fn candidates(&self, node: NodeId, output: &M::Output, fits: &Fits<'_, M>) -> Vec<usize> {
+        let mut found = self.open.clone();
+        found.retain(|it| fits(self.requests[*it].command, output));
+        let is_local = |it: &usize| self.requests[*it].node == node;
+        if found.iter().any(is_local) {
+            found.retain(is_local);
         }
         found
-    }
-
-    /// Whether an output without candidates may be an answer that the user's function has overlooked. An output that
-    /// fits an earlier request is a repeated or a late answer.
-    pub(super) fn is_unmatched(
-        &self,
-        answer: usize,
-        mut open: impl Iterator<Item = usize>,
-    ) -> bool {
-        open.any(|it| self.is_local(it, answer) && answer < self.requests[it].closed_at)
-            && !(0..self.answers[answer].invoked).any(|request| self.fits(request, answer))
-    }
-
-    /// The first unmatched output if each output answers its oldest candidate.
-    pub(super) fn first_unmatched(&self) -> Option<&Answer<'a, M>> {
-        let mut is_open = vec![true; self.requests.len()];
-        for (index, answer) in self.answers.iter().enumerate() {
-            let open = (0..answer.invoked).filter(|request| is_open[*request]);
-            match self.candidates(index, open.clone()).first() {
-                Some(&oldest) => is_open[oldest] = false,
-                None if self.is_unmatched(index, open) => return Some(answer),
-                None => {}
-            }
-        }
-        None
     }
 }

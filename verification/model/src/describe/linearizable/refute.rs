@@ -21,15 +21,11 @@ pub(super) fn has_no_order<M: Machine, O: Clone + Eq + Hash>(
     let mut refutation = Refutation {
         all,
         execute,
-        pairings: Pairings::new(all),
         objects: vec![(object.clone(), Orders::empty(all.requests.len()))],
         merges: 0,
     };
     let mut invoked = 0;
     for (index, answer) in all.answers.iter().enumerate() {
-        if !refutation.pairings.answers[index].needs_request {
-            continue;
-        }
         // Without a new request, all that can be executed now could be executed before the previous answer.
         if answer.invoked > invoked && !refutation.execute_open_requests(index) {
             return false;
@@ -46,7 +42,6 @@ pub(super) fn has_no_order<M: Machine, O: Clone + Eq + Hash>(
 struct Refutation<'a, M: Machine, O> {
     all: &'a Operations<'a, M>,
     execute: &'a dyn Fn(&mut O, &M::Command) -> M::Output,
-    pairings: Pairings,
     /// The objects that are possible after the answers so far, each with the orders that lead to it.
     objects: Vec<(O, Orders)>,
     merges: usize,
@@ -56,7 +51,8 @@ impl<M: Machine, O: Clone + Eq + Hash> Refutation<'_, M, O> {
     /// Adds all that the requests that are open at the answer `next` can lead to. Returns false at the limit.
     fn execute_open_requests(&mut self, next: usize) -> bool {
         let (all, invoked) = (self.all, self.all.answers[next].invoked);
-        let open = Vec::from_iter((0..invoked).filter(|it| self.pairings.closed_by[*it] >= next));
+        let is_open = |it: &usize| all.requests[*it].answer.is_none_or(|answer| answer >= next);
+        let open = Vec::from_iter((0..invoked).filter(is_open));
         let known = self.objects.iter().map(|(object, _)| object.clone());
         let mut places: HashMap<O, usize> = known.zip(0..).collect();
         let mut changed = VecDeque::from_iter(0..self.objects.len());
@@ -67,8 +63,8 @@ impl<M: Machine, O: Clone + Eq + Hash> Refutation<'_, M, O> {
             for &request in open.iter().filter(|it| orders.any.admits(**it, invoked)) {
                 let mut object = object.clone();
                 let output = (self.execute)(&mut object, all.requests[request].command);
-                let given = self.pairings.of_request[request].iter().copied();
-                let given = given.filter(|it| *it >= next && *all.answers[*it].output == output);
+                let answer = all.requests[request].answer;
+                let given = answer.filter(|it| *all.answers[*it].output == output);
                 let to = *places.entry(object).or_insert_with_key(|object| {
                     let orders = Orders {
                         any: orders.any.with(request),
@@ -113,18 +109,18 @@ impl Orders {
         Orders { any, giving }
     }
 
-    /// Adds the orders `before`, followed by `request`, whose output can be each of `answers`. Returns whether that changes anything.
+    /// Adds the orders `before`, followed by `request`, whose output is the answer `given`. Returns whether that changes anything.
     fn merge(
         &mut self,
         before: &Orders,
         request: usize,
-        answers: impl Iterator<Item = usize>,
+        given: Option<usize>,
         invoked: usize,
     ) -> bool {
         let mut has_grown = self.any.merge(&before.any, request);
         let earlier = before.giving.iter().map(|(answer, it)| (*answer, it));
         let earlier = earlier.filter(|(_, executed)| executed.admits(request, invoked));
-        for (answer, executed) in earlier.chain(answers.map(|answer| (answer, &before.any))) {
+        for (answer, executed) in earlier.chain(given.map(|answer| (answer, &before.any))) {
             if let Some(known) = self.giving.get_mut(&answer) {
                 has_grown |= known.merge(executed, request);
             } else {
@@ -181,69 +177,5 @@ impl Executed {
             *word = shared;
         }
         is_changed
-    }
-}
-
-/// What holds in every pairing of answers with requests.
-struct Pairings {
-    answers: Vec<Candidates>,
-    /// For each request, the answers that need a request and may take this one.
-    of_request: Vec<Vec<usize>>,
-    /// For each request, the answer after which it cannot be open; `usize::MAX` if there is none.
-    closed_by: Vec<usize>,
-}
-
-struct Candidates {
-    /// The requests that the output may answer, in ascending order.
-    requests: Vec<usize>,
-    /// False if the output may be a repeated answer.
-    needs_request: bool,
-}
-
-impl Pairings {
-    fn new<M: Machine>(all: &Operations<'_, M>) -> Self {
-        let mut pairings = Pairings {
-            answers: Vec::new(),
-            of_request: vec![Vec::new(); all.requests.len()],
-            closed_by: vec![usize::MAX; all.requests.len()],
-        };
-        for (index, answer) in all.answers.iter().enumerate() {
-            let open = (0..answer.invoked).filter(|it| pairings.closed_by[*it] >= index);
-            let mut requests = Vec::from_iter(open.filter(|it| all.matches(*it, index)));
-            let mut local = requests.clone();
-            local.retain(|it| all.is_local(*it, index));
-            if pairings.has_open(&local) {
-                requests = local;
-            }
-            let needs_request = pairings.has_open(&requests);
-            if needs_request {
-                let is_last = pairings.answered_min(&requests) + 1 == requests.len();
-                for &request in &requests {
-                    pairings.of_request[request].push(index);
-                    if is_last {
-                        pairings.closed_by[request] = index;
-                    }
-                }
-            }
-            pairings.answers.push(Candidates {
-                requests,
-                needs_request,
-            });
-        }
-        pairings
-    }
-
-    /// Whether the answers so far are too few to answer all of `requests`.
-    fn has_open(&self, requests: &[usize]) -> bool {
-        let is_one = |request: &usize| requests.binary_search(request).is_ok();
-        let may_answer = |it: &&Candidates| it.requests.iter().any(is_one);
-        self.answers.iter().filter(may_answer).count() < requests.len()
-    }
-
-    /// The number of answers so far that must answer one of `requests`.
-    fn answered_min(&self, requests: &[usize]) -> usize {
-        let is_one = |request: &usize| requests.binary_search(request).is_ok();
-        let must_answer = |it: &&Candidates| it.needs_request && it.requests.iter().all(is_one);
-        self.answers.iter().filter(must_answer).count()
     }
 }

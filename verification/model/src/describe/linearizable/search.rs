@@ -1,7 +1,7 @@
 //! The search for an order of the requests that explains their answers.
 //!
 //! The search is depth-first (Wing and Gong, "Testing and verifying concurrent objects", 1993). Each move executes one request on
-//! a copy of the object, and assigns an answer to it. Only the requests before the first unexplained answer, the *frontier*, can
+//! a copy of the object, and compares the output with its answer. Only the requests before the first unexplained answer, the *frontier*, can
 //! be executed. An order that any [`Strategy`] finds has thus been executed, and proves that the history is linearizable.
 //!
 //! A search of a long history must not visit a configuration twice (Lowe, "Testing for linearizability", 2017), but the user's
@@ -9,9 +9,9 @@
 //! would give now. Different objects can have the same profile, so only the exhaustive strategy can prove that there is no order.
 //!
 //! `quorate-history` has similar reductions. Its search cannot be used here, because it needs to know what each request reads
-//! and writes, and which answer is its own.
+//! and writes.
 
-use super::pairing::{Operations, Pairing};
+use super::pairing::Operations;
 use crate::hash::fixed_hash;
 use quorate_machine::Machine;
 use std::cell::Cell;
@@ -31,52 +31,30 @@ pub(super) enum Strategy {
     Overwriting,
 }
 
-/// The request that is tried first if several could have an answer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Prefer {
-    /// Usually right, because lost requests stay open.
-    Newest,
-    /// Often right when a backlog is worked off.
-    Oldest,
-}
-
 pub(super) enum Outcome {
-    Found(Vec<Move>),
+    /// The requests in their order.
+    Found(Vec<usize>),
     /// The strategy has no more moves.
     NotFound,
     LimitReached,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Move {
-    request: usize,
-    answer: Option<usize>,
-}
-
-impl Move {
-    /// Whether this move's answer, if it has one, is an index into the answers of `all`. An output that ends a request is no
-    /// answer, so a move of an earlier order can be out of range.
-    pub(super) fn is_of<M: Machine>(self, all: &Operations<'_, M>) -> bool {
-        self.answer.is_none_or(|answer| answer < all.answers.len())
-    }
-}
-
-/// For each answer, whether it is unassigned and the object would give it. The exhaustive strategy leaves this empty.
+/// For each answer, whether it is unexplained and the object would give it. The exhaustive strategy leaves this empty.
 type Profile = Vec<bool>;
 
 /// A configuration on the present path.
 struct Frame<O> {
-    /// The move that has led here.
-    reached_by: Option<Move>,
+    /// The request that has led here.
+    reached_by: Option<usize>,
     object: O,
     profile: Profile,
     /// The depth before the latest move that added an answer to the profile.
     before_gain: Option<usize>,
-    /// The hash of the set of moves that have an answer.
+    /// The hash of the set of explained answers.
     hash: u64,
     frontier: usize,
-    /// The untried moves, the best one last.
-    moves: Vec<Move>,
+    /// The untried requests, the best one last.
+    moves: Vec<usize>,
     /// Moves that do not explain the frontier are listed only after the others have failed.
     has_listed_all: bool,
 }
@@ -85,16 +63,13 @@ pub(super) struct Search<'a, M: Machine, O> {
     all: &'a Operations<'a, M>,
     execute: &'a dyn Fn(&mut O, &M::Command) -> M::Output,
     strategy: Strategy,
-    prefer: Prefer,
     /// The calls of `execute` so far.
     calls: Cell<usize>,
     /// The moves before the first frame, which are never reverted.
-    fixed: Vec<Move>,
+    fixed: Vec<usize>,
     path: Vec<Frame<O>>,
-    /// For each request, its move on the path.
-    placed: Vec<Option<Move>>,
-    /// For each answer, the request that the path has assigned to it.
-    assigned: Vec<Option<usize>>,
+    /// For each request, whether it is executed.
+    is_placed: Vec<bool>,
     /// For each hash of a configuration, the sets of requests without an answer with which it was visited.
     visited: HashMap<u64, Vec<Vec<usize>>>,
     /// The requests of the frames that have no answer.
@@ -106,26 +81,23 @@ impl<'a, M: Machine, O: Clone> Search<'a, M, O> {
         all: &'a Operations<'a, M>,
         execute: &'a dyn Fn(&mut O, &M::Command) -> M::Output,
         strategy: Strategy,
-        prefer: Prefer,
     ) -> Self {
         Search {
             all,
             execute,
             strategy,
-            prefer,
             calls: Cell::new(0),
             fixed: Vec::with_capacity(all.requests.len()),
             path: Vec::new(),
-            placed: vec![None; all.requests.len()],
-            assigned: vec![None; all.answers.len()],
+            is_placed: vec![false; all.requests.len()],
             visited: HashMap::new(),
             unanswered: Vec::new(),
         }
     }
 
     /// Searches for an order that begins with the moves `first`, with about `calls_max` further calls of `execute` at most.
-    pub(super) fn run(mut self, mut object: O, first: &[Move], calls_max: usize) -> Outcome {
-        let Some((frontier, moves)) = self.repeat(&mut object, first) else {
+    pub(super) fn run(mut self, mut object: O, first: &[usize], calls_max: usize) -> Outcome {
+        let Some(frontier) = self.repeat(&mut object, first) else {
             return Outcome::NotFound;
         };
         self.path.push(Frame {
@@ -135,7 +107,7 @@ impl<'a, M: Machine, O: Clone> Search<'a, M, O> {
             before_gain: None,
             hash: 0,
             frontier,
-            moves,
+            moves: self.first_move(frontier),
             has_listed_all: false,
         });
         while let Some(frame) = self.path.last_mut() {
@@ -159,208 +131,115 @@ impl<'a, M: Machine, O: Clone> Search<'a, M, O> {
         Outcome::NotFound
     }
 
-    /// Executes moves that were found for an earlier part of the history, and checks them again. Returns the
-    /// [next frontier](Self::next_frontier), or `None` if they do not fit.
-    fn repeat(&mut self, object: &mut O, moves: &[Move]) -> Option<(usize, Vec<Move>)> {
+    /// Executes requests that were ordered for an earlier part of the history, and checks them again. Returns the
+    /// frontier, or `None` if they do not fit.
+    fn repeat(&mut self, object: &mut O, requests: &[usize]) -> Option<usize> {
         let all = self.all;
-        let first_new = (moves.iter().filter_map(|it| it.answer).max()).map_or(0, |it| it + 1);
         let mut newest = None;
-        for &Move { request, answer } in moves {
-            let output = (self.execute)(object, all.requests[request].command);
-            let is_given = |answer: &usize| *all.answers[*answer].output == output;
-            let answer = match all.requests[request].pairing {
-                Pairing::Unanswered => None,
-                Pairing::Certain(answer) => Some(answer),
-                Pairing::Uncertain => answer
-                    .filter(|it| !all.answers[*it].is_certain)
-                    .or_else(|| self.possible(request, first_new).find(is_given)),
-            };
+        for &request in requests {
+            let output = (self.execute)(object, all.requests.get(request)?.command);
             newest = newest.max(Some(request));
-            if let Some(answer) = answer {
-                if !is_given(&answer) || newest >= Some(all.answers[answer].invoked) {
-                    return None;
-                }
-                self.assigned[answer] = Some(request);
+            let answer = all.requests[request].answer.map(|it| &all.answers[it]);
+            if answer.is_some_and(|it| *it.output != output || newest >= Some(it.invoked)) {
+                return None;
             }
-            self.placed[request] = Some(Move { request, answer });
-            self.fixed.push(Move { request, answer });
+            self.is_placed[request] = true;
+            self.fixed.push(request);
         }
-        let (frontier, moves) = self.next_frontier(0)?;
+        let frontier = self.next_frontier(0);
         let answer = all.answers.get(frontier);
-        (answer.is_none_or(|it| newest < Some(it.invoked))).then_some((frontier, moves))
+        (answer.is_none_or(|it| newest < Some(it.invoked))).then_some(frontier)
     }
 
-    /// Extends the path by `next`, unless that move is wrong or is pruned.
-    fn try_move(&mut self, next: Move) {
+    /// Extends the path by `request`, unless that move is wrong or is pruned.
+    fn try_move(&mut self, request: usize) {
         let depth = self.path.len() - 1;
-        let (object, output) = self.after(&self.path[depth].object, next.request);
-        let is_wrong = |answer: usize| *self.all.answers[answer].output != output;
-        if next.answer.is_some_and(is_wrong) {
-            return;
+        let (object, output) = self.after(&self.path[depth].object, request);
+        match self.all.requests[request].answer {
+            Some(answer) if *self.all.answers[answer].output != output => return,
+            Some(_) => {}
+            None => self.unanswered.push(request),
         }
-        self.placed[next.request] = Some(next);
-        match next.answer {
-            Some(answer) => self.assigned[answer] = Some(next.request),
-            None => self.unanswered.push(next.request),
-        }
-        match self.frame_after(depth, next, object) {
+        self.is_placed[request] = true;
+        match self.frame_after(depth, request, object) {
             Some(frame) if self.is_first_visit(&frame) => self.path.push(frame),
-            _ => self.revert(next),
+            _ => self.revert(request),
         }
     }
 
-    fn revert(&mut self, last: Move) {
-        self.placed[last.request] = None;
-        match last.answer {
-            Some(answer) => self.assigned[answer] = None,
-            None => _ = self.unanswered.pop(),
+    fn revert(&mut self, request: usize) {
+        self.is_placed[request] = false;
+        if self.all.requests[request].answer.is_none() {
+            self.unanswered.pop();
         }
     }
 
-    fn frame_after(&self, depth: usize, last: Move, object: O) -> Option<Frame<O>> {
-        let parent = &self.path[depth];
-        let (frontier, moves) = self.next_frontier(parent.frontier)?;
+    fn frame_after(&self, depth: usize, request: usize, object: O) -> Option<Frame<O>> {
+        let (parent, answer) = (&self.path[depth], self.all.requests[request].answer);
+        let frontier = self.next_frontier(parent.frontier);
         let mut frame = Frame {
-            reached_by: Some(last),
+            reached_by: Some(request),
             profile: self.profile(&object, frontier),
             object,
             before_gain: parent.before_gain,
-            hash: parent.hash,
+            hash: (parent.hash).wrapping_add(answer.map_or(0, |it| fixed_hash(&(it + 1)))),
             frontier,
-            moves,
+            moves: self.first_move(frontier),
             has_listed_all: false,
         };
-        if self.strategy == Strategy::Exhaustive {
-            return Some(frame);
-        }
-        let mut is_visible = true;
         if self.strategy == Strategy::Overwriting {
             let is_changed = |it: &usize| parent.profile[*it] != frame.profile[*it];
-            let changed = self.unassigned(frontier).filter(is_changed);
+            let changed = self.unexplained(frontier).filter(is_changed);
             let (gained, lost): (Vec<_>, Vec<_>) = changed.partition(|it| frame.profile[*it]);
             let is_useful =
-                last.answer.is_some() || gained.iter().any(|it| self.may_be_invoked(*it, frontier));
+                answer.is_some() || gained.iter().any(|it| self.is_invoked(*it, frontier));
             if !is_useful || !lost.iter().all(|it| self.can_restore(&frame.object, *it)) {
                 return None;
             }
-            is_visible = !gained.is_empty();
-            if is_visible {
+            if !gained.is_empty() {
                 frame.before_gain = Some(depth);
             }
-        }
-        if let Some(answer) = last.answer {
-            // The pairs do not matter, but only which answers and which kinds of request are used up.
-            let command = is_visible.then(|| {
-                let request = &self.all.requests[last.request];
-                fixed_hash(&(request.node, request.command))
-            });
-            let hash = fixed_hash(&answer).wrapping_add(command.unwrap_or(0));
-            frame.hash = frame.hash.wrapping_add(hash);
         }
         Some(frame)
     }
 
-    /// The first answer from `first` on that needs a request, with the moves that could explain it. Returns `None` if the
-    /// path contradicts the rules for pairing.
-    fn next_frontier(&self, first: usize) -> Option<(usize, Vec<Move>)> {
-        for (index, answer) in self.all.answers.iter().enumerate().skip(first) {
-            let open = (0..answer.invoked).filter(|request| {
-                let answered_by = self.placed[*request].and_then(|it| it.answer);
-                answered_by.is_none_or(|other| other >= index)
-            });
-            let candidates = match (answer.is_certain, self.assigned[index]) {
-                (true, Some(_)) => continue,
-                (true, None) => Vec::from_iter(answer.likely),
-                (false, _) => self.all.candidates(index, open.clone()),
-            };
-            match self.assigned[index] {
-                Some(request) if candidates.contains(&request) => {}
-                Some(_) => return None,
-                None if candidates.is_empty() && self.all.is_unmatched(index, open) => return None,
-                None if candidates.is_empty() => {}
-                None => {
-                    let answer = Some(index);
-                    let moves = self.distinct_unplaced(candidates).into_iter();
-                    let mut moves = Vec::from_iter(moves.map(|request| Move { request, answer }));
-                    if self.prefer == Prefer::Oldest {
-                        moves.reverse();
-                    }
-                    return (!moves.is_empty()).then_some((index, moves));
-                }
-            }
-        }
-        Some((self.all.answers.len(), Vec::new()))
+    /// The first unexplained answer from `first` on, or the number of answers if there is none.
+    fn next_frontier(&self, first: usize) -> usize {
+        (self.unexplained(first).next()).unwrap_or(self.all.answers.len())
     }
 
-    /// Keeps the requests that are not on the path, and of interchangeable ones only the newest.
-    fn distinct_unplaced(&self, mut requests: Vec<usize>) -> Vec<usize> {
-        requests.retain(|request| self.placed[*request].is_none());
-        for index in (1..requests.len()).rev() {
-            let request = &self.all.requests[requests[index - 1]];
-            let is_twin = |newer: &usize| {
-                let newer = &self.all.requests[*newer];
-                (newer.node, newer.pairing, newer.command)
-                    == (request.node, request.pairing, request.command)
-                    && (newer.closed_at == request.closed_at
-                        || newer.pairing == Pairing::Unanswered)
-            };
-            if requests[index..].iter().any(is_twin) {
-                requests.remove(index - 1);
-            }
-        }
-        requests
+    /// The request that explains the frontier, unless the order is complete.
+    fn first_move(&self, frontier: usize) -> Vec<usize> {
+        Vec::from_iter(self.all.answers.get(frontier).map(|it| it.request))
     }
 
-    /// The moves that do not explain the frontier.
-    fn other_moves(&self, frame: &Frame<O>) -> Vec<Move> {
-        let invoked = Vec::from_iter(0..self.all.answers[frame.frontier].invoked);
+    /// The moves that do not explain the frontier. Of equal requests without an answer, only the newest is tried.
+    fn other_moves(&self, frame: &Frame<O>) -> Vec<usize> {
+        let (all, frontier) = (self.all, &self.all.answers[frame.frontier]);
         let mut moves = Vec::new();
-        for request in self.distinct_unplaced(invoked) {
+        for request in (0..frontier.invoked).filter(|it| !self.is_placed[*it]) {
+            let Some(answer) = all.requests[request].answer else {
+                moves.retain(|older: &usize| {
+                    let older = &all.requests[*older];
+                    older.answer.is_some() || older.command != all.requests[request].command
+                });
+                moves.push(request);
+                continue;
+            };
             let (object, output) = self.after(&frame.object, request);
-            let pairing = self.all.requests[request].pairing;
-            let is_given = |answer: &usize| *self.all.answers[*answer].output == output;
-            let first = moves.len();
-            let mut add = |answer| moves.push(Move { request, answer });
-            match pairing {
-                Pairing::Unanswered => add(None),
-                Pairing::Certain(answer) if is_given(&answer) => add(Some(answer)),
-                Pairing::Certain(_) => {}
-                Pairing::Uncertain => {
-                    let mut answers = self.possible(request, frame.frontier).filter(is_given);
-                    if self.strategy == Strategy::Exhaustive {
-                        add(None);
-                        answers.for_each(|answer| add(Some(answer)));
-                    } else {
-                        add(answers.next());
-                    }
+            if answer != frame.frontier && *all.answers[answer].output == output {
+                if self.is_harmless(frame, answer, &object) {
+                    return vec![request];
                 }
-            }
-            if let [only] = moves[first..] {
-                if only.answer == Some(frame.frontier) {
-                    moves.pop();
-                } else if self.is_harmless(frame, only, &object) {
-                    return vec![only];
-                }
+                moves.push(request);
             }
         }
-        moves.retain(|it| it.answer != Some(frame.frontier));
         moves
     }
 
-    /// The unassigned answers that a request with an uncertain pairing could get. The pruning strategies omit those of other
-    /// nodes that have a request of their own.
-    fn possible(&self, request: usize, frontier: usize) -> impl Iterator<Item = usize> {
-        self.unassigned(frontier).filter(move |&index| {
-            let (all, answer) = (self.all, &self.all.answers[index]);
-            let is_plausible = self.strategy == Strategy::Exhaustive
-                || all.is_local(request, index)
-                || answer.likely.is_some_and(|it| !all.is_local(it, index));
-            !answer.is_certain && is_plausible && all.matches(request, index)
-        })
-    }
-
-    fn unassigned(&self, first: usize) -> impl Iterator<Item = usize> {
-        (first..self.assigned.len()).filter(|answer| self.assigned[*answer].is_none())
+    fn unexplained(&self, first: usize) -> impl Iterator<Item = usize> {
+        let answers = &self.all.answers;
+        (first..answers.len()).filter(|it| !self.is_placed[answers[*it].request])
     }
 
     /// The object after `request`, and its output.
@@ -378,8 +257,8 @@ impl<M: Machine, O: Clone> Search<'_, M, O> {
         if self.strategy == Strategy::Exhaustive {
             return Vec::new();
         }
-        let mut profile = vec![false; self.assigned.len()];
-        for answer in self.unassigned(frontier) {
+        let mut profile = vec![false; self.all.answers.len()];
+        for answer in self.unexplained(frontier) {
             profile[answer] = self.gives(object, answer);
         }
         profile
@@ -387,7 +266,7 @@ impl<M: Machine, O: Clone> Search<'_, M, O> {
 
     fn gives(&self, object: &O, answer: usize) -> bool {
         let answer = &self.all.answers[answer];
-        (answer.likely).is_some_and(|request| self.after(object, request).1 == *answer.output)
+        self.after(object, answer.request).1 == *answer.output
     }
 
     /// Records the configuration. An earlier visit covers this one if it has used no other requests without an answer.
@@ -411,11 +290,9 @@ impl<M: Machine, O: Clone> Search<'_, M, O> {
     /// single request does, such as the order of a queue.
     fn later_outputs(&self, frame: &Frame<O>) -> u64 {
         let (mut object, mut hash) = (frame.object.clone(), 0);
-        for answer in self.unassigned(frame.frontier) {
-            if let Some(request) = self.all.answers[answer].likely {
-                let (next, output) = self.after(&object, request);
-                (object, hash) = (next, fixed_hash(&(hash, output)));
-            }
+        for answer in self.unexplained(frame.frontier) {
+            let (next, output) = self.after(&object, self.all.answers[answer].request);
+            (object, hash) = (next, fixed_hash(&(hash, output)));
         }
         hash
     }
@@ -423,36 +300,27 @@ impl<M: Machine, O: Clone> Search<'_, M, O> {
     /// Whether one remaining request can make `object` give `answer`.
     fn can_restore(&self, object: &O, answer: usize) -> bool {
         let earlier = (0..self.all.answers[answer].invoked).rev();
-        let mut remaining = earlier.filter(|request| self.placed[*request].is_none());
+        let mut remaining = earlier.filter(|request| !self.is_placed[*request]);
         remaining.any(|request| self.gives(&self.after(object, request).0, answer))
     }
 
-    /// Whether the request of `answer` may precede the frontier.
-    fn may_be_invoked(&self, answer: usize, frontier: usize) -> bool {
-        let answer = &self.all.answers[answer];
-        !answer.is_certain || answer.likely < Some(self.all.answers[frontier].invoked)
+    /// Whether the request of `answer` precedes the frontier.
+    fn is_invoked(&self, answer: usize, frontier: usize) -> bool {
+        self.all.answers[answer].request < self.all.answers[frontier].invoked
     }
 
-    /// Whether `next`, which leads to `object`, can be moved to the front of any order of the remaining requests.
-    fn is_harmless(&self, frame: &Frame<O>, next: Move, object: &O) -> bool {
-        let (Strategy::Overwriting, Some(answer), Some(before_gain)) =
-            (self.strategy, next.answer, frame.before_gain)
-        else {
+    /// Whether the request of `answer`, which leads to `object`, can be moved to the front of any order of the remaining requests.
+    fn is_harmless(&self, frame: &Frame<O>, answer: usize, object: &O) -> bool {
+        let (Strategy::Overwriting, Some(before_gain)) = (self.strategy, frame.before_gain) else {
             return false;
         };
         let older = &self.path[before_gain];
-        // An earlier answer may need the request, but that does not help if this answer has no later chance.
-        let is_next = || self.possible(next.request, frame.frontier).next() == Some(answer);
-        let is_last_chance = || !older.profile[answer] && !self.can_restore(&older.object, answer);
-        if !(self.all.answers[answer].is_certain || is_next() || is_last_chance()) {
-            return false;
-        }
-        let others = || self.unassigned(frame.frontier).filter(|it| *it != answer);
+        let others = || self.unexplained(frame.frontier).filter(|it| *it != answer);
         if others().any(|other| self.gives(object, other) != frame.profile[other]) {
             return false;
         }
         // A write of the present value has no visible effect, but may be needed later. An older object reveals such a write.
-        let (changed, _) = self.after(&older.object, next.request);
+        let (changed, _) = self.after(&older.object, self.all.answers[answer].request);
         let mut gained = others().filter(|it| frame.profile[*it] && !older.profile[*it]);
         !gained.any(|other| self.gives(&changed, other))
     }

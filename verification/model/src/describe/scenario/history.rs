@@ -61,7 +61,7 @@ impl<M: Machine> History<M> {
 
     /// The history without the outputs that `is_omitted` selects, such as notifications.
     ///
-    /// All requests stay open, and can explain a later answer. For refusals and timeouts, use [`History::ending_requests`].
+    /// All requests stay open, so a later answer may fit several. For refusals and timeouts, use [`History::ending_requests`].
     #[must_use]
     pub fn without_outputs(&self, is_omitted: impl Fn(&M::Output) -> bool) -> Self {
         let mut kept = self.clone();

@@ -1,7 +1,7 @@
 //! The findings of a search, and the verdicts that follow from them.
 
 use super::Watched;
-use crate::note::{Note, texts};
+use crate::note::{Note, Reason, texts};
 use crate::report::{Bound, Expectation, PropertyReport, Report, Stop, Verdict};
 use crate::search::numbered::Numbered;
 use crate::system::coverage::{Observed, Scrutiny, Tally};
@@ -105,8 +105,8 @@ pub(crate) struct Example {
 /// What a system has recorded during a search.
 pub(crate) struct Outcome {
     observed: Observed,
-    /// The properties whose premise held in no state.
-    unapplied: Vec<&'static str>,
+    /// The properties that a search without a counterexample does not prove, each with the reason.
+    unproved: Vec<(&'static str, String)>,
     /// The difference between nodes that ended a search with symmetry reduction.
     pub(crate) asymmetry: Option<String>,
     pub(super) notes: Vec<Note>,
@@ -164,9 +164,16 @@ impl Watched for Numbered {
 
 impl<P: Protocol> System<P> {
     fn outcome_with(&self, symmetry: Option<Note>) -> Outcome {
-        let slots = self.slots.iter();
-        let unapplied = slots.filter(|slot| !slot.has_applied.load(Ordering::Relaxed));
         let observed = self.observed(Scrutiny::Kinds);
+        let unproved = self.slots.iter().filter_map(|slot| {
+            let reason = if !slot.has_applied.load(Ordering::Relaxed) {
+                Some(observed.blame("the premise holds in no state"))
+            } else {
+                (slot.property.is_undecided()).then(|| Reason::AmbiguousOutput.into())
+            };
+            Some((slot.property.name, reason?))
+        });
+        let unproved = unproved.collect();
         let mut notes = crate::system::links::notes(self.protocol());
         notes.extend(observed.cuts_overfull.then_some(Note::OverfullCutOff));
         notes.extend(symmetry);
@@ -178,7 +185,7 @@ impl<P: Protocol> System<P> {
         }
         Outcome {
             observed,
-            unapplied: unapplied.map(|slot| slot.property.name).collect(),
+            unproved,
             asymmetry: None,
             notes,
         }
@@ -337,8 +344,7 @@ impl Found {
 impl Outcome {
     /// Why it proves nothing that the invariant `name` has no counterexample, if that is so.
     pub(crate) fn vacuity(&self, name: &str) -> Option<String> {
-        let premise = || self.observed.blame("the premise holds in no state");
-        let vacuity = self.observed.vacuity();
-        vacuity.or_else(|| self.unapplied.contains(&name).then(premise))
+        let own = self.unproved.iter().find(|(other, _)| *other == name);
+        (self.observed.vacuity()).or_else(|| own.map(|(_, reason)| reason.clone()))
     }
 }

@@ -2,8 +2,7 @@
 
 use crate::verdicts::toy::{Toy, model};
 use quorate_machine::NodeId;
-use quorate_model::LinearizabilityError::{NoOrder, Undecided, UnmatchedOutput};
-use quorate_model::reads::track_ambiguity;
+use quorate_model::LinearizabilityError::{Ambiguous, NoOrder, Undecided, UnmatchedOutput};
 use quorate_model::{History, Protocol, Request, Seen};
 use quorate_simulator::Random;
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
@@ -88,6 +87,8 @@ fn history(events: &[Seen<Toy>]) -> History<Toy> {
 }
 
 struct Workload {
+    /// Whether each request goes to a node of its own, so that no answer is ambiguous.
+    has_own_nodes: bool,
     requests: usize,
     concurrent_max: usize,
     lost_percent: u64,
@@ -104,8 +105,10 @@ fn generate(mut object: Object, workload: &Workload, random: &mut Random) -> Vec
         let may_ask = left > 0 && pending.len() < workload.concurrent_max;
         if pending.is_empty() || (may_ask && random.percent(50)) {
             let command = random.below(6).saturating_sub(2) as u8;
-            events.push(asked(any_node, command));
-            pending.push((any_node, command, None));
+            let own = workload.has_own_nodes.then_some(NodeId(3 + left as u32));
+            let node = own.unwrap_or(any_node);
+            events.push(asked(node, command));
+            pending.push((node, command, None));
             left -= 1;
             continue;
         }
@@ -168,10 +171,11 @@ fn stateright_accepts(
 
 #[test]
 fn short_histories_get_the_verdict_of_staterights_tester() {
-    let (mut linearizable, mut without_order, mut unmatched) = (0, 0, 0);
+    let (mut linearizable, mut without_order, mut unmatched, mut ambiguous) = (0, 0, 0, 0);
     for seed in 0..1_500 {
         let (mut random, object) = (Random::new(seed, 0), &OBJECTS[seed as usize % 3]);
         let workload = Workload {
+            has_own_nodes: seed % 2 == 1,
             requests: random.within(1..=6) as usize,
             concurrent_max: 4,
             lost_percent: 10,
@@ -188,6 +192,10 @@ fn short_histories_get_the_verdict_of_staterights_tester() {
             }
         }
         let result = history(&events).check_linearizable(object.clone(), Object::invoke, answers);
+        if result == Err(Ambiguous) {
+            ambiguous += 1;
+            continue;
+        }
         let tester = LinearizabilityTester::new(object.clone());
         let expected = stateright_accepts(&events, 0, tester, Vec::new());
         assert_eq!(result.is_ok(), expected, "{object:?}: {events:?}");
@@ -201,7 +209,7 @@ fn short_histories_get_the_verdict_of_staterights_tester() {
             Err(error) => panic!("{error}: {events:?}"),
         }
     }
-    let counts = [linearizable, without_order, unmatched];
+    let counts = [linearizable, without_order, unmatched, ambiguous];
     assert!(counts.iter().all(|count| *count > 50), "{counts:?}");
 }
 
@@ -220,11 +228,12 @@ fn with_timeouts(mut events: Vec<Seen<Toy>>, percent: u64, random: &mut Random) 
 }
 
 #[test]
-fn histories_with_timeouts_pass_only_as_in_staterights_tester_or_with_an_assumption() {
+fn histories_with_timeouts_pass_only_as_in_staterights_tester() {
     let (mut certain, mut refuted) = (0, 0);
     for seed in 0..1_500 {
         let (mut random, object) = (Random::new(seed, 0), &OBJECTS[seed as usize % 3]);
         let workload = Workload {
+            has_own_nodes: false,
             requests: random.within(2..=6) as usize,
             concurrent_max: 3,
             lost_percent: 5,
@@ -233,14 +242,16 @@ fn histories_with_timeouts_pass_only_as_in_staterights_tester_or_with_an_assumpt
         let events = generate(object.clone(), &workload, &mut random);
         let events = with_timeouts(events, 30, &mut random);
         let ended = history(&events).ending_requests(is_timeout);
-        let (result, is_ambiguous) =
-            track_ambiguity(|| ended.check_linearizable(object.clone(), Object::invoke, answers));
+        let result = ended.check_linearizable(object.clone(), Object::invoke, answers);
         let hashed = ended.check_linearizable_hashed(object.clone(), Object::invoke, answers);
         assert_eq!(hashed, result, "{object:?}: {events:?}");
+        if result == Err(Ambiguous) {
+            continue;
+        }
         if result.is_err() {
             assert!(workload.faulty_percent > 0, "{object:?}: {events:?}");
             refuted += 1;
-        } else if !is_ambiguous {
+        } else {
             let tester = LinearizabilityTester::new(object.clone());
             let is_accepted = stateright_accepts(&events, 0, tester, Vec::new());
             assert!(is_accepted, "{object:?}: {events:?}");
@@ -259,26 +270,56 @@ fn an_ended_request_may_take_effect_but_gets_no_answer() {
     };
     let read = |value| [asked(two, READ), told(two, value)];
     let write = [asked(one, 1), told(one, DONE)];
-    let (given_up, timeout) = ([asked(two, 2), asked(two, READ)], [told(two, TIMED_OUT)]);
+    let timeout = [told(two, TIMED_OUT)];
     assert_eq!(check(&[&read(TIMED_OUT), &write, &read(0)]), Err(NoOrder));
-    assert_eq!(
-        check(&[&given_up, &timeout, &timeout, &write, &read(1), &read(2)]),
-        Ok(())
-    );
-    assert_eq!(
-        check(&[&given_up, &timeout, &timeout, &write, &read(0)]),
-        Err(NoOrder)
-    );
+    let given_up = [asked(two, 2), told(two, TIMED_OUT)];
+    assert_eq!(check(&[&given_up, &write, &read(1), &read(2)]), Ok(()));
+    assert_eq!(check(&[&given_up, &write, &read(0)]), Err(NoOrder));
 
-    // A single timeout may have ended the write, so the first read can explain the stale answer.
-    let judged = track_ambiguity(|| check(&[&given_up, &timeout, &write, &read(0)]));
-    assert_eq!(judged, (Ok(()), true));
+    // The timeout may have ended the write, so the first read could explain the stale answer.
+    let both = [asked(two, 2), asked(two, READ)];
+    assert_eq!(check(&[&both, &timeout, &write]), Ok(()));
+    assert_eq!(check(&[&both, &timeout, &write, &read(0)]), Err(Ambiguous));
 
     // A client ignores an answer to a request that it has given up.
     assert_eq!(check(&[&write, &read(TIMED_OUT), &[told(two, 0)]]), Ok(()));
 }
 
+#[test]
+fn a_declared_retry_is_one_request_that_takes_effect_once() {
+    let (one, two) = (NodeId(1), NodeId(2));
+    let check = |first: &[Seen<Toy>], sum| {
+        let rest = [
+            asked(one, 5),
+            told(one, DONE),
+            asked(two, READ),
+            told(two, sum),
+        ];
+        let history = history(&[first, &rest].concat());
+        let history = history.ending_requests(is_timeout).merging_retries();
+        history.check_linearizable(Object::Counter(0), Object::invoke, answers)
+    };
+    let (lost, refused) = ([asked(one, 5)], [asked(two, 5), told(two, TIMED_OUT)]);
+    for first in [&lost[..], &refused] {
+        assert_eq!(
+            [0, 5, 10].map(|sum| check(first, sum)),
+            [Err(NoOrder), Ok(()), Err(NoOrder)]
+        );
+    }
+    let history = history(&[asked(one, 5), asked(one, 5), told(one, DONE)]);
+    assert_eq!(
+        history.check_linearizable(Object::Counter(0), Object::invoke, answers),
+        Err(Ambiguous)
+    );
+    assert!(
+        history
+            .merging_retries()
+            .is_linearizable(Object::Counter(0), Object::invoke, answers)
+    );
+}
+
 const LONG: Workload = Workload {
+    has_own_nodes: true,
     requests: 100,
     concurrent_max: 3,
     lost_percent: 1,

@@ -29,8 +29,9 @@ pub(in crate::search::check) struct Recorded {
     is_mutated: bool,
     #[serde(default)]
     uses_debug: bool,
+    /// For each property, whether it has met an ambiguous history.
     #[serde(default)]
-    has_ambiguous_answers: bool,
+    is_undecided: Vec<bool>,
 }
 
 /// The first state that violates an invariant, or is an example of a `sometimes` property.
@@ -298,6 +299,7 @@ impl Space {
     pub(super) fn recorded(&self) -> Recorded {
         let slots = self.0.system.slots.iter();
         Recorded {
+            is_undecided: Vec::from_iter(slots.clone().map(|slot| slot.property.is_undecided())),
             tally: self
                 .0
                 .system
@@ -309,8 +311,6 @@ impl Space {
             has_lookalikes: self.0.system.parts.has_lookalikes(),
             has_own_messages: self.0.system.parts.has_own_messages.load(Ordering::Relaxed),
             is_mutated: self.0.system.parts.is_mutated.load(Ordering::Relaxed),
-            has_ambiguous_answers: (self.0.system.parts.has_ambiguous_answers)
-                .load(Ordering::Relaxed),
             uses_debug: self.0.system.parts.uses_debug.load(Ordering::Relaxed),
         }
     }
@@ -323,9 +323,11 @@ impl Space {
         for (slot, has_applied) in self.0.system.slots.iter_mut().zip(&recorded.has_applied) {
             *slot.has_applied.get_mut() = *has_applied;
         }
+        for (slot, is_undecided) in self.0.system.slots.iter_mut().zip(&recorded.is_undecided) {
+            *slot.property.is_undecided.get_mut() |= *is_undecided;
+        }
         *self.0.system.parts.is_mutated.get_mut() = recorded.is_mutated;
         *self.0.system.parts.uses_debug.get_mut() |= recorded.uses_debug;
-        *self.0.system.parts.has_ambiguous_answers.get_mut() |= recorded.has_ambiguous_answers;
         let has_own_messages = &self.0.system.parts.has_own_messages;
         has_own_messages.fetch_or(recorded.has_own_messages, Ordering::Relaxed);
         if recorded.has_lookalikes {
