@@ -23,12 +23,12 @@ pub const FIRST_USER_GROUP: GroupId = GroupId(100);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
-    /// Continue with the data directory. With a new one, found the cluster together with all configured members.
+    /// Continue with the data directory. With a new one, wait until `quorate cluster init` founds a cluster of all configured members.
     #[default]
     Normal,
     /// With a new data directory, wait until an existing cluster adds this member (`quorate member add`).
     Join,
-    /// Found the cluster without these members. Writes that only they have acknowledged are given up.
+    /// Like [`Start::Normal`], but the founding does not wait for these members. Writes that only they have acknowledged are given up.
     FoundWithout(Vec<NodeId>),
     /// Fill an empty data directory from all other members, which must be running. Only groups that are started before
     /// the server runs are restored, so use the member's own program for this, not `quorate member restore`.
@@ -148,6 +148,7 @@ impl Server {
             };
             let mut network = config.network()?;
             network.joins = start == Start::Join;
+            network.awaits_init = start != Start::Restore;
             let client_tls = config.security.clients()?;
             let clients = client_tls.iter().map(|tls| ("clients", tls.clone()));
             let peers = network.tls.iter().map(|peers| ("peers", peers.tls.clone()));
@@ -195,6 +196,7 @@ impl Server {
                 built_in::start_all(&kv, &data, &config).map_err(Error::or_repair(&node))?;
             services.push(crate::data::service(data.clone(), &kv));
             services.push(crate::stuck_sagas::service(&kv));
+            services.push(crate::founding::service(&node));
             match &access {
                 Some(access) => services.push(access::upkeep(access.clone())),
                 None => warn_if_reachable(
