@@ -5,6 +5,7 @@ use quorate_feed::From;
 use quorate_kv::client::is_not_held;
 use quorate_kv::{ClientError, Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::process::move_data;
 use quorate_tests::simulated;
 use quorate_tests::wait::DEADLINE;
 use std::time::Duration;
@@ -82,6 +83,55 @@ async fn a_rebuilt_cluster_refuses_the_numbers_of_its_predecessor() {
     store.put("key", "third").await.unwrap();
     assert_eq!(other.get("key").await.unwrap().unwrap().value, "third");
     cluster.finish().await;
+}
+
+/// The first session outlives the recovery, so no new lease precedes the grant.
+#[simulated]
+async fn tokens_increase_after_a_return_to_older_volumes() {
+    let mut cluster = Cluster::start(Setup::default());
+    let (session, first) = lock(&cluster).await;
+    first.release().await.unwrap();
+    let snapshot = |cluster: &Cluster, id| cluster.dir().join(format!("snapshot{id}"));
+    for id in cluster.ids() {
+        let host = cluster.host(id);
+        host.copy_files(&cluster.data(id), &snapshot(&cluster, id), false);
+    }
+    let other = Session::open(&cluster.retrying_client(), TTL)
+        .await
+        .unwrap();
+    for _ in 0..20 {
+        other.store().put("key", "lost").await.unwrap();
+    }
+    let lost = other.lock("scheduler").await.unwrap().token();
+
+    for id in cluster.ids() {
+        cluster.kill(id);
+        std::fs::remove_dir_all(cluster.data(id)).unwrap();
+        move_data(&snapshot(&cluster, id), &cluster.data(id));
+        std::fs::write(cluster.data(id).join("accept-older-copy"), "").unwrap();
+    }
+    for id in cluster.ids() {
+        cluster.start_member(id);
+    }
+    let token = session.lock("scheduler").await.unwrap().token();
+    assert!(token > lost, "{token} follows {lost}");
+}
+
+#[simulated]
+async fn two_restores_of_one_file_issue_different_revisions() {
+    let mut cluster = Cluster::start(Setup::default());
+    let mut latest = 0;
+    for line in ["save", "restore", "restore"] {
+        let line = format!("backup {line} file --timeout 60");
+        let (code, _, errors) = crate::backups::run(&cluster, &cluster, &line);
+        assert_eq!(code, 0, "{errors}");
+        let store = cluster.retrying_client();
+        assert!(store.put("key", "").await.unwrap().revision > latest);
+        for _ in 0..10 {
+            latest = store.put("key", "").await.unwrap().revision;
+        }
+        rebuild(&mut cluster).await;
+    }
 }
 
 #[simulated]

@@ -3,17 +3,16 @@
 //! The log of a rebuilt or restored cluster begins at index 1 again, while clients and resources still have the leases,
 //! tokens and revisions of its predecessor. So a number is an index plus an offset, which a command can raise.
 //!
-//! Requests carry the cluster's id, but a fencing token also travels without one. So before the leader opens the first lease,
-//! it raises leases and tokens to the microseconds since 1970. A restore does the same, or raises them to a billion above the
-//! backup's highest token if that shows that the clock is behind. It also raises revisions to a billion above the backup's.
-//! This rests on three assumptions:
+//! Requests carry the cluster's id, but a fencing token also travels without one, and a cluster may return to an older copy
+//! of its log. So before its first grant in each term, a leader raises leases and tokens to the microseconds since 1970. A
+//! restore raises them and the revisions likewise, or to a billion above the backup's highest number if that shows that the
+//! clock is behind. This rests on two assumptions:
 //!
 //! - A log grows by fewer than a million entries per second on average.
-//! - The clock of a rebuilt cluster is not behind that of its predecessor. If it is, tokens still differ with high
-//!   probability, but a resource that has seen a higher one refuses the new holders. A restore corrects that, but a second
-//!   restore of the same backup then issues the same tokens. A file of `kv snapshot save` has no token, so its restore
-//!   depends on the clock.
-//! - Fewer than a billion entries followed the backup that is restored.
+//! - The clock of a rebuilt or recovered cluster is not behind the earlier tokens. If it is, tokens still differ with high
+//!   probability, but a resource that has seen a higher one refuses the new holders. A restore corrects that if fewer than
+//!   a billion entries followed the backup, but a second restore of the same backup then issues the same numbers. A file of
+//!   `kv snapshot save` has no token, so its restore depends on the clock.
 
 /// The distance by which a restored cluster continues above a backup. It covers the numbers that the earlier cluster
 /// issued after the backup was saved.

@@ -8,12 +8,11 @@ use crate::proto::logged_extension::Kind as Logged;
 use crate::state::{Response as Answer, WriteOptions};
 use crate::wire::{self, Invalid};
 use crate::{MESSAGE_BYTES_MAX, proto};
-use quorate::replica::RoleName;
 use quorate_claims::{NAME_BYTES_MAX, NUMBER_MAX, RESTORE_GAP, first_token};
 use std::time::SystemTime;
 use tonic::{Request, Response, Status};
 
-fn clock_us() -> u64 {
+pub(super) fn clock_us() -> u64 {
     let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
 }
@@ -22,24 +21,6 @@ impl KvService {
     /// The gRPC service `Extensions`, which belongs on the same server as [`KvService::into_server`].
     pub fn into_extensions_server(self) -> ExtensionsServer<Self> {
         ExtensionsServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// Raises leases and tokens to the leader's clock once, so that they differ from those of every earlier cluster.
-    pub(super) async fn make_tokens_unique(&self) -> Result<(), Status> {
-        if self.replica.status().role != RoleName::Leader {
-            return Ok(());
-        }
-        if self.map().await?.extended.tokens.jumps().next().is_some() {
-            return Ok(());
-        }
-        let token = first_token(clock_us(), None);
-        let raise = Extension::Raise { revision: 0, token };
-        let raised = self
-            .replica
-            .apply(raise.into_command(WriteOptions::default()));
-        // The lease itself has not been requested yet, so the client may try again.
-        let retry = |error: quorate::RequestError| quorate_client::elsewhere(error.to_string(), "");
-        raised.await.map(drop).map_err(retry)
     }
 
     pub(super) async fn write_extension(
@@ -96,9 +77,11 @@ impl Extensions for KvService {
             let why = format!("cannot continue above {highest}; at most {most} is allowed");
             return Err(Status::invalid_argument(why));
         }
+        // Revisions follow the clock too, or two restores of one file would issue the same ones.
+        let first = first_token(clock_us(), Some(highest));
         let raise = Extension::Raise {
-            revision: revision + RESTORE_GAP,
-            token: first_token(clock_us(), Some(highest)),
+            revision: first,
+            token: first,
         };
         self.write_extension((session, sequence), raise, WriteOptions::default())
             .await?;

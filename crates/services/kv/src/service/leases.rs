@@ -1,5 +1,6 @@
 //! Leases on a member: the leader tracks their expiry, and every member notifies its waiting clients.
 
+use super::extensions::clock_us;
 use super::{KvService, invalid};
 use crate::extension::Extension;
 use crate::proto;
@@ -16,6 +17,7 @@ use quorate::replica::{RoleName, Term};
 use quorate::spans::{back_off, during, wait_span};
 use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
+    first_token,
 };
 use quorate_process::task;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -38,6 +40,8 @@ pub(crate) struct Leases {
     tracker: Arc<Mutex<LeaseTracker>>,
     /// The renewals that are on their way to the log. Each channel is closed when its renewal has ended.
     renewing: Arc<Mutex<BTreeMap<LeaseId, watch::Receiver<()>>>>,
+    /// The last term in which this member has raised the tokens.
+    raised_in: Arc<tokio::sync::Mutex<Option<Term>>>,
     begun: Instant,
 }
 
@@ -47,6 +51,7 @@ impl Leases {
         let leases = Leases {
             tracker: Arc::default(),
             renewing: Arc::default(),
+            raised_in: Arc::default(),
             begun: Instant::now(),
         };
         replica
@@ -59,6 +64,26 @@ impl Leases {
 
     fn now_ms(&self) -> u64 {
         self.begun.elapsed().as_millis() as u64
+    }
+
+    /// Raises leases and tokens to the leader's clock, once in each term. This must precede every command that can grant a
+    /// claim: the log may be an older copy, whose lost entries have issued higher tokens.
+    pub(super) async fn raise_tokens(&self, replica: &Replica<Map>) -> Result<(), RequestError> {
+        let mut raised_in = self.raised_in.lock().await;
+        let status = replica.status();
+        if status.role != RoleName::Leader {
+            let leader = status.leader;
+            return Err(RequestError::NotLeader { leader });
+        }
+        if *raised_in != Some(status.term) {
+            let token = first_token(clock_us(), None);
+            let raise = Extension::Raise { revision: 0, token };
+            replica
+                .apply(raise.into_command(WriteOptions::default()))
+                .await?;
+            *raised_in = Some(status.term);
+        }
+        Ok(())
     }
 
     /// Begins to append a checkpoint, if one is due and there is room for it.
@@ -102,7 +127,8 @@ impl Leases {
             if epoch != Some(begun) {
                 *self.tracker.lock() = LeaseTracker::default();
                 epoch = None;
-                if claims.leases().next().is_some() {
+                // An expiry grants the lease's locks to the clients that wait.
+                if claims.leases().next().is_some() && self.raise_tokens(&replica).await.is_ok() {
                     epoch = begin(&replica).await.map(|entry| (status.term, entry));
                 }
                 if let Some((_, entry)) = epoch {

@@ -31,20 +31,15 @@ impl KvService {
     }
 
     /// The command that opens a lease for `client`.
-    pub(super) async fn open_lease(
-        &self,
-        client: Option<&Identify>,
-        ttl_ms: u64,
-    ) -> Result<Command, Status> {
-        self.make_tokens_unique().await?;
+    pub(super) fn open_lease(client: Option<&Identify>, ttl_ms: u64) -> Command {
         let Some(client) = client.map(Identify::name) else {
-            return Ok(Command::Claim(quorate_claims::Command::Open { ttl_ms }));
+            return Command::Claim(quorate_claims::Command::Open { ttl_ms });
         };
         let open = Extension::OpenOwned(OpenOwned {
             client,
             session: 0,
             lease_ttl_ms: Some(ttl_ms),
         });
-        Ok(open.into_command(WriteOptions::default()))
+        open.into_command(WriteOptions::default())
     }
 }

@@ -43,8 +43,16 @@ impl KvService {
         client: Option<&Identify>,
         mut write: Checked,
     ) -> Result<WriteResponse, Status> {
+        if matches!(write.command, Command::Claim(_)) {
+            let raised = Box::pin(self.leases.raise_tokens(&self.replica)).await;
+            raised.map_err(|error| match error {
+                RequestError::NotLeader { .. } => self.refusal(error),
+                // The write itself has not been submitted, so the client may try again.
+                _ => quorate_client::elsewhere(error.to_string(), ""),
+            })?;
+        }
         if let Command::Claim(quorate_claims::Command::Open { ttl_ms }) = write.command {
-            write.command = Box::pin(self.open_lease(client, ttl_ms)).await?;
+            write.command = Self::open_lease(client, ttl_ms);
         }
         written(
             self.submit(write.session, write.sequence, write.command)
